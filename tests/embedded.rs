@@ -17,7 +17,7 @@ use sluice::client::{
     Store as _, Wait as _,
 };
 
-use sdk_shared::{Overlap, SOON, Stage};
+use sdk_shared::{Backend, Overlap, SOON};
 
 /// A stage whose limits and locks are in this process.
 struct Here(Arc<Embedded>);
@@ -26,7 +26,7 @@ async fn here(_: &str) -> Here {
     Here(Arc::new(Embedded::new(Limits::new()).unwrap()))
 }
 
-impl Stage for Here {
+impl Backend for Here {
     async fn limit(&self, key: &str, slots: i32) {
         let spec = ConcurrencyLimitSpec::with_slots(slots);
         self.0.create_limit(key, &spec).await.unwrap();

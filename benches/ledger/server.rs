@@ -154,7 +154,9 @@ impl Server {
     /// Drains the server's changes as watch events.
     fn watch_events(&mut self) -> VecDeque<Command> {
         let entries = self.server.log.drain(..);
-        entries.filter_map(|entry| entry.change.news()).collect()
+        entries
+            .filter_map(|entry| entry.change.watch_event())
+            .collect()
     }
 
     /// Passes these commands and all changes on the server to the ledger, and responds to the resulting requests.
@@ -172,7 +174,7 @@ impl Server {
             self.time_in_ledger += start.elapsed();
             for effect in effects {
                 // The response comes first, then the watch events.
-                commands.extend(self.server.answer(&effect));
+                commands.extend(self.server.execute(&effect));
                 commands.extend(self.watch_events());
             }
         }

@@ -5,14 +5,14 @@ use kube::api::{Api, ApiResource, GroupVersionKind, Patch, PatchParams};
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::support::{World, text_of};
+use crate::support::{Fixture, read_repository_file};
 
 /// The metric of that page. A CRD of this name makes the API server answer as a metrics adapter does.
 const METRIC: &str = "warehouse-slots";
 
 /// The manifests of that page, each with its kind.
 fn manifests() -> Vec<(String, Value)> {
-    let page = text_of("docs/changing-limits.md");
+    let page = read_repository_file("docs/changing-limits.md");
     let page = page.replace("warehouse_slots", METRIC);
     let blocks = page.split("```yaml\n").skip(1);
     let blocks = blocks.map(|it| it.split("```").next().unwrap());
@@ -29,12 +29,12 @@ struct Metric(Api<DynamicObject>);
 
 impl Metric {
     /// Serves the metric.
-    async fn serve(world: &World) -> Self {
+    async fn serve(fixture: &Fixture) -> Self {
         let schema = json!({"type": "object", "properties": {
             "metricName": {"type": "string"}, "metricLabels": {"type": "object"},
             "timestamp": {"type": "string", "format": "date-time"},
             "value": {"x-kubernetes-int-or-string": true}}});
-        world
+        fixture
             .apply_json(json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
                 "metadata": {"name": format!("{METRIC}.external.metrics.k8s.io"),
                     "annotations": {"api-approved.kubernetes.io": "unapproved, for a test"}},
@@ -45,8 +45,8 @@ impl Metric {
         let kind =
             GroupVersionKind::gvk("external.metrics.k8s.io", "v1beta1", "ExternalMetricValue");
         let resource = ApiResource::from_gvk_with_plural(&kind, METRIC);
-        let api = Api::namespaced_with(world.client(), world.namespace(), &resource);
-        world
+        let api = Api::namespaced_with(fixture.client(), fixture.namespace(), &resource);
+        fixture
             .eventually("the metric to be served", async || {
                 api.list(&Default::default()).await.is_ok()
             })
@@ -66,52 +66,52 @@ impl Metric {
 
 #[tokio::test]
 async fn an_autoscaler_sets_the_slots_and_ignores_a_small_change() {
-    let world = World::new("autoscaler").await;
-    let metric = Metric::serve(&world).await;
+    let fixture = Fixture::new("autoscaler").await;
+    let metric = Metric::serve(&fixture).await;
     metric.is(50).await;
     for (kind, manifest) in manifests() {
         if ["ConcurrencyLimit", "HorizontalPodAutoscaler"].contains(&kind.as_str()) {
-            world.apply_json(manifest).await;
+            fixture.apply_json(manifest).await;
         }
     }
     let slots = |count: i64| {
-        world.limit_is("warehouse", "its number of slots", move |it| {
+        fixture.limit_is("warehouse", "its number of slots", move |it| {
             it.spec()["slots"] == count && it.status()["slots"] == count
         })
     };
     slots(50).await;
-    world.holder("busy", "warehouse=46").await;
+    fixture.holder("busy", "warehouse=46").await;
     // 49 is within 10 % of both 50 (the slots) and 46 (the slots in use). The autoscaler then keeps the number that it
     // reads, which has to be 50.
     metric.is(49).await;
     let share = || {
-        world.kubectl("get hpa/warehouse -o jsonpath={.status.currentMetrics[0].external.current.averageValue}")
+        fixture.kubectl("get hpa/warehouse -o jsonpath={.status.currentMetrics[0].external.current.averageValue}")
     };
-    world
+    fixture
         .eventually("the autoscaler to look again", async || share() == "980m")
         .await;
     slots(50).await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_cron_job_may_set_the_slots_and_nothing_else() {
-    let world = World::new("evening").await;
+    let fixture = Fixture::new("evening").await;
     let mut evening = None;
     for (kind, mut manifest) in manifests() {
         if kind == "RoleBinding" {
-            manifest["subjects"][0]["namespace"] = world.namespace().into();
+            manifest["subjects"][0]["namespace"] = fixture.namespace().into();
         }
         if kind == "CronJob" {
             let pod = &manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"];
             evening = Some(pod["containers"][0]["command"].clone());
         }
         if !["ScaledObject", "HorizontalPodAutoscaler"].contains(&kind.as_str()) {
-            world.apply_json(manifest).await;
+            fixture.apply_json(manifest).await;
         }
     }
-    let plane = world.plane();
-    let account = plane.kubeconfig_for_service_account(world.namespace(), "warehouse-scaler");
+    let plane = fixture.plane();
+    let account = plane.kubeconfig_for_service_account(fixture.namespace(), "warehouse-scaler");
     let account = account.await.unwrap().display().to_string();
     let command: Vec<String> = serde_json::from_value(evening.unwrap()).unwrap();
     let runs = |arguments: &[&str]| {
@@ -122,7 +122,7 @@ async fn a_cron_job_may_set_the_slots_and_nothing_else() {
             "--cache-dir",
             &cache,
             "-n",
-            world.namespace(),
+            fixture.namespace(),
         ];
         let mut command = plane.kubectl(arguments).unwrap();
         command.args(own).output().unwrap()
@@ -130,11 +130,11 @@ async fn a_cron_job_may_set_the_slots_and_nothing_else() {
     let arguments: Vec<&str> = command[1..].iter().map(String::as_str).collect();
     let done = runs(&arguments);
     assert!(done.status.success(), "{done:?}");
-    world
+    fixture
         .limit_is("warehouse", "50 slots", |it| it.spec()["slots"] == 50)
         .await;
     let pause = r#"{"spec":{"mode":"Paused"}}"#;
     let refused = runs(&["patch", "climit/warehouse", "--type=merge", "-p", pause]);
     assert!(!refused.status.success());
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 
 use self::table::{Case, Kind, Verdict, cases, merge, status};
 use crate::support::install_crds;
-use crate::support::tools::{self, ended};
+use crate::support::tools::{self, run_to_exit};
 
 /// Oldest version that is supported.
 const OLDEST: &str = "1.34";
@@ -316,7 +316,7 @@ fn kubectl(plane: &ControlPlane, namespace: &str, line: &str) -> String {
     let cache = tempfile::tempdir().unwrap();
     let cache = format!("--cache-dir={}", cache.path().display());
     let all = [&["-n", namespace, &cache], &*tools::words(line)].concat();
-    let (code, printed, said) = ended(&mut plane.kubectl(&all).unwrap());
+    let (code, printed, said) = run_to_exit(&mut plane.kubectl(&all).unwrap());
     assert_eq!(code, Some(0), "kubectl {line}: {said}");
     printed
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use sluice::ledger::Reason;
 
-use crate::support::{repository, text_of};
+use crate::support::{read_repository_file, repository};
 
 /// Finds all files below a folder that have this extension.
 pub(crate) fn files(folder: &Path, ending: &str, found: &mut Vec<PathBuf>) {
@@ -45,7 +45,7 @@ fn functions() -> BTreeSet<String> {
 #[test]
 fn every_proof_that_is_named_exists() {
     let functions = functions();
-    let text = text_of("tests/failures.md");
+    let text = read_repository_file("tests/failures.md");
     let named: Vec<&str> = text
         .split('`')
         .skip(1)
@@ -88,7 +88,8 @@ fn unknown_tests(text: &str, root: &Path) -> Vec<String> {
 
 #[test]
 fn every_test_that_stands_for_one_of_prefects_exists() {
-    let text = text_of("tests/prefect.tsv") + &text_of("tests/prefect.md");
+    let text =
+        read_repository_file("tests/prefect.tsv") + &read_repository_file("tests/prefect.md");
     let named = tests_by_file(&text).len();
     assert!(named > 150, "only {named} tests are named");
     let unknown = unknown_tests(&text, repository());
@@ -109,7 +110,7 @@ fn names_after<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
 
 #[test]
 fn every_reason_and_every_metric_is_explained() {
-    let explained = text_of("docs/reasons.md");
+    let explained = read_repository_file("docs/reasons.md");
     assert!(Reason::ALL.len() >= 15, "only {:?}", Reason::ALL);
     for reason in Reason::ALL {
         assert!(
@@ -141,7 +142,7 @@ fn every_reason_and_every_metric_is_explained() {
         ("src/controller/metrics.rs", " stat_counter(", 15, metrics),
         ("src/controller/metrics/limits.rs", ".gauge(", 4, metrics),
     ] {
-        let (text, explained) = (text_of(source), text_of(document));
+        let (text, explained) = (read_repository_file(source), read_repository_file(document));
         let names = names_after(&text, mark);
         assert!(names.len() >= least, "{source} has only {names:?}");
         let missing: Vec<&str> = names
@@ -194,7 +195,7 @@ fn documents() -> Vec<PathBuf> {
 /// Documents name such values as in `admission.policy: disabled`.
 #[test]
 fn every_value_of_the_chart_that_is_named_exists() {
-    let values = text_of("charts/sluice/values.yaml");
+    let values = read_repository_file("charts/sluice/values.yaml");
     let values: serde_json::Value = serde_yaml::from_str(&values).unwrap();
     let (mut known, mut unknown) = (0, Vec::new());
     for document in documents() {
@@ -266,8 +267,8 @@ fn every_link_leads_somewhere() {
 #[test]
 fn headline_figures_are_those_of_the_benchmarks() {
     let (readme, benchmarks) = (
-        text_of("README.md"),
-        text_of("docs/internals/benchmarks.md"),
+        read_repository_file("README.md"),
+        read_repository_file("docs/internals/benchmarks.md"),
     );
     let (_, section) = readme.split_once("## Figures").unwrap();
     let rows = section.lines().skip_while(|line| !line.starts_with("|---"));

@@ -10,7 +10,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 /// Default name of the Lease.
 const LEASE: &str = "sluice-controller";
@@ -26,14 +26,18 @@ const WAITING: usize = 50;
 const CROWD: &str = "SLUICE_CROWD";
 
 /// Two controllers that stand for election, and a limit of one slot that `a` holds and `b` waits for.
-async fn two(name: &str) -> World {
-    let world = World::plan(name).elects().controllers(2).begin().await;
-    world.one_runs_one_waits().await;
-    world
+async fn two(name: &str) -> Fixture {
+    let fixture = Fixture::builder(name)
+        .leader_election()
+        .controllers(2)
+        .start()
+        .await;
+    fixture.one_runs_one_waits().await;
+    fixture
 }
 
-async fn lease(world: &World) -> Lease {
-    world.api::<Lease>().get(LEASE).await.unwrap()
+async fn lease(fixture: &Fixture) -> Lease {
+    fixture.api::<Lease>().get(LEASE).await.unwrap()
 }
 
 fn epoch(lease: &Lease) -> i64 {
@@ -42,8 +46,8 @@ fn epoch(lease: &Lease) -> i64 {
 }
 
 /// Term and leader that the limit's status shows.
-async fn term(world: &World) -> (i64, String) {
-    let limit = world.limit_now("gpu").await;
+async fn term(fixture: &Fixture) -> (i64, String) {
+    let limit = fixture.limit_now("gpu").await;
     let leader = limit.status()["leader"].as_str().unwrap().to_owned();
     (limit.number("epoch"), leader)
 }
@@ -51,24 +55,28 @@ async fn term(world: &World) -> (i64, String) {
 #[tokio::test]
 async fn a_killed_leader_is_followed_within_its_lease() {
     let count: usize = std::env::var(CROWD).map_or(WAITING, |text| text.parse().unwrap());
-    let world = two("elect-kill").await;
+    let fixture = two("elect-kill").await;
     // The pods below are younger than `b`, so `b` is the next one.
-    world.a_second_after(&world.get("b").await).await;
+    fixture.a_second_after(&fixture.get("b").await).await;
     stream::iter(0..count)
         .for_each_concurrent(16, async |number| {
-            world.pod(&format!("p{number}")).slots("gpu").create().await;
+            fixture
+                .pod(&format!("p{number}"))
+                .slots("gpu")
+                .create()
+                .await;
         })
         .await;
     let waiting = i64::try_from(count + 1).unwrap();
-    world.waiting("gpu", waiting).await;
-    let before = term(&world).await;
-    let leader = world.leader().await;
+    fixture.waiting("gpu", waiting).await;
+    let before = term(&fixture).await;
+    let leader = fixture.leader().await;
     let killed = Instant::now();
-    world.kill_nth(leader);
-    world.end("a").await;
-    world
+    fixture.kill_nth(leader);
+    fixture.end("a").await;
+    fixture
         .within(TAKEOVER_SECONDS, "the next leader to grant", async || {
-            !world.get("b").await.is_gated()
+            !fixture.get("b").await.is_gated()
         })
         .await;
     let took = killed.elapsed();
@@ -78,180 +86,180 @@ async fn a_killed_leader_is_followed_within_its_lease() {
     );
     // A takeover that is faster has not waited for the end of the lease.
     assert!(took > Duration::from_secs(LEASE_SECONDS - 1), "{took:?}");
-    let after = term(&world).await;
+    let after = term(&fixture).await;
     assert!(
         after.0 > before.0 && after.1 != before.1,
         "{before:?} {after:?}"
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_stopped_leader_releases_its_lease() {
-    let world = two("elect-stop").await;
-    world.event(LEASE, "LeaderElected").await;
-    let before = lease(&world).await;
-    let leader = world.leader().await;
+    let fixture = two("elect-stop").await;
+    fixture.event(LEASE, "LeaderElected").await;
+    let before = lease(&fixture).await;
+    let leader = fixture.leader().await;
     let stopped = Instant::now();
-    world.controllers()[leader].terminate();
-    world.end("a").await;
-    world
+    fixture.controllers()[leader].terminate();
+    fixture.end("a").await;
+    fixture
         .within(PLANNED_SECONDS, "the next leader to grant", async || {
-            !world.get("b").await.is_gated()
+            !fixture.get("b").await.is_gated()
         })
         .await;
     eprintln!(
         "takeover after SIGTERM: {:.1} s",
         stopped.elapsed().as_secs_f64()
     );
-    world
+    fixture
         .eventually("the end of the first", async || {
-            world.exit_codes()[leader].is_some()
+            fixture.exit_codes()[leader].is_some()
         })
         .await;
-    assert_eq!(world.exit_codes()[leader], Some(0));
-    let after = lease(&world).await;
+    assert_eq!(fixture.exit_codes()[leader], Some(0));
+    let after = lease(&fixture).await;
     assert_eq!(epoch(&after), epoch(&before) + 1);
-    world.kill_nth(leader);
-    world.finish().await;
+    fixture.kill_nth(leader);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_leader_that_stood_still_writes_nothing_more_and_ends() {
-    let world = two("elect-pause").await;
-    let before = term(&world).await;
-    let leader = world.leader().await;
-    world.controllers()[leader].pause();
-    world.end("a").await;
-    world.granted("b").await;
-    world.pod("c").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
-    let meanwhile = term(&world).await;
+    let fixture = two("elect-pause").await;
+    let before = term(&fixture).await;
+    let leader = fixture.leader().await;
+    fixture.controllers()[leader].pause();
+    fixture.end("a").await;
+    fixture.granted("b").await;
+    fixture.pod("c").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    let meanwhile = term(&fixture).await;
     assert!(meanwhile.0 > before.0 && meanwhile.1 != before.1);
     // The former leader wakes up after changes that it would like to write about.
-    world.controllers()[leader].resume();
-    world
+    fixture.controllers()[leader].resume();
+    fixture
         .eventually("the deposed leader to end", async || {
-            world.exit_codes()[leader].is_some()
+            fixture.exit_codes()[leader].is_some()
         })
         .await;
-    assert_eq!(world.exit_codes()[leader], Some(1));
-    let log = std::fs::read_to_string(world.controllers()[leader].log()).unwrap();
+    assert_eq!(fixture.exit_codes()[leader], Some(1));
+    let log = std::fs::read_to_string(fixture.controllers()[leader].log()).unwrap();
     assert!(log.contains("lost leadership"), "{log}");
-    world.end("b").await;
-    world.granted("c").await;
+    fixture.end("b").await;
+    fixture.granted("c").await;
     assert_eq!(
-        term(&world).await,
+        term(&fixture).await,
         meanwhile,
         "no other controller wrote, or had to"
     );
-    world.kill_nth(leader);
-    world.finish().await;
+    fixture.kill_nth(leader);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_deleted_lease_is_made_anew_by_its_leader() {
-    let world = two("elect-deleted").await;
-    let before = lease(&world).await;
-    let leader = world.leader().await;
-    world
+    let fixture = two("elect-deleted").await;
+    let before = lease(&fixture).await;
+    let leader = fixture.leader().await;
+    fixture
         .api::<Lease>()
         .delete(LEASE, &DeleteParams::default())
         .await
         .unwrap();
-    world
+    fixture
         .eventually("a new Lease", async || {
-            let found = world.api::<Lease>().get_opt(LEASE).await.unwrap();
+            let found = fixture.api::<Lease>().get_opt(LEASE).await.unwrap();
             found.is_some_and(|it| epoch(&it) > epoch(&before))
         })
         .await;
     let holder = |lease: &Lease| lease.spec.clone().unwrap().holder_identity;
-    assert_eq!(holder(&lease(&world).await), holder(&before));
-    assert_eq!(world.leader().await, leader);
-    world.end("a").await;
-    world.granted("b").await;
-    assert_eq!(term(&world).await.0, epoch(&before) + 1);
-    world.event(LEASE, "TermRaised").await;
-    let metrics = world.controllers()[leader].metrics();
+    assert_eq!(holder(&lease(&fixture).await), holder(&before));
+    assert_eq!(fixture.leader().await, leader);
+    fixture.end("a").await;
+    fixture.granted("b").await;
+    assert_eq!(term(&fixture).await.0, epoch(&before) + 1);
+    fixture.event(LEASE, "TermRaised").await;
+    let metrics = fixture.controllers()[leader].metrics();
     let shown = format!("sluice_epoch {}", epoch(&before) + 1);
     assert!(metrics.contains(&shown), "{metrics}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_epoch_is_raised_above_the_one_in_a_status() {
-    let world = two("elect-ahead").await;
+    let fixture = two("elect-ahead").await;
     // A person or a restored backup may leave such a status. The Lease is still ours, so the leader raises its epoch above
     // this one.
     let ahead = json!({"epoch": 70, "leader": "another"});
-    world.patch_limit_status("gpu", ahead).await;
-    world.end("a").await;
-    world.granted("b").await;
-    assert_eq!(term(&world).await.0, 71);
-    assert_eq!(epoch(&lease(&world).await), 71);
-    world.finish().await;
+    fixture.patch_limit_status("gpu", ahead).await;
+    fixture.end("a").await;
+    fixture.granted("b").await;
+    assert_eq!(term(&fixture).await.0, 71);
+    assert_eq!(epoch(&lease(&fixture).await), 71);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_limit_with_an_absurd_epoch_is_quarantined_alone() {
-    let world = two("elect-absurd").await;
-    world.limit("db", 1).await;
-    world.fenced("db").await;
+    let fixture = two("elect-absurd").await;
+    fixture.limit("db", 1).await;
+    fixture.fenced("db").await;
     let absurd = json!({"epoch": 4_000_000_000_000_000_i64, "leader": "another"});
-    world.patch_limit_status("db", absurd).await;
-    world.event("db", "Quarantined").await;
-    world.pod("stuck").slots("db").create().await;
-    world.end("a").await;
-    world.granted("b").await;
-    world.is_gated("stuck").await;
+    fixture.patch_limit_status("db", absurd).await;
+    fixture.event("db", "Quarantined").await;
+    fixture.pod("stuck").slots("db").create().await;
+    fixture.end("a").await;
+    fixture.granted("b").await;
+    fixture.is_gated("stuck").await;
     // The event names this way out.
-    world.delete_limit("db").await;
-    world.limit("db", 1).await;
-    world.granted("stuck").await;
-    world.finish().await;
+    fixture.delete_limit("db").await;
+    fixture.limit("db", 1).await;
+    fixture.granted("stuck").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_lease_works_like_one_of_client_go() {
-    let world = two("elect-fields").await;
-    let found = lease(&world).await;
+    let fixture = two("elect-fields").await;
+    let found = lease(&fixture).await;
     let spec = found.spec.clone().unwrap();
     let holder = spec.holder_identity.unwrap();
-    let (_, leader) = term(&world).await;
+    let (_, leader) = term(&fixture).await;
     assert!(holder.ends_with(&leader), "{holder} {leader}");
     // The lease is longer if the machine is busy and answers are slow.
     let duration_seconds = spec.lease_duration_seconds.unwrap();
     assert!(u64::try_from(duration_seconds).unwrap() >= LEASE_SECONDS);
     assert!(spec.renew_time.unwrap() >= spec.acquire_time.unwrap());
     assert_eq!(spec.lease_transitions, Some(0));
-    let printed = world.kubectl(&format!("get lease {LEASE}"));
+    let printed = fixture.kubectl(&format!("get lease {LEASE}"));
     assert!(printed.contains(&holder), "{printed}");
     // A client-go elector releases the Lease like this: no holder, for one second. Our controller then takes it immediately.
-    let leader = world.leader().await;
-    world.kill_nth(leader);
+    let leader = fixture.leader().await;
+    fixture.kill_nth(leader);
     let released = json!({"spec": {"holderIdentity": "", "leaseDurationSeconds": 1}});
-    world
+    fixture
         .api::<Lease>()
         .patch(LEASE, &PatchParams::default(), &Patch::Merge(released))
         .await
         .unwrap();
-    world
+    fixture
         .within(LEASE_SECONDS, "the other to take it", async || {
-            let spec = lease(&world).await.spec.unwrap();
+            let spec = lease(&fixture).await.spec.unwrap();
             spec.lease_transitions == Some(1)
         })
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn followers_are_ready_and_write_nothing() {
-    let world = two("elect-follow").await;
-    let leader = world.leader().await;
-    world.ready().await;
+    let fixture = two("elect-follow").await;
+    let leader = fixture.leader().await;
+    fixture.ready().await;
     let follower = 1 - leader;
-    let metrics = || world.controllers()[follower].metrics();
-    world
+    let metrics = || fixture.controllers()[follower].metrics();
+    fixture
         .eventually("the follower's cache to be warm", async || {
             metrics().contains("sluice_requests 2")
         })
@@ -259,5 +267,5 @@ async fn followers_are_ready_and_write_nothing() {
     let metrics = metrics();
     assert!(metrics.contains("sluice_leader 0"), "{metrics}");
     assert!(!metrics.contains("sluice_api_writes_total{"), "{metrics}");
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -18,7 +18,7 @@
 //!
 //! `scenarios`, `election`, `faults` and `recovery` run the real `sluice controller` as a process,
 //! through [`support`]. Each test has a dedicated controller that serves only the test's
-//! namespaces, and finishes with `World::finish`, which independently verifies the invariants
+//! namespaces, and finishes with `Fixture::finish`, which independently verifies the invariants
 //! against the etcd history. Tests wait for conditions with a deadline instead of sleeping for a
 //! fixed time.
 #![cfg(test)]

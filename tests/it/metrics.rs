@@ -11,8 +11,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use sluice_testenv::Ports;
 
-use crate::support::tools::{Process, ask, ended, tool};
-use crate::support::{World, repository, text_of};
+use crate::support::tools::{Process, http_request, run_to_exit, tool};
+use crate::support::{Fixture, read_repository_file, repository};
 
 /// The Debian package of `prometheus` and `promtool`.
 const PACKAGE: &str = "prometheus";
@@ -34,36 +34,38 @@ fn series(text: &str) -> (String, BTreeSet<String>) {
     (name.to_owned(), labels.collect())
 }
 
-/// A world in which the controller has a reason to export every series.
-async fn eventful(name: &str) -> World {
-    let world = World::new(name).await;
-    world.limit("gpu", 1).await;
+/// A fixture in which the controller has a reason to export every series.
+async fn eventful(name: &str) -> Fixture {
+    let fixture = Fixture::new(name).await;
+    fixture.limit("gpu", 1).await;
     let all = json!({"slots": 3, "allowedNamespaces": {"from": "All"}});
-    world.limit_with("shared", all).await;
-    world
+    fixture.limit_with("shared", all).await;
+    fixture
         .limit_with("still", json!({"slots": 1, "mode": "Paused"}))
         .await;
-    world.holder("a", "gpu, shared").await;
-    world.pod("b").slots("gpu, shared").create().await;
-    world.pod("lost").slots("nowhere").create().await;
-    world.pod("calm").slots("still").create().await;
-    world.waiting("gpu", 1).await;
-    world.waiting("still", 1).await;
+    fixture.holder("a", "gpu, shared").await;
+    fixture.pod("b").slots("gpu, shared").create().await;
+    fixture.pod("lost").slots("nowhere").create().await;
+    fixture.pod("calm").slots("still").create().await;
+    fixture.waiting("gpu", 1).await;
+    fixture.waiting("still", 1).await;
     let report =
         json!({"metadata": {"annotations": {"sluice.dev/outside": "1 2026-12-24T00:00:00Z"}}});
-    world.patch_limit("shared", report).await;
-    world
+    fixture.patch_limit("shared", report).await;
+    fixture
 }
 
 #[test]
 fn each_alert_fires_when_it_should_and_only_then() {
     let tests = repository().join("tests/alerts/alerts_test.yaml");
     let mut promtool = Command::new(tool("promtool", PACKAGE));
-    let (code, printed, said) = ended(promtool.args(["test", "rules"]).arg(&tests));
+    let (code, printed, said) = run_to_exit(promtool.args(["test", "rules"]).arg(&tests));
     assert_eq!(code, Some(0), "{printed}{said}");
-    let rules: Value = serde_yaml::from_str(&text_of("charts/sluice/files/alerts.yaml")).unwrap();
-    let tests: Value = serde_yaml::from_str(&text_of("tests/alerts/alerts_test.yaml")).unwrap();
-    let runbook = text_of("docs/runbook.md");
+    let rules: Value =
+        serde_yaml::from_str(&read_repository_file("charts/sluice/files/alerts.yaml")).unwrap();
+    let tests: Value =
+        serde_yaml::from_str(&read_repository_file("tests/alerts/alerts_test.yaml")).unwrap();
+    let runbook = read_repository_file("docs/runbook.md");
     let cases = tests["tests"].as_array().unwrap().iter();
     let cases: Vec<&Value> = cases
         .flat_map(|it| it["alert_rule_test"].as_array().unwrap())
@@ -94,17 +96,17 @@ fn each_alert_fires_when_it_should_and_only_then() {
 
 #[tokio::test]
 async fn alerts_are_tested_on_series_that_a_controller_exports() {
-    let world = eventful("exported").await;
-    let tests = text_of("tests/alerts/alerts_test.yaml");
+    let fixture = eventful("exported").await;
+    let tests = read_repository_file("tests/alerts/alerts_test.yaml");
     let tests: Value = serde_yaml::from_str(&tests).unwrap();
     let inputs = tests["tests"].as_array().unwrap().iter();
     let inputs = inputs.flat_map(|it| it["input_series"].as_array().unwrap());
     let used: BTreeSet<_> = inputs
         .map(|it| series(it["series"].as_str().unwrap()))
         .collect();
-    world
+    fixture
         .eventually("all series of the alerts' tests", async || {
-            let text = world.controllers()[0].metrics();
+            let text = fixture.controllers()[0].metrics();
             let lines = text.lines().filter(|it| it.starts_with("sluice_"));
             let exported: BTreeSet<_> = lines.map(series).collect();
             let missing: Vec<_> = used.difference(&exported).collect();
@@ -114,12 +116,12 @@ async fn alerts_are_tested_on_series_that_a_controller_exports() {
             missing.is_empty()
         })
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// Every query of the dashboard, with its variables filled in.
 fn queries() -> BTreeMap<String, String> {
-    let text = text_of("charts/sluice/files/dashboard.json");
+    let text = read_repository_file("charts/sluice/files/dashboard.json");
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let inner = panels
@@ -142,7 +144,8 @@ fn queries() -> BTreeMap<String, String> {
 fn answered(at: SocketAddr, query: &str, time: u64) -> Result<usize, String> {
     let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let line = format!("GET /api/v1/query?time={time}&query={encoded}");
-    let (_, _, body) = ask(at, &line, &[("Host", "localhost")], "").map_err(|it| it.to_string())?;
+    let (_, _, body) =
+        http_request(at, &line, &[("Host", "localhost")], "").map_err(|it| it.to_string())?;
     // The body may come in chunks, with their lengths between them.
     let json = body
         .find('{')
@@ -157,9 +160,9 @@ fn answered(at: SocketAddr, query: &str, time: u64) -> Result<usize, String> {
 
 #[tokio::test]
 async fn prometheus_answers_every_query_of_the_dashboard() {
-    let world = eventful("dashboard").await;
+    let fixture = eventful("dashboard").await;
     let folder = tempfile::tempdir().unwrap();
-    let scraped = world.controllers()[0].metrics_address().to_string();
+    let scraped = fixture.controllers()[0].metrics_address().to_string();
     let config = json!({
         "global": {"scrape_interval": "1s"},
         "scrape_configs": [{"job_name": "sluice", "honor_labels": true, "static_configs": [{"targets": [scraped]}]}],
@@ -197,7 +200,7 @@ async fn prometheus_answers_every_query_of_the_dashboard() {
         };
         queries.iter().filter_map(is_empty).collect::<Vec<_>>()
     };
-    world
+    fixture
         .eventually("Prometheus to answer all of them", async || {
             let left = unanswered();
             if let Some(first) = left.first() {
@@ -206,5 +209,5 @@ async fn prometheus_answers_every_query_of_the_dashboard() {
             left.is_empty()
         })
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }

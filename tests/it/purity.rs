@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::support::repository;
-use crate::support::tools::{ended, words};
+use crate::support::tools::{run_to_exit, words};
 
 /// What a package is built from, one crate on each line.
 fn crates_of(package: &str, arguments: &[&str]) -> String {
     let tree = "tree --offline --edges normal,build --prefix none --package";
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(words(tree)).arg(package).args(arguments);
-    let (code, tree, said) = ended(cargo.current_dir(repository()));
+    let (code, tree, said) = run_to_exit(cargo.current_dir(repository()));
     assert_eq!(code, Some(0), "{said}");
     tree
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::chart::helm::{Helm, documents};
 use crate::docs::files;
-use crate::support::{repository, text_of};
+use crate::support::{read_repository_file, repository};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const REGISTRY: &str = "registry.invalid/team";
@@ -79,11 +79,11 @@ const PACKAGES: [(&str, &str); 5] = [
 /// code finds what it includes. The context is copied whole, so that no folder has to be named.
 #[test]
 fn the_image_is_built_from_all_that_the_build_needs() {
-    let dockerfile = text_of("Dockerfile");
+    let dockerfile = read_repository_file("Dockerfile");
     let copies = dockerfile.lines().filter(|it| it.starts_with("COPY "));
     let first = copies.collect::<Vec<_>>()[0];
     assert_eq!(first, "COPY . .");
-    let ignored = text_of(".dockerignore");
+    let ignored = read_repository_file(".dockerignore");
     let ignored = ignored.lines().filter(|it| !it.starts_with('#'));
     let ignored: Vec<&str> = ignored.collect();
     let (context, root) = (tempfile::tempdir().unwrap(), repository());
@@ -104,7 +104,7 @@ fn the_image_is_built_from_all_that_the_build_needs() {
 /// Docker before version 23, or without the buildx plugin, rejects flags of `RUN` such as `--mount`.
 #[test]
 fn the_dockerfile_does_not_need_buildkit() {
-    let dockerfile = text_of("Dockerfile");
+    let dockerfile = read_repository_file("Dockerfile");
     for syntax in ["RUN --", "--link", "--chmod", "<<", "# syntax"] {
         assert!(!dockerfile.contains(syntax), "{syntax} needs BuildKit");
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::docs::files;
-use crate::support::{repository, text_of};
+use crate::support::{read_repository_file, repository};
 
 /// The beginnings of lines that declare a type or a trait.
 const DECLARATIONS: [&str; 4] = ["pub struct ", "pub enum ", "pub trait ", "pub type "];
@@ -44,7 +44,7 @@ fn every_type_and_trait_of_the_sdk_has_an_example() {
         files(&repository().join(folder), "rs", &mut paths);
         let sources = paths.iter().map(|it| std::fs::read_to_string(it).unwrap());
         let source = sources.collect::<Vec<_>>().join("\n");
-        let mut found = examples(&text_of(&format!("{folder}/lib.rs")), &source);
+        let mut found = examples(&read_repository_file(&format!("{folder}/lib.rs")), &source);
         assert!(found.len() > 15, "{folder}: only {found:?}");
         found.retain(|_, has_example| !*has_example);
         assert!(found.is_empty(), "{folder}: no example: {found:?}");

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use sluice::client::{AcquireError, CancellationToken, Client, LeaseState, Loss, TryAcquireError};
 
-use super::{SOON, Stage};
+use super::{Backend, SOON};
 
-pub(crate) async fn slots_are_held_until_they_are_released(stage: &impl Stage) {
+pub(crate) async fn slots_are_held_until_they_are_released(stage: &impl Backend) {
     stage.limit("gpu", 3).await;
     stage.limit("db", 1).await;
     stage.lock("deploy").await;
@@ -33,7 +33,7 @@ pub(crate) async fn slots_are_held_until_they_are_released(stage: &impl Stage) {
     stage.empty("db").await;
 }
 
-pub(crate) async fn dropping_slots_releases_them(stage: &impl Stage) {
+pub(crate) async fn dropping_slots_releases_them(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     for _ in 0..3 {
@@ -43,7 +43,7 @@ pub(crate) async fn dropping_slots_releases_them(stage: &impl Stage) {
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn a_request_for_no_limit_needs_no_claim(stage: &impl Stage) {
+pub(crate) async fn a_request_for_no_limit_needs_no_claim(stage: &impl Backend) {
     let client = stage.client().await;
     let none: [&str; 0] = [];
     let slots = client.concurrency(none).occupy(3).acquire().await.unwrap();
@@ -52,7 +52,7 @@ pub(crate) async fn a_request_for_no_limit_needs_no_claim(stage: &impl Stage) {
     slots.release().await.unwrap();
 }
 
-pub(crate) async fn the_first_waiting_request_is_granted_first(stage: &impl Stage) {
+pub(crate) async fn the_first_waiting_request_is_granted_first(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let first = client.concurrency("gpu").acquire().await.unwrap();
@@ -71,7 +71,7 @@ pub(crate) async fn the_first_waiting_request_is_granted_first(stage: &impl Stag
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn every_grant_has_a_higher_token(stage: &impl Stage) {
+pub(crate) async fn every_grant_has_a_higher_token(stage: &impl Backend) {
     stage.limit("gpu", 2).await;
     let client = stage.client().await;
     let mut last = 0;
@@ -85,7 +85,7 @@ pub(crate) async fn every_grant_has_a_higher_token(stage: &impl Stage) {
     }
 }
 
-pub(crate) async fn a_timeout_names_the_holders(stage: &impl Stage) {
+pub(crate) async fn a_timeout_names_the_holders(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let held = client.concurrency("gpu").holder("run 7 of it");
@@ -105,7 +105,7 @@ pub(crate) async fn a_timeout_names_the_holders(stage: &impl Stage) {
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn try_acquire_does_not_wait(stage: &impl Stage) {
+pub(crate) async fn try_acquire_does_not_wait(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let held = client.concurrency("gpu").try_acquire().await.unwrap();
@@ -124,7 +124,7 @@ pub(crate) async fn try_acquire_does_not_wait(stage: &impl Stage) {
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn a_missing_limit_is_an_error_or_is_created(stage: &impl Stage) {
+pub(crate) async fn a_missing_limit_is_an_error_or_is_created(stage: &impl Backend) {
     let client = stage.client().await;
     let error = client.concurrency("none").acquire().await.unwrap_err();
     assert!(matches!(error, AcquireError::Missing { .. }), "{error:?}");
@@ -141,7 +141,7 @@ pub(crate) async fn a_missing_limit_is_an_error_or_is_created(stage: &impl Stage
     stage.empty("none").await;
 }
 
-pub(crate) async fn a_request_that_can_never_fit_is_denied(stage: &impl Stage) {
+pub(crate) async fn a_request_that_can_never_fit_is_denied(stage: &impl Backend) {
     stage.limit("gpu", 2).await;
     let client = stage.client().await;
     let error = client.request().slots("gpu", 3).acquire().await;
@@ -153,7 +153,7 @@ pub(crate) async fn a_request_that_can_never_fit_is_denied(stage: &impl Stage) {
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn a_lock_can_be_shared(stage: &impl Stage) {
+pub(crate) async fn a_lock_can_be_shared(stage: &impl Backend) {
     stage.lock("schema").await;
     let client = stage.client().await;
     let one = client.request().lock_shared("schema").acquire().await;
@@ -174,7 +174,7 @@ pub(crate) async fn a_lock_can_be_shared(stage: &impl Stage) {
     alone.release().await.unwrap();
 }
 
-pub(crate) async fn each_worker_has_its_own_limit(stage: &impl Stage) {
+pub(crate) async fn each_worker_has_its_own_limit(stage: &impl Backend) {
     stage.limit("gpu:w1", 1).await;
     stage.limit("gpu:w2", 1).await;
     let client = stage.client().await;
@@ -185,7 +185,7 @@ pub(crate) async fn each_worker_has_its_own_limit(stage: &impl Stage) {
     assert_eq!(two.tokens()[0].key, "gpu:w2");
 }
 
-pub(crate) async fn a_family_serves_many_workers(stage: &impl Stage) {
+pub(crate) async fn a_family_serves_many_workers(stage: &impl Backend) {
     stage.family("disk", 1).await;
     let client = stage.client().await;
     let of = |worker: &str| {
@@ -204,7 +204,7 @@ pub(crate) async fn a_family_serves_many_workers(stage: &impl Stage) {
     two.release().await.unwrap();
 }
 
-pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Stage) {
+pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Backend) {
     stage.limit("gpu", 2).await;
     let client = stage.client().await;
     let request = |client: &Client| client.concurrency("gpu").id("task-7").timeout(SOON);
@@ -240,7 +240,7 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Stage)
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn dropping_a_waiting_request_withdraws_it(stage: &impl Stage) {
+pub(crate) async fn dropping_a_waiting_request_withdraws_it(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
@@ -252,7 +252,7 @@ pub(crate) async fn dropping_a_waiting_request_withdraws_it(stage: &impl Stage) 
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn cancelling_ends_a_waiting_request(stage: &impl Stage) {
+pub(crate) async fn cancelling_ends_a_waiting_request(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let cancel = CancellationToken::new();

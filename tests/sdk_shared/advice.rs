@@ -2,9 +2,9 @@
 
 use sluice::client::Advice;
 
-use super::Stage;
+use super::Backend;
 
-pub(crate) async fn advice_follows_from_the_cause(stage: &impl Stage) {
+pub(crate) async fn advice_follows_from_the_cause(stage: &impl Backend) {
     stage.limit("warehouse", 2).await;
     stage.family("disk", 1).await;
     stage.lock("nightly").await;

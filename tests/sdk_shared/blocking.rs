@@ -7,7 +7,7 @@ use std::time::Duration;
 use sluice::client::{AcquireError, Client, RunError, TryAcquireError, Wait as _};
 use sluice_bridge::{CallError, Job, Portal, Waiter, call, io_thread};
 
-use super::{SOON, Stage};
+use super::{Backend, SOON};
 
 /// Runs blocking code on a thread without a runtime.
 pub(crate) async fn off_runtime<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> T {
@@ -37,7 +37,7 @@ fn use_it(client: &Client) {
     drop(request().acquire().wait().unwrap());
 }
 
-pub(crate) async fn blocking_code_acquires_within_a_runtime(stage: &impl Stage) {
+pub(crate) async fn blocking_code_acquires_within_a_runtime(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     // This is the only thread of its runtime, and it blocks.
     let client = stage.client().await;
@@ -45,7 +45,7 @@ pub(crate) async fn blocking_code_acquires_within_a_runtime(stage: &impl Stage) 
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn blocking_code_acquires_without_a_runtime(stage: &impl Stage) {
+pub(crate) async fn blocking_code_acquires_without_a_runtime(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let builder = stage.builder();
     off_runtime(move || {
@@ -61,7 +61,7 @@ pub(crate) async fn blocking_code_acquires_without_a_runtime(stage: &impl Stage)
     .await;
 }
 
-pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(stage: &impl Stage) {
+pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     off_runtime(move || {
@@ -97,7 +97,7 @@ pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(stage: &impl 
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn callbacks_run_on_the_thread_that_waits(stage: &impl Stage) {
+pub(crate) async fn callbacks_run_on_the_thread_that_waits(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     off_runtime(move || {
@@ -163,7 +163,7 @@ impl Overlap {
     }
 }
 
-pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(stage: &impl Stage) {
+pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(stage: &impl Backend) {
     stage.limit("gpu", 3).await;
     let client = stage.client().await;
     let overlap = Arc::new(Overlap::default());
@@ -190,7 +190,7 @@ pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(stage: &imp
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn an_async_guard_may_be_dropped_anywhere(stage: &impl Stage) {
+pub(crate) async fn an_async_guard_may_be_dropped_anywhere(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let held = client.concurrency("gpu").acquire().await.unwrap();

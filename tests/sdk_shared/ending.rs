@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use sluice::client::{AcquireError, Event, EventKind, LeaseState, Loss, ReleaseError, RunError};
 
-use super::{SOON, Stage, Told};
+use super::{Backend, EventLog, SOON};
 
-pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Stage) {
+pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
-    let told = Told::default();
+    let told = EventLog::default();
     let builder = stage.builder().on_event(told.listener());
     let client = builder.connect().await.unwrap();
     let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
@@ -39,7 +39,7 @@ pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Stag
     assert!(told.all().iter().any(lost), "{:?}", told.all());
 }
 
-pub(crate) async fn detached_slots_are_resumed_only_once(stage: &impl Stage) {
+pub(crate) async fn detached_slots_are_resumed_only_once(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let (here, there) = (stage.client().await, stage.client().await);
     let shared = here.concurrency("gpu").acquire().await.unwrap();
@@ -63,7 +63,7 @@ pub(crate) async fn detached_slots_are_resumed_only_once(stage: &impl Stage) {
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn slots_are_released_after_a_body_has_run(stage: &impl Stage) {
+pub(crate) async fn slots_are_released_after_a_body_has_run(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let request = || client.concurrency("gpu").timeout(SOON);
@@ -94,7 +94,7 @@ impl Drop for Flag {
     }
 }
 
-pub(crate) async fn a_body_is_cancelled_when_its_slots_are_lost(stage: &impl Stage) {
+pub(crate) async fn a_body_is_cancelled_when_its_slots_are_lost(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let client = stage.client().await;
     let cancelled = Arc::new(AtomicBool::new(false));
@@ -114,7 +114,7 @@ pub(crate) async fn a_body_is_cancelled_when_its_slots_are_lost(stage: &impl Sta
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn a_scope_releases_all_its_slots(stage: &impl Stage) {
+pub(crate) async fn a_scope_releases_all_its_slots(stage: &impl Backend) {
     stage.limit("gpu", 3).await;
     let client = stage.client().await;
     let kept = client
@@ -132,7 +132,7 @@ pub(crate) async fn a_scope_releases_all_its_slots(stage: &impl Stage) {
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn closing_a_client_ends_its_waiting_requests(stage: &impl Stage) {
+pub(crate) async fn closing_a_client_ends_its_waiting_requests(stage: &impl Backend) {
     stage.limit("gpu", 1).await;
     let (client, other) = (stage.client().await, stage.client().await);
     let held = other.concurrency("gpu").acquire().await.unwrap();
@@ -147,7 +147,7 @@ pub(crate) async fn closing_a_client_ends_its_waiting_requests(stage: &impl Stag
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn closing_a_client_reports_slots_that_are_still_held(stage: &impl Stage) {
+pub(crate) async fn closing_a_client_reports_slots_that_are_still_held(stage: &impl Backend) {
     stage.limit("gpu", 2).await;
     let client = stage.client().await;
     let kept = client.concurrency("gpu").acquire().await.unwrap();

@@ -8,15 +8,15 @@ use sluice::api::{ClaimIfMissing, LockSpec};
 use sluice::client::{AcquireError, LockError, LockManager, OnDemandLock, Wait as _};
 
 use super::blocking::{Overlap, off_runtime};
-use super::{SOON, Stage};
+use super::{Backend, SOON};
 
 const AT_ONCE: Option<Duration> = Some(Duration::ZERO);
 
-async fn locks(stage: &impl Stage) -> Box<dyn LockManager> {
+async fn locks(stage: &impl Backend) -> Box<dyn LockManager> {
     Box::new(stage.client().await.lock_manager())
 }
 
-pub(crate) async fn eight_threads_never_share_a_lock(stage: &impl Stage) {
+pub(crate) async fn eight_threads_never_share_a_lock(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = stage.client().await.lock_manager();
     let overlap = Arc::new(Overlap::default());
@@ -43,7 +43,7 @@ pub(crate) async fn eight_threads_never_share_a_lock(stage: &impl Stage) {
     overlap.judge(1, 24);
 }
 
-pub(crate) async fn a_timeout_of_zero_tries_once(stage: &impl Stage) {
+pub(crate) async fn a_timeout_of_zero_tries_once(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = locks(stage).await;
     assert_eq!(locks.acquire("report", "a", AT_ONCE, None).await, Ok(true));
@@ -57,7 +57,7 @@ pub(crate) async fn a_timeout_of_zero_tries_once(stage: &impl Stage) {
     locks.release("report", "a").await.unwrap();
 }
 
-pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(stage: &impl Stage) {
+pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(stage: &impl Backend) {
     stage.lock("report").await;
     let client = stage.client().await;
     let locks = client.lock_manager();
@@ -81,7 +81,7 @@ pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(stage: &impl Stage) {
     assert_eq!(locks.is_locked("report").await, Ok(false));
 }
 
-pub(crate) async fn a_timeout_for_a_lock_is_no_error_and_acquires_nothing(stage: &impl Stage) {
+pub(crate) async fn a_timeout_for_a_lock_is_no_error_and_acquires_nothing(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = locks(stage).await;
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
@@ -98,7 +98,7 @@ pub(crate) async fn a_timeout_for_a_lock_is_no_error_and_acquires_nothing(stage:
     locks.release("report", "c").await.unwrap();
 }
 
-pub(crate) async fn a_release_after_the_hold_time_is_an_error(stage: &impl Stage) {
+pub(crate) async fn a_release_after_the_hold_time_is_an_error(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = locks(stage).await;
     let hold = Some(Duration::from_secs(1));
@@ -120,7 +120,7 @@ pub(crate) async fn a_release_after_the_hold_time_is_an_error(stage: &impl Stage
     locks.release("report", "b").await.unwrap();
 }
 
-pub(crate) async fn keys_with_dots_are_locks_of_their_own(stage: &impl Stage) {
+pub(crate) async fn keys_with_dots_are_locks_of_their_own(stage: &impl Backend) {
     for key in ["a.b", "a.c"] {
         stage.lock(key).await;
     }
@@ -138,7 +138,7 @@ pub(crate) async fn keys_with_dots_are_locks_of_their_own(stage: &impl Stage) {
     locks.release("a.c", "x").await.unwrap();
 }
 
-pub(crate) async fn blocking_code_releases_a_lock_of_async_code(stage: &impl Stage) {
+pub(crate) async fn blocking_code_releases_a_lock_of_async_code(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = stage.client().await.lock_manager();
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
@@ -153,7 +153,7 @@ pub(crate) async fn blocking_code_releases_a_lock_of_async_code(stage: &impl Sta
     assert_eq!(locks.is_locked("report").await, Ok(false));
 }
 
-pub(crate) async fn only_the_holder_can_release_a_lock(stage: &impl Stage) {
+pub(crate) async fn only_the_holder_can_release_a_lock(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = locks(stage).await;
     let nobody = locks.release("report", "a").await.unwrap_err();
@@ -175,7 +175,7 @@ pub(crate) async fn only_the_holder_can_release_a_lock(stage: &impl Stage) {
     locks.release("report", "a").await.unwrap();
 }
 
-pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(stage: &impl Stage) {
+pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(stage: &impl Backend) {
     stage.lock("report").await;
     let (here, there) = (locks(stage).await, locks(stage).await);
     let hold = Some(Duration::from_secs(2));
@@ -195,7 +195,7 @@ pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(stage: &impl
     assert_eq!(here.is_lock_holder("report", "a").await, Ok(false));
 }
 
-pub(crate) async fn a_released_lock_goes_to_the_waiting_request(stage: &impl Stage) {
+pub(crate) async fn a_released_lock_goes_to_the_waiting_request(stage: &impl Backend) {
     stage.lock("report").await;
     let locks = stage.client().await.lock_manager();
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
@@ -210,7 +210,7 @@ pub(crate) async fn a_released_lock_goes_to_the_waiting_request(stage: &impl Sta
     drop(client.request().lock("report").try_acquire().await.unwrap());
 }
 
-pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Stage) {
+pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Backend) {
     let locks = stage.client().await.lock_manager();
     let missing = locks.acquire("report", "a", AT_ONCE, None).await;
     assert!(
@@ -240,7 +240,7 @@ pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Stage
     }
 }
 
-pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(stage: &impl Stage) {
+pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(stage: &impl Backend) {
     let (one, other) = (stage.client().await, stage.client().await);
     let mut held = Vec::new();
     for branch in ["main", "feature/login", "feature/ABC_12", "feature/abc-12"] {

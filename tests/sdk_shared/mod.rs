@@ -1,4 +1,4 @@
-//! SDK tests that are generic over a [`Stage`], so that they run both in-process
+//! SDK tests that are generic over a [`Backend`], so that they run both in-process
 //! (`tests/embedded.rs`) and against a real control plane (`tests/it/sdk/shared.rs`).
 
 mod acquiring;
@@ -28,9 +28,9 @@ pub(crate) const SOON: Duration = Duration::from_secs(30);
 
 /// Collects the events of a client.
 #[derive(Clone, Default)]
-pub(crate) struct Told(Arc<Mutex<Vec<Event>>>);
+pub(crate) struct EventLog(Arc<Mutex<Vec<Event>>>);
 
-impl Told {
+impl EventLog {
     /// A listener that stores all events.
     pub(crate) fn listener(&self) -> impl Fn(&Event) + Send + Sync + 'static {
         let all = Arc::clone(&self.0);
@@ -44,7 +44,7 @@ impl Told {
 }
 
 /// A place with limits and locks, where the test bodies run.
-pub(crate) trait Stage: Sized {
+pub(crate) trait Backend: Sized {
     /// Creates a limit, ready to grant.
     async fn limit(&self, key: &str, slots: i32);
     /// Creates a limit of which one slot comes back every `per_seconds` seconds, ready to grant.

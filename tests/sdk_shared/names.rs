@@ -6,7 +6,7 @@ use sluice::api::limit::PerWorker;
 use sluice::api::{ClaimIfMissing, ConcurrencyLimitSpec};
 use sluice::client::{AcquireError, Client, LimitTemplate, Loss, NameError, Request, Slots};
 
-use super::{SOON, Stage};
+use super::{Backend, SOON};
 
 fn staging() -> ConcurrencyLimitSpec {
     ConcurrencyLimitSpec::with_names(["amber", "birch"])
@@ -32,7 +32,7 @@ async fn use_once(client: &Client) -> String {
     name
 }
 
-pub(crate) async fn a_name_belongs_to_one_holder_until_it_is_released(stage: &impl Stage) {
+pub(crate) async fn a_name_belongs_to_one_holder_until_it_is_released(stage: &impl Backend) {
     stage.limit_from("staging", &staging()).await;
     let (here, there) = (stage.client().await, stage.client().await);
     let first = acquire(here.concurrency("staging").own_claim()).await;
@@ -59,7 +59,7 @@ pub(crate) async fn a_name_belongs_to_one_holder_until_it_is_released(stage: &im
     stage.empty("staging").await;
 }
 
-pub(crate) async fn names_are_found_by_key_or_first_segment(stage: &impl Stage) {
+pub(crate) async fn names_are_found_by_key_or_first_segment(stage: &impl Backend) {
     let family = ConcurrencyLimitSpec {
         per_worker: Some(PerWorker::default()),
         ..ConcurrencyLimitSpec::with_names(["0..3"])
@@ -95,7 +95,7 @@ pub(crate) async fn names_are_found_by_key_or_first_segment(stage: &impl Stage) 
     stage.empty("gpu:b").await;
 }
 
-pub(crate) async fn a_template_creates_a_named_limit(stage: &impl Stage) {
+pub(crate) async fn a_template_creates_a_named_limit(stage: &impl Backend) {
     let client = stage.client().await;
     let request = |names: [&str; 2]| {
         let request = client.concurrency("staging").occupy(2);
@@ -112,7 +112,7 @@ pub(crate) async fn a_template_creates_a_named_limit(stage: &impl Stage) {
     stage.empty("staging").await;
 }
 
-pub(crate) async fn a_loop_stops_using_a_paused_or_retired_name(stage: &impl Stage) {
+pub(crate) async fn a_loop_stops_using_a_paused_or_retired_name(stage: &impl Backend) {
     stage.limit_from("staging", &with_paused(&["birch"])).await;
     let client = stage.client().await;
     let retired = ConcurrencyLimitSpec {
@@ -139,7 +139,7 @@ pub(crate) async fn a_loop_stops_using_a_paused_or_retired_name(stage: &impl Sta
     stage.empty("staging").await;
 }
 
-pub(crate) async fn a_wait_for_paused_names_reports_them(stage: &impl Stage) {
+pub(crate) async fn a_wait_for_paused_names_reports_them(stage: &impl Backend) {
     stage.limit_from("staging", &staging()).await;
     let client = stage.client().await;
     let both = || client.concurrency("staging").occupy(2).own_claim();

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use sluice::api::claim::ClaimIfMissing;
 use sluice::client::{AcquireError, CancellationToken, TryAcquireError, Wait as _};
 
-use super::{SOON, Stage};
+use super::{Backend, SOON};
 
 /// The seconds until a slot comes back: longer than any test runs.
 const NEVER: i32 = 3_600;
 
-pub(crate) async fn slots_of_a_rate_limit_come_back(stage: &impl Stage) {
+pub(crate) async fn slots_of_a_rate_limit_come_back(stage: &impl Backend) {
     stage.rate("api", 2, 1).await;
     let client = stage.client().await;
     let begun = Instant::now();
@@ -26,7 +26,7 @@ pub(crate) async fn slots_of_a_rate_limit_come_back(stage: &impl Stage) {
     stage.empty("api").await;
 }
 
-pub(crate) async fn a_used_up_rate_limit_is_full(stage: &impl Stage) {
+pub(crate) async fn a_used_up_rate_limit_is_full(stage: &impl Backend) {
     stage.rate("api", 2, NEVER).await;
     let client = stage.client().await;
     client.rate_limit("api").occupy(2).acquire().await.unwrap();
@@ -53,7 +53,7 @@ pub(crate) async fn a_used_up_rate_limit_is_full(stage: &impl Stage) {
     stage.empty("api").await;
 }
 
-pub(crate) async fn a_rate_of_a_limit_without_decay_is_denied(stage: &impl Stage) {
+pub(crate) async fn a_rate_of_a_limit_without_decay_is_denied(stage: &impl Backend) {
     stage.limit("gpu", 2).await;
     stage.rate("api", 2, 1).await;
     let client = stage.client().await;
@@ -73,7 +73,7 @@ pub(crate) async fn a_rate_of_a_limit_without_decay_is_denied(stage: &impl Stage
     stage.empty("gpu").await;
 }
 
-pub(crate) async fn a_rate_of_a_missing_limit_fails_or_is_ignored(stage: &impl Stage) {
+pub(crate) async fn a_rate_of_a_missing_limit_fails_or_is_ignored(stage: &impl Backend) {
     let client = stage.client().await;
     let missing = client.rate_limit("none").acquire().await.unwrap_err();
     assert!(
@@ -87,7 +87,7 @@ pub(crate) async fn a_rate_of_a_missing_limit_fails_or_is_ignored(stage: &impl S
     assert!(matches!(none, AcquireError::Invalid(_)), "{none:?}");
 }
 
-pub(crate) async fn released_slots_of_a_rate_limit_come_back_with_time(stage: &impl Stage) {
+pub(crate) async fn released_slots_of_a_rate_limit_come_back_with_time(stage: &impl Backend) {
     stage.rate("api", 2, NEVER).await;
     let client = stage.client().await;
     let held = client.concurrency("api").occupy(2).acquire().await.unwrap();
@@ -102,7 +102,7 @@ pub(crate) async fn released_slots_of_a_rate_limit_come_back_with_time(stage: &i
     stage.empty("api").await;
 }
 
-pub(crate) async fn blocking_code_uses_rate_limits(stage: &impl Stage) {
+pub(crate) async fn blocking_code_uses_rate_limits(stage: &impl Backend) {
     stage.rate("api", 3, NEVER).await;
     let client = stage.client().await;
     let taken = tokio::task::spawn_blocking(move || {
@@ -115,7 +115,7 @@ pub(crate) async fn blocking_code_uses_rate_limits(stage: &impl Stage) {
     stage.empty("api").await;
 }
 
-pub(crate) async fn the_next_request_settles_what_was_spent(stage: &impl Stage) {
+pub(crate) async fn the_next_request_settles_what_was_spent(stage: &impl Backend) {
     stage.rate("llm", 10, NEVER).await;
     let client = stage.client().await;
     let take = |slots| client.rate_limit("llm").occupy(slots);
@@ -138,7 +138,7 @@ pub(crate) async fn the_next_request_settles_what_was_spent(stage: &impl Stage) 
     stage.empty("llm").await;
 }
 
-pub(crate) async fn more_than_a_limit_has_is_settled_by_several_requests(stage: &impl Stage) {
+pub(crate) async fn more_than_a_limit_has_is_settled_by_several_requests(stage: &impl Backend) {
     stage.rate("llm", 2, 1).await;
     let client = stage.client().await;
     client.spent("llm", 3);

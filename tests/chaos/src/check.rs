@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use sluice_checker::{
-    Assumptions, Belief, History, ObjectRef, Version, Violation, check, check_beliefs,
+    Assumptions, History, HolderInterval, ObjectRef, Version, Violation, check,
+    check_holder_intervals,
 };
 
 use crate::store::Segment;
@@ -22,15 +23,15 @@ const STORIES_TOLD: usize = 3;
 /// Judges all segments, including the last one. Each belief comes with the number of its segment.
 pub(crate) fn check_round(
     segments: &[&Segment],
-    beliefs: &[(usize, Belief)],
+    beliefs: &[(usize, HolderInterval)],
     assumptions: &Assumptions,
 ) -> Vec<String> {
     let mut findings = Vec::new();
     for (index, segment) in segments.iter().enumerate() {
         let mut violations = check(&segment.history, assumptions);
         let ours = beliefs.iter().filter(|(era, _)| *era == index);
-        let ours: Vec<Belief> = ours.map(|(_, belief)| belief.clone()).collect();
-        violations.extend(check_beliefs(&segment.history, &ours, assumptions));
+        let ours: Vec<HolderInterval> = ours.map(|(_, belief)| belief.clone()).collect();
+        violations.extend(check_holder_intervals(&segment.history, &ours, assumptions));
         if !violations.is_empty() {
             let told = told(&violations, &segment.history);
             findings.push(format!("segment {index} of the history: {told}"));

@@ -45,12 +45,12 @@ impl Fleet {
         namespace: &str,
         election: Election,
         tally: &Tally,
-        dice: &mut Rng,
+        rng: &mut Rng,
     ) -> Result<Self> {
         let mut members = Vec::new();
         for index in 1..=CONTROLLERS {
             let name = format!("controller-{index}");
-            let proxy = Proxy::start(plane, &name, tally.clone(), dice.fork()).await?;
+            let proxy = Proxy::start(plane, &name, tally.clone(), rng.fork()).await?;
             members.push(Mutex::new(Member {
                 log: plane.directory().join(format!("{name}.log")),
                 name,
@@ -152,7 +152,7 @@ impl Fleet {
                 let Ok(mut member) = member.try_lock() else {
                     continue;
                 };
-                let Some(status) = member.process.as_mut().and_then(Running::ended) else {
+                let Some(status) = member.process.as_mut().and_then(Running::exit_status) else {
                     continue;
                 };
                 let told = format!("{} ended by itself ({status})", member.name);

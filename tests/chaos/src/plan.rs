@@ -54,23 +54,23 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Draws the faults for a round of this many seconds.
-    pub(crate) fn draw(dice: &mut Rng, seconds: f64) -> Self {
+    pub(crate) fn draw(rng: &mut Rng, seconds: f64) -> Self {
         let mut blows = Vec::new();
-        for at in moments(dice, seconds, KILL_EVERY) {
-            let away = between(dice, 0.0, 2.0);
-            blows.push((at, dice.usize(..CONTROLLERS), Blow::Kill { away }));
+        for at in moments(rng, seconds, KILL_EVERY) {
+            let away = between(rng, 0.0, 2.0);
+            blows.push((at, rng.usize(..CONTROLLERS), Blow::Kill { away }));
         }
-        for at in moments(dice, seconds, STOP_EVERY) {
+        for at in moments(rng, seconds, STOP_EVERY) {
             let lease = LEASE_SECONDS as f64;
-            let time = between(dice, lease + 0.5, 2.5 * lease);
-            blows.push((at, dice.usize(..CONTROLLERS), Blow::Stop { time }));
+            let time = between(rng, lease + 0.5, 2.5 * lease);
+            blows.push((at, rng.usize(..CONTROLLERS), Blow::Stop { time }));
         }
-        for at in moments(dice, seconds, PARTITION_EVERY) {
-            let time = between(dice, 1.0, 8.0);
-            let silent = dice.bool();
+        for at in moments(rng, seconds, PARTITION_EVERY) {
+            let time = between(rng, 1.0, 8.0);
+            let silent = rng.bool();
             blows.push((
                 at,
-                dice.usize(..CONTROLLERS),
+                rng.usize(..CONTROLLERS),
                 Blow::Partition { time, silent },
             ));
         }
@@ -81,10 +81,10 @@ impl Plan {
             (COMPACTION_EVERY, Quake::Compaction),
             (RESTORE_EVERY, Quake::Restore),
         ] {
-            for at in moments(dice, seconds, every) {
+            for at in moments(rng, seconds, every) {
                 quakes.push((at, quake));
                 if quake == Quake::Restore {
-                    let age = between(dice, 3.0, 20.0);
+                    let age = between(rng, 3.0, 20.0);
                     quakes.push((at.saturating_sub(age), Quake::Backup));
                 }
             }
@@ -97,20 +97,20 @@ impl Plan {
 }
 
 /// One moment in each period. There is at least one period.
-fn moments(dice: &mut Rng, seconds: f64, every: f64) -> Vec<Duration> {
+fn moments(rng: &mut Rng, seconds: f64, every: f64) -> Vec<Duration> {
     let periods = (seconds / every).ceil().max(1.0);
     let period = seconds / periods;
     let mut begin = 0.0;
     let mut moments = Vec::new();
     while begin + period <= seconds + 0.001 {
-        moments.push(between(dice, begin + LEAD * period, begin + period));
+        moments.push(between(rng, begin + LEAD * period, begin + period));
         begin += period;
     }
     moments
 }
 
-fn between(dice: &mut Rng, least: f64, most: f64) -> Duration {
-    Duration::from_secs_f64(least + dice.f64() * (most - least))
+fn between(rng: &mut Rng, least: f64, most: f64) -> Duration {
+    Duration::from_secs_f64(least + rng.f64() * (most - least))
 }
 
 #[cfg(test)]

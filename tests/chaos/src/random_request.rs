@@ -15,43 +15,43 @@ pub(crate) struct RandomRequest {
 }
 
 impl RandomRequest {
-    pub(crate) fn draw(dice: &mut Rng, program: usize, session: &str) -> Self {
-        let missing = ["Wait", "Deny", "Ignore"].get(dice.usize(..3)).copied();
+    pub(crate) fn draw(rng: &mut Rng, program: usize, session: &str) -> Self {
+        let missing = ["Wait", "Deny", "Ignore"].get(rng.usize(..3)).copied();
         let mut spec = json!({
             "holder": format!("program {program}"), "user": "chaos", "session": session, "ifMissing": missing,
         });
-        let rate = dice.u32(..6) == 0;
+        let rate = rng.u32(..6) == 0;
         if rate {
             spec["kind"] = "RateLimit".into();
-            spec["slots"] = json!([{"limit": RATED, "slots": dice.u32(1..4)}]);
+            spec["slots"] = json!([{"limit": RATED, "slots": rng.u32(1..4)}]);
         } else {
-            spec["slots"] = slots(dice);
-            spec["locks"] = locks(dice);
+            spec["slots"] = slots(rng);
+            spec["locks"] = locks(rng);
             spec["leaseDurationSeconds"] = LEASE.as_secs().into();
-            if dice.u32(..12) == 0 {
-                spec["maxHoldSeconds"] = dice.u32(2..6).into();
+            if rng.u32(..12) == 0 {
+                spec["maxHoldSeconds"] = rng.u32(2..6).into();
             }
         }
-        if dice.u32(..6) == 0 {
-            spec["timeoutSeconds"] = dice.u32(..10).into();
+        if rng.u32(..6) == 0 {
+            spec["timeoutSeconds"] = rng.u32(..10).into();
         }
         Self { spec, rate }
     }
 }
 
-fn slots(dice: &mut Rng) -> Value {
+fn slots(rng: &mut Rng) -> Value {
     let mut slots = Vec::new();
-    if dice.u32(..5) < 3 {
-        slots.push(json!({"limit": TOOL, "slots": dice.u32(1..3)}));
+    if rng.u32(..5) < 3 {
+        slots.push(json!({"limit": TOOL, "slots": rng.u32(1..3)}));
     }
-    while slots.is_empty() || slots.len() < 2 && dice.u32(..4) == 0 {
-        slots.push(match dice.u32(..14) {
-            0..3 => json!({"limit": "gpu", "slots": dice.u32(1..3)}),
-            3..6 => json!({"limit": "db", "slots": dice.u32(1..3)}),
+    while slots.is_empty() || slots.len() < 2 && rng.u32(..4) == 0 {
+        slots.push(match rng.u32(..14) {
+            0..3 => json!({"limit": "gpu", "slots": rng.u32(1..3)}),
+            3..6 => json!({"limit": "db", "slots": rng.u32(1..3)}),
             6..8 => json!({"limit": "net"}),
             8 | 9 => json!({"limit": COMES_AND_GOES}),
-            10 => json!({"limit": FAMILY, "worker": format!("w{}", dice.u32(..3))}),
-            11 => json!({"limit": RATED, "slots": dice.u32(1..3)}),
+            10 => json!({"limit": FAMILY, "worker": format!("w{}", rng.u32(..3))}),
+            11 => json!({"limit": RATED, "slots": rng.u32(1..3)}),
             12 => json!({"limit": CALLS}),
             _ => json!({"limit": PROOF}),
         });
@@ -59,17 +59,17 @@ fn slots(dice: &mut Rng) -> Value {
     slots.into()
 }
 
-fn locks(dice: &mut Rng) -> Value {
-    if dice.u32(..6) > 0 {
+fn locks(rng: &mut Rng) -> Value {
+    if rng.u32(..6) > 0 {
         return json!([]);
     }
-    let (lock, is_exclusive) = lock(dice);
+    let (lock, is_exclusive) = lock(rng);
     let mode = if is_exclusive { "Exclusive" } else { "Shared" };
     json!([{"lock": lock, "mode": mode}])
 }
 
 /// A random lock, and whether it is wanted exclusively.
-pub(crate) fn lock(dice: &mut Rng) -> (&'static str, bool) {
-    let name = LOCKS.get(dice.usize(..LOCKS.len())).copied();
-    (name.unwrap_or("door"), dice.u32(..3) == 0)
+pub(crate) fn lock(rng: &mut Rng) -> (&'static str, bool) {
+    let name = LOCKS.get(rng.usize(..LOCKS.len())).copied();
+    (name.unwrap_or("door"), rng.u32(..3) == 0)
 }

@@ -19,7 +19,7 @@ use kube::ResourceExt as _;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 use sluice::api::SlotClaim;
-use sluice_checker::Belief;
+use sluice_checker::HolderInterval;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -47,19 +47,14 @@ const WAIT_MAX: Duration = Duration::from_secs(25);
 const RELEASE_FOR: Duration = Duration::from_secs(20);
 
 /// When programs believed to hold a claim, each time with its era.
-pub(crate) type Beliefs = Arc<Mutex<Vec<(usize, Belief)>>>;
+pub(crate) type Beliefs = Arc<Mutex<Vec<(usize, HolderInterval)>>>;
 
 /// Runs all programs until it is dropped. They send nothing while `world` is locked for writing.
-pub(crate) async fn live(
-    fixture: &Fixture,
-    dice: &mut Rng,
-    world: &RwLock<Era>,
-    beliefs: &Beliefs,
-) {
+pub(crate) async fn live(fixture: &Fixture, rng: &mut Rng, world: &RwLock<Era>, beliefs: &Beliefs) {
     let programs = (0..PROGRAMS).map(|number| {
         let mut program = Program {
             fixture: fixture.clone(),
-            dice: dice.fork(),
+            rng: rng.fork(),
             number,
             claims: 0,
             world,
@@ -77,7 +72,7 @@ pub(crate) async fn live(
 /// A program, which has one claim after another.
 struct Program<'a> {
     fixture: Fixture,
-    dice: Rng,
+    rng: Rng,
     number: usize,
     claims: usize,
     world: &'a RwLock<Era>,
@@ -130,7 +125,7 @@ enum Answer {
 impl Program<'_> {
     /// Creates a claim, waits for it, uses it and ends it.
     async fn once(&mut self) {
-        sleep(Duration::from_millis(self.dice.u64(50..1_500))).await;
+        sleep(Duration::from_millis(self.rng.u64(50..1_500))).await;
         let Some(mut held) = self.create().await else {
             return;
         };
@@ -144,12 +139,12 @@ impl Program<'_> {
         }
         if held.rate {
             // Some programs do not release the claim, and it is deleted after some time.
-            if self.dice.bool() {
+            if self.rng.bool() {
                 self.release(&held).await;
             }
             return;
         }
-        let fate = match self.dice.u8(..12) {
+        let fate = match self.rng.u8(..12) {
             0 => Fate::Dies,
             1 => Fate::Hangs,
             2 => Fate::IsDeleted,
@@ -157,7 +152,7 @@ impl Program<'_> {
         };
         let from = Instant::now();
         let until = self.hold(&mut held, fate).await;
-        let belief = Belief {
+        let belief = HolderInterval {
             claim: held.uid.clone(),
             from_micros: micros(from),
             until_micros: micros(until),
@@ -171,9 +166,9 @@ impl Program<'_> {
     async fn create(&mut self) -> Option<Held> {
         self.claims = self.claims.saturating_add(1);
         let name = format!("c{}-{}", self.number, self.claims);
-        let session = format!("s{:016x}", self.dice.u64(..));
+        let session = format!("s{:016x}", self.rng.u64(..));
         let resource = ApiResource::erase::<SlotClaim>(&());
-        let random_request = RandomRequest::draw(&mut self.dice, self.number, &session);
+        let random_request = RandomRequest::draw(&mut self.rng, self.number, &session);
         let claim = DynamicObject::new(&name, &resource).data(json!({"spec": random_request.spec}));
         let still = self.world.read().await;
         let created = Instant::now();
@@ -232,7 +227,7 @@ impl Program<'_> {
 
     /// Holds for a while. Returns until when the program believed to hold.
     async fn hold(&mut self, held: &mut Held, fate: Fate) -> Instant {
-        let work = Duration::from_millis(self.dice.u64(200..12_000));
+        let work = Duration::from_millis(self.rng.u64(200..12_000));
         let done = Instant::now() + work;
         let mut renew_at = Instant::now() + RENEW_EVERY;
         loop {
@@ -341,7 +336,12 @@ impl Program<'_> {
 }
 
 /// Records when a program believed to hold. If the store was restored in between, the belief ends at the restore.
-pub(crate) async fn note(beliefs: &Beliefs, world: &RwLock<Era>, era: usize, mut belief: Belief) {
+pub(crate) async fn note(
+    beliefs: &Beliefs,
+    world: &RwLock<Era>,
+    era: usize,
+    mut belief: HolderInterval,
+) {
     if let Some(end) = world.read().await.ends.get(era) {
         belief.until_micros = belief.until_micros.min(*end);
         if belief.from_micros >= *end {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use serde_json::json;
-use sluice_checker::{Assumptions, Belief};
+use sluice_checker::{Assumptions, HolderInterval};
 use sluice_testenv::{ControlPlane, Error, Options, Result};
 use tokio::sync::RwLock;
 use tokio::time::Instant;
@@ -128,12 +128,12 @@ impl fmt::Display for Report {
 /// # Errors
 /// When the harness fails; what Sluice does wrong is in the report's findings.
 pub async fn play(settings: &Settings) -> Result<Report> {
-    let mut dice = Rng::with_seed(settings.seed);
-    let plan = Plan::draw(&mut dice.fork(), settings.seconds);
+    let mut rng = Rng::with_seed(settings.seed);
+    let plan = Plan::draw(&mut rng.fork(), settings.seconds);
     // Nothing here needs the controller manager, and two cores are busy enough without it.
     let plane =
         Arc::new(ControlPlane::start(Options::default().without_controller_manager()).await?);
-    let report = on(&plane, settings, plan, dice).await;
+    let report = on(&plane, settings, plan, rng).await;
     match &report {
         Ok(report) if report.findings.is_empty() => {}
         Ok(report) => {
@@ -150,7 +150,7 @@ async fn on(
     plane: &Arc<ControlPlane>,
     settings: &Settings,
     plan: Plan,
-    mut dice: Rng,
+    mut rng: Rng,
 ) -> Result<Report> {
     let tally = Tally::new(plane.directory())?;
     let fixture = Fixture {
@@ -169,7 +169,7 @@ async fn on(
         &fixture.namespace,
         *election,
         &tally,
-        &mut dice,
+        &mut rng,
     )
     .await?;
     let fleet = Arc::new(fleet);
@@ -179,12 +179,12 @@ async fn on(
     let assumptions = Assumptions::none()
         .written_by_hand(by_hand)
         .watch_gaps()
-        .ended_claims_kept(ENDED_CLAIMS_SECONDS);
+        .finished_claims_retained(ENDED_CLAIMS_SECONDS);
     let beliefs = Beliefs::default();
 
     let supervised = async {
         chaos(
-            settings, plan, &fleet, &mut store, &fixture, &mut dice, &beliefs, &tally,
+            settings, plan, &fleet, &mut store, &fixture, &mut rng, &beliefs, &tally,
         )
         .await?;
         fleet.heal().await?;
@@ -233,7 +233,7 @@ async fn on(
 }
 
 /// The number of different claims that programs believed to hold.
-fn claims_of(believed: &[(usize, Belief)]) -> usize {
+fn claims_of(believed: &[(usize, HolderInterval)]) -> usize {
     let claims = believed.iter().map(|(era, belief)| (era, &belief.claim));
     claims.collect::<HashSet<_>>().len()
 }
@@ -269,17 +269,17 @@ async fn chaos(
     fleet: &Arc<Fleet>,
     store: &mut Store,
     fixture: &Fixture,
-    dice: &mut Rng,
+    rng: &mut Rng,
     beliefs: &Beliefs,
     tally: &Tally,
 ) -> Result<()> {
     let world = RwLock::new(Era::default());
     let begun = Instant::now();
     tally.note(&format!("seed {}: {plan:?}", settings.seed));
-    let users = Users::new(fixture.clone(), dice.fork());
-    let mut luck = dice.fork();
+    let users = Users::new(fixture.clone(), rng.fork());
+    let mut luck = rng.fork();
     let programs = raw_clients::live(fixture, &mut luck, &world, beliefs);
-    let mut fortune = dice.fork();
+    let mut fortune = rng.fork();
     let borrowers = sdk_clients::live(fixture, &mut fortune, &world, beliefs);
     let blows = Arc::clone(fleet).suffer(begun, plan.blows);
     let quakes = store.suffer(begun, plan.quakes, fleet, &world);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use futures::future::join_all;
 use sluice::client::Client;
-use sluice_checker::Belief;
+use sluice_checker::HolderInterval;
 use tokio::sync::RwLock;
 use tokio::time::{sleep, timeout};
 
@@ -28,12 +28,7 @@ const TASKS: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Runs all programs until it is dropped.
-pub(crate) async fn live(
-    fixture: &Fixture,
-    dice: &mut Rng,
-    world: &RwLock<Era>,
-    beliefs: &Beliefs,
-) {
+pub(crate) async fn live(fixture: &Fixture, rng: &mut Rng, world: &RwLock<Era>, beliefs: &Beliefs) {
     let programs: Vec<Program<'_>> = (0..PROGRAMS)
         .map(|number| Program {
             fixture,
@@ -44,10 +39,10 @@ pub(crate) async fn live(
         })
         .collect();
     let tasks = programs.iter().flat_map(|program| {
-        let dice: Vec<Rng> = (0..TASKS).map(|_| dice.fork()).collect();
-        dice.into_iter().map(move |mut dice| async move {
+        let rng: Vec<Rng> = (0..TASKS).map(|_| rng.fork()).collect();
+        rng.into_iter().map(move |mut rng| async move {
             loop {
-                program.once(&mut dice).await;
+                program.once(&mut rng).await;
             }
         })
     });
@@ -66,8 +61,8 @@ struct Program<'a> {
 
 impl Program<'_> {
     /// Acquires a slot, uses it and releases it.
-    async fn once(&self, dice: &mut Rng) {
-        sleep(Duration::from_millis(dice.u64(..20))).await;
+    async fn once(&self, rng: &mut Rng) {
+        sleep(Duration::from_millis(rng.u64(..20))).await;
         let era = self.world.read().await.number;
         let Some(client) = self.client_of(era) else {
             return;
@@ -75,12 +70,12 @@ impl Program<'_> {
         let acquired = client.concurrency(CALLS).timeout(WAIT_MAX).acquire().await;
         let Ok(slots) = acquired else { return };
         let from_micros = wall_micros();
-        let work = Duration::from_millis(dice.u64(5..150));
+        let work = Duration::from_millis(rng.u64(5..150));
         // The task stops immediately when it learns that its slot is lost.
         let _ = timeout(work, slots.lost()).await;
         let until_micros = wall_micros();
         if let Some(claim) = slots.uid() {
-            let belief = Belief {
+            let belief = HolderInterval {
                 claim,
                 from_micros,
                 until_micros,

@@ -38,16 +38,16 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// All users.
 pub(crate) struct Users {
     fixture: Fixture,
-    dice: Rng,
+    rng: Rng,
     created: usize,
     live: Vec<String>,
 }
 
 impl Users {
-    pub(crate) fn new(fixture: Fixture, dice: Rng) -> Self {
+    pub(crate) fn new(fixture: Fixture, rng: Rng) -> Self {
         Self {
             fixture,
-            dice,
+            rng,
             created: 0,
             live: Vec::new(),
         }
@@ -89,31 +89,31 @@ impl Users {
     async fn create(&mut self) -> Result<()> {
         self.created = self.created.saturating_add(1);
         let name = format!("p{}", self.created);
-        let dice = &mut self.dice;
-        let random_request = Asked::draw(dice);
+        let rng = &mut self.rng;
+        let random_request = Asked::draw(rng);
         let mut annotations = json!({
             (names::SLOTS): random_request.slots,
-            (RUN_FOR): format!("{}ms", dice.u32(50..1_000)),
-            (EXIT_CODE): if dice.bool() { "0" } else { "1" },
+            (RUN_FOR): format!("{}ms", rng.u32(50..1_000)),
+            (EXIT_CODE): if rng.bool() { "0" } else { "1" },
         });
         let mut optional = |one_in: u32, name: &str, value: String| {
-            if dice.u32(..one_in) == 0 {
+            if rng.u32(..one_in) == 0 {
                 annotations[name] = value.into();
             }
         };
         optional(4, names::IF_MISSING, "Ignore".to_owned());
         optional(5, STOP_AFTER, "700ms".to_owned());
         optional(10, names::TIMEOUT, "20s".to_owned());
-        if dice.u32(..3) == 0 {
-            annotations[names::LOCKS] = lock(dice).into();
+        if rng.u32(..3) == 0 {
+            annotations[names::LOCKS] = lock(rng).into();
         }
         if let Some(rates) = random_request.rates {
             annotations[names::RATE_LIMITS] = rates.into();
         }
-        if annotations.get(names::TIMEOUT).is_some() && dice.bool() {
+        if annotations.get(names::TIMEOUT).is_some() && rng.bool() {
             annotations[names::ON_TIMEOUT] = "Fail".into();
         }
-        let labels = json!({(names::WORKER): format!("w{}", dice.u32(..3))});
+        let labels = json!({(names::WORKER): format!("w{}", rng.u32(..3))});
         let pod = fixture::pod(&name, &annotations, &labels)?;
         let pods = self.fixture.pods();
         // Without an answer the pod may exist all the same. The next list shows it.
@@ -124,14 +124,14 @@ impl Users {
 
     /// A user changes or deletes a random pod or limit.
     async fn meddle(&mut self) {
-        let Some(pod) = self.dice.choice(&self.live).cloned() else {
+        let Some(pod) = self.rng.choice(&self.live).cloned() else {
             return;
         };
         let limit = LIMITS
-            .get(self.dice.usize(..LIMITS.len()))
+            .get(self.rng.usize(..LIMITS.len()))
             .copied()
             .unwrap_or("gpu");
-        match self.dice.u8(..24) {
+        match self.rng.u8(..24) {
             0 | 1 => self.delete(&pod, &DeleteParams::default()).await,
             2 => {
                 let force = DeleteParams::default().grace_period(0);
@@ -140,7 +140,7 @@ impl Users {
             3 => self.fail_like_pod_gc(&pod).await,
             4..=7 => self.edit(&pod).await,
             8 => {
-                let slots = self.dice.i32(1..=SLOTS_MAX);
+                let slots = self.rng.i32(1..=SLOTS_MAX);
                 self.edit_limit(limit, json!({"slots": slots})).await
             }
             9 => self.edit_limit(limit, json!({"mode": "Paused"})).await,
@@ -159,9 +159,8 @@ impl Users {
                 let _ = timeout(PATIENCE, self.fixture.create_limit(COMES_AND_GOES, spec)).await;
             }
             20 | 21 => {
-                let decay =
-                    json!({"slots": self.dice.u32(2..9), "perSeconds": self.dice.u32(1..3)});
-                let decay = if self.dice.u32(..4) == 0 {
+                let decay = json!({"slots": self.rng.u32(2..9), "perSeconds": self.rng.u32(1..3)});
+                let decay = if self.rng.u32(..4) == 0 {
                     Value::Null
                 } else {
                     decay
@@ -170,7 +169,7 @@ impl Users {
             }
             22 => {
                 let label =
-                    json!({"metadata": {"labels": {"touched": self.dice.u32(..).to_string()}}});
+                    json!({"metadata": {"labels": {"touched": self.rng.u32(..).to_string()}}});
                 self.patch_limit(limit, &label).await;
             }
             _ => self.pause_or_resume_name().await,
@@ -179,8 +178,8 @@ impl Users {
 
     /// Pauses or resumes one of two names. With all its slots, the limit still fits every request.
     async fn pause_or_resume_name(&mut self) {
-        let name = self.dice.u8(1..=2).to_string();
-        let reason = self.dice.bool().then_some("broken");
+        let name = self.rng.u8(1..=2).to_string();
+        let reason = self.rng.bool().then_some("broken");
         self.edit_limit(TOOL, json!({"pausedNames": {(name): reason}}))
             .await;
     }
@@ -211,7 +210,7 @@ impl Users {
         let (Some(attempt), true) = (attempt, is_gated(&found)) else {
             return;
         };
-        let random_request = Asked::draw(&mut self.dice);
+        let random_request = Asked::draw(&mut self.rng);
         let patch = json!({"metadata": {
             "resourceVersion": found.resource_version(),
             "annotations": {
@@ -281,23 +280,23 @@ struct Asked {
 }
 
 impl Asked {
-    fn draw(dice: &mut Rng) -> Self {
-        let slots = slots(dice);
-        let takes = dice.u32(..5) == 0 && !slots.contains(RATED);
-        let rates = takes.then(|| format!("{RATED}={}", dice.u32(1..4)));
+    fn draw(rng: &mut Rng) -> Self {
+        let slots = slots(rng);
+        let takes = rng.u32(..5) == 0 && !slots.contains(RATED);
+        let rates = takes.then(|| format!("{RATED}={}", rng.u32(1..4)));
         Self { slots, rates }
     }
 }
 
-fn slots(dice: &mut Rng) -> String {
+fn slots(rng: &mut Rng) -> String {
     let mut wishes = Vec::new();
-    for _ in 0..dice.usize(1..4) {
-        let random_request = match dice.u32(..14) {
+    for _ in 0..rng.usize(1..4) {
+        let random_request = match rng.u32(..14) {
             13 => RATED.to_owned(),
             12 => TOOL.to_owned(),
-            0..3 => format!("gpu={}", dice.u32(1..3)),
-            3..6 => format!("db={}", dice.u32(1..3)),
-            6..8 => format!("net={}", dice.u32(1..3)),
+            0..3 => format!("gpu={}", rng.u32(1..3)),
+            3..6 => format!("db={}", rng.u32(1..3)),
+            6..8 => format!("net={}", rng.u32(1..3)),
             8 | 9 => COMES_AND_GOES.to_owned(),
             10 => FAMILY.to_owned(),
             _ => PROOF.to_owned(),
@@ -307,8 +306,8 @@ fn slots(dice: &mut Rng) -> String {
     wishes.join(", ")
 }
 
-fn lock(dice: &mut Rng) -> String {
-    let (name, is_exclusive) = random_request::lock(dice);
+fn lock(rng: &mut Rng) -> String {
+    let (name, is_exclusive) = random_request::lock(rng);
     let mode = if is_exclusive { "exclusive" } else { "shared" };
     format!("{name}:{mode}")
 }

@@ -52,7 +52,7 @@ impl Assumptions {
 
     /// The controllers were told to keep ended claims for this long.
     #[must_use]
-    pub fn ended_claims_kept(mut self, seconds: i64) -> Self {
+    pub fn finished_claims_retained(mut self, seconds: i64) -> Self {
         self.ended_claims_seconds = Some(seconds);
         self
     }
@@ -111,7 +111,7 @@ impl Assumptions {
         self.gates_opened_from.is_some_and(|from| revision >= from)
     }
 
-    pub(super) fn excuse(&self, violation: &Violation) -> bool {
+    pub(super) fn exempt(&self, violation: &Violation) -> bool {
         self.by_hand.contains(&violation.revision)
             || self
                 .excepted

@@ -74,7 +74,7 @@ impl HistoryChecker {
     }
 
     /// From now on, proves nothing about this pod or claim. For example, a person forged what only controllers write.
-    pub fn excuse(&mut self, uid: &str) {
+    pub fn exempt(&mut self, uid: &str) {
         self.world.excused.insert(uid.to_owned());
     }
 
@@ -102,7 +102,7 @@ impl HistoryChecker {
         for (place, write) in objects {
             let change = self.world.write(place, write, Some(at_ms));
             if let Some(uid) = change.holder() {
-                self.excuse(uid);
+                self.exempt(uid);
             }
         }
     }
@@ -158,7 +158,7 @@ impl<'a> Report<'a> {
             revision: self.revision,
             message: message.into(),
         };
-        if self.violations.len() < VIOLATIONS_MAX && !self.assumptions.excuse(&violation) {
+        if self.violations.len() < VIOLATIONS_MAX && !self.assumptions.exempt(&violation) {
             self.violations.push(violation);
         }
     }

@@ -27,7 +27,7 @@ pub struct Claim {
     /// It lives as long as a pod, and needs no renewals.
     pub follows_pod: bool,
     /// It can stop waiting for another reason than a grant: a timeout, or a newer request.
-    pub may_give_up: bool,
+    pub has_timeout: bool,
     pub seq: i64,
     /// The end of a hold on the server's clock, in milliseconds since 1970. `None` if the claim is not a hold.
     pub until_ms: Option<i64>,
@@ -105,7 +105,7 @@ impl Claim {
             priority: spec["priority"].as_i64().unwrap_or(0).min(0),
             created: text(&metadata["creationTimestamp"]),
             follows_pod: spec["podRef"].is_object(),
-            may_give_up: !spec["timeoutSeconds"].is_null() || !spec["onlyLatest"].is_null(),
+            has_timeout: !spec["timeoutSeconds"].is_null() || !spec["onlyLatest"].is_null(),
             seq: spec["renew"]["seq"].as_i64().unwrap_or(0),
             until_ms: until_ms(spec),
             release: spec["release"] == true,

@@ -31,7 +31,7 @@ const HEARD_WITHIN_MICROS: i64 = 60 * SECOND_MICROS;
 
 /// A time span in which a holder believed that it held what its claim was granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Belief {
+pub struct HolderInterval {
     /// uid of the claim.
     pub claim: String,
     /// Its start, in microseconds since 1970.
@@ -62,9 +62,9 @@ struct Evidence {
 
 /// Judges what holders believed. To believe in a claim that was never granted breaks the invariant as well.
 #[must_use]
-pub fn check_beliefs(
+pub fn check_holder_intervals(
     history: &History,
-    beliefs: &[Belief],
+    beliefs: &[HolderInterval],
     assumptions: &Assumptions,
 ) -> Vec<Violation> {
     let mut report = Report::new(assumptions);
@@ -81,7 +81,7 @@ pub fn check_beliefs(
         let Some((name, leases)) = evidence.grants.get(&belief.claim) else {
             let place = ObjectRef::new(Kind::Claim, "", belief.claim.clone());
             let message = "its holder believed to hold, and it was never granted".to_owned();
-            report.add(Invariant::Belief, &place, message);
+            report.add(Invariant::HolderInterval, &place, message);
             continue;
         };
         for (place, amount) in leases {
@@ -97,7 +97,7 @@ pub fn check_beliefs(
     for (place, stretches) in &stretches {
         let slots = evidence.slots.get(place).map_or(&[][..], Vec::as_slice);
         for message in too_many(place, stretches, slots) {
-            report.add(Invariant::Belief, place, message);
+            report.add(Invariant::HolderInterval, place, message);
         }
     }
     report.violations
@@ -248,29 +248,29 @@ mod tests {
     use super::*;
     use crate::builder::{START_SECONDS, Script};
 
-    fn belief(script: &Script, claim: &str, from: i64, until: i64) -> Belief {
+    fn belief(script: &Script, claim: &str, from: i64, until: i64) -> HolderInterval {
         let micros = |seconds: i64| (START_SECONDS + seconds) * SECOND_MICROS;
-        Belief {
+        HolderInterval {
             claim: script.uid(claim),
             from_micros: micros(from),
             until_micros: micros(until),
         }
     }
 
-    fn found(script: &Script, beliefs: &[Belief]) -> Vec<String> {
-        let violations = check_beliefs(&script.history(), beliefs, &Assumptions::none());
+    fn found(script: &Script, beliefs: &[HolderInterval]) -> Vec<String> {
+        let violations = check_holder_intervals(&script.history(), beliefs, &Assumptions::none());
         violations.iter().map(ToString::to_string).collect()
     }
 
     #[track_caller]
-    fn is_found(script: &Script, beliefs: &[Belief], reason: &str) {
+    fn is_found(script: &Script, beliefs: &[HolderInterval], reason: &str) {
         let found = found(script, beliefs);
         let is_told = found.len() == 1 && found[0].contains(reason);
         assert!(is_told, "{found:?}");
     }
 
     /// One slot. `a` has it until its release after 20 s, and then `b` has it.
-    fn handoff() -> (Script, Belief, Belief) {
+    fn handoff() -> (Script, HolderInterval, HolderInterval) {
         let mut script = Script::from("at 1; limit gpu 1; claimant a gpu");
         let a = belief(&script, "a", 1, 20);
         script.play("at 20; give-back a; write gpu -a; at 21; claimant b gpu");

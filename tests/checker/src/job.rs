@@ -67,7 +67,7 @@ mod tests {
         let mut job = json!({
             "metadata": {"uid": "u", "annotations": {"sluice.dev/slots": "gpu=4"}}, "spec": {"suspend": true},
         });
-        assert!(read(&job).gated && read(&job).asks);
+        assert!(read(&job).gated && read(&job).has_request);
         assert_eq!(End::classify(&read(&job), true), End::Confirmed);
         job["spec"]["suspend"] = false.into();
         assert!(!read(&job).gated);
@@ -81,6 +81,6 @@ mod tests {
         assert_eq!(End::classify(&read(&job), false), End::Confirmed);
         let asks = json!({"sluice.dev/slots": "gpu"});
         job["spec"] = json!({"suspend": true, "template": {"metadata": {"annotations": asks}}});
-        assert!(!read(&job).gated && !read(&job).asks);
+        assert!(!read(&job).gated && !read(&job).has_request);
     }
 }

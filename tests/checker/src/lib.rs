@@ -1,7 +1,7 @@
 //! A black-box history checker that verifies Sluice's invariants from object versions alone.
 //!
 //! [`HistoryChecker`] checks writes incrementally, and [`check`] checks a whole [`History`].
-//! [`check_quiescent`] checks the final state of a run after faults have stopped. [`check_beliefs`]
+//! [`check_quiescent`] checks the final state of a run after faults have stopped. [`check_holder_intervals`]
 //! compares holders' logs with the history. [`History::transcript`] and [`History::summary`]
 //! produce human-readable output.
 //!
@@ -81,10 +81,10 @@ mod write;
 
 pub use assumptions::Assumptions;
 pub use checker::{HistoryChecker, check};
-pub use holder_logs::{Belief, check_beliefs};
+pub use holder_logs::{HolderInterval, check_holder_intervals};
 pub use intervals::LeaseInterval;
 pub use quiescence::check_quiescent;
-pub use scenario::{Held, Outcome, Scenario, Scene};
+pub use scenario::{Held, Outcome, Scenario, Step};
 pub use scope::Scope;
 pub use summary::{LimitSummary, Summary};
 pub use version::{History, Kind, ObjectRef, Version};

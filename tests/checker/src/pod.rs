@@ -33,14 +33,14 @@ pub struct Pod {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     /// Whether it asks for anything.
-    pub asks: bool,
+    pub has_request: bool,
     /// What it asks to hold, or which entry cannot be read.
     pub mentions: Result<Vec<Mention>, String>,
     /// What it takes for a rate, or which entry cannot be read.
     pub rates: Result<Vec<Mention>, String>,
     pub ignores_missing: bool,
     /// It can stop waiting for another reason than a grant: a timeout, or a newer request.
-    pub may_give_up: bool,
+    pub has_timeout: bool,
     /// `None` if it cannot be read.
     pub attempt: Option<Attempt>,
     /// The record of its grant, as written.
@@ -72,13 +72,13 @@ impl Pod {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             labels: strings(&metadata["labels"]),
-            asks: [SLOTS, LOCKS, RATES]
+            has_request: [SLOTS, LOCKS, RATES]
                 .iter()
                 .any(|key| annotation(key).is_some()),
             mentions: mentions(namespace, annotation(SLOTS), annotation(LOCKS)),
             rates: mentions(namespace, annotation(RATES), None),
             ignores_missing: annotation(IF_MISSING) == Some("Ignore"),
-            may_give_up: annotation(TIMEOUT).or(annotation(ONLY_LATEST)).is_some(),
+            has_timeout: annotation(TIMEOUT).or(annotation(ONLY_LATEST)).is_some(),
             attempt: Attempt::from_annotation(annotation(ATTEMPT)),
             record: granted.as_deref().map(|text| Record::read(text, namespace)),
             granted,

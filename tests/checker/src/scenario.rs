@@ -7,27 +7,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One file: scenes in the order in which they are played.
+/// One file: steps in the order in which they are played.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// Name of the file.
     pub name: String,
     /// Its blocks.
-    pub scenes: Vec<Scene>,
+    pub steps: Vec<Step>,
 }
 
 /// Commands, and the state of the cluster after all of them have had their effect.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct Step {
     /// Each command as a list of words.
     pub commands: Vec<Vec<String>>,
-    /// The state at the end of the scene.
+    /// The state at the end of the step.
     pub outcome: Outcome,
-    /// Reasons of what people are told during the scene.
-    pub told: BTreeSet<String>,
+    /// Reasons of what people are reasons during the step.
+    pub reasons: BTreeSet<String>,
 }
 
-/// The state of the cluster at the end of a scene.
+/// The state of the cluster at the end of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// Each limit and lock there is. The limit of a worker is called `family--worker`.
@@ -50,39 +50,35 @@ pub struct Held {
 impl Scenario {
     /// Reads a story; its transcript must be one that the core wrote.
     pub fn read(name: &str, text: &str) -> Self {
-        let mut scenes = Vec::new();
+        let mut steps = Vec::new();
         let mut outcome = Outcome::default();
         for block in blocks(text) {
             let commands: Vec<Vec<String>> = block.0.iter().map(|line| words(line)).collect();
             commands.iter().for_each(|command| outcome.expect(command));
             block.1.iter().for_each(|line| outcome.follow(line));
             outcome.end_deleted(&commands);
-            let told = block
+            let reasons = block
                 .1
                 .iter()
                 .filter_map(|line| line.strip_prefix("tells: "));
-            scenes.push(Scene {
+            steps.push(Step {
                 commands,
                 outcome: outcome.clone(),
-                told: told.filter_map(first_word).collect(),
+                reasons: reasons.filter_map(first_word).collect(),
             });
         }
         let name = name.to_owned();
-        Self { name, scenes }
+        Self { name, steps }
     }
 
     /// Whether any of these words is in a command.
     pub fn uses(&self, words: &[&str]) -> bool {
-        let mut used = self
-            .scenes
-            .iter()
-            .flat_map(|scene| &scene.commands)
-            .flatten();
+        let mut used = self.steps.iter().flat_map(|step| &step.commands).flatten();
         used.any(|word| words.contains(&word.as_str()))
     }
 }
 
-impl Scene {
+impl Step {
     /// Whether its commands only let time pass.
     pub fn only_waits(&self) -> bool {
         let mut verbs = self.commands.iter().filter_map(|command| command.first());
@@ -170,7 +166,7 @@ impl Outcome {
     }
 
     /// The transcript does not show when a person deletes something. What
-    /// the scene deleted and did not create again is gone at its end.
+    /// the step deleted and did not create again is gone at its end.
     fn end_deleted(&mut self, commands: &[Vec<String>]) {
         for (at, command) in commands.iter().enumerate() {
             let [verb, name] = &command[..] else { continue };

@@ -33,7 +33,7 @@ pub enum Invariant {
     /// 12: the phases of a claim go forwards, and no claim is taken away while its holder may still renew it.
     ClaimLife,
     /// 13: at no time do more holders believe that they hold than there are slots.
-    Belief,
+    HolderInterval,
     /// 14: a limit with decay grants no more in a time span than it may, and each used slot comes back once.
     Rate,
     /// 15: a limit gives nothing to a namespace that it does not serve.
@@ -59,7 +59,7 @@ impl Invariant {
         Self::Quiescence,
         Self::Epoch,
         Self::ClaimLife,
-        Self::Belief,
+        Self::HolderInterval,
         Self::Rate,
         Self::Isolation,
         Self::Names,
@@ -82,7 +82,7 @@ impl Invariant {
             Self::Quiescence => 10,
             Self::Epoch => 11,
             Self::ClaimLife => 12,
-            Self::Belief => 13,
+            Self::HolderInterval => 13,
             Self::Rate => 14,
             Self::Isolation => 15,
             Self::Names => 16,

@@ -110,7 +110,7 @@ fn rank<'a>(asker: &Asker<'a>) -> (std::cmp::Reverse<i64>, &'a str, &'a str) {
 /// The pod, if only a lack of room can keep it waiting.
 fn waiting_pod<'a>(world: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
     let waits = pod.gated
-        && pod.asks
+        && pod.has_request
         && !pod.other_gates
         && !pod.deleting
         && !pod.is_terminal()

@@ -5,10 +5,10 @@ use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, SlotClaim, names};
 
-use super::scenarios::Space;
+use super::scenarios::TestNamespace;
 
 /// Claims take turns with a pod, one is renewed, all are given back; one is denied, and its user deletes it.
-pub(super) async fn claims_come_and_go(space: &Space) {
+pub(super) async fn claims_come_and_go(space: &TestNamespace) {
     space.limit("cpu", 1).await;
     space.lock("disk").await;
     let both = json!({"slots": [{"limit": "cpu"}], "locks": [{"lock": "disk"}]});
@@ -48,14 +48,14 @@ pub(super) fn claim(name: &str, mut spec: Value) -> SlotClaim {
 }
 
 /// Creates one; the release's admission writes down who does.
-async fn create(space: &Space, name: &str, spec: Value) {
+async fn create(space: &TestNamespace, name: &str, spec: Value) {
     let claim = claim(name, spec);
     let made = space.claims().create(&PostParams::default(), &claim).await;
     assert_ne!(made.unwrap().spec.user, "");
 }
 
 /// Writes as its holder does, who tests its session.
-async fn write(space: &Space, name: &str, path: &str, value: Value) {
+async fn write(space: &TestNamespace, name: &str, path: &str, value: Value) {
     let operations = json!([
         {"op": "test", "path": "/spec/session", "value": name},
         {"op": "replace", "path": path, "value": value},

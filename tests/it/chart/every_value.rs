@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 
 use super::helm::{Helm, NAMESPACE, RELEASE, chart, documents};
 use super::render::{NEWEST, OLDEST};
-use crate::support::text_of;
+use crate::support::read_repository_file;
 
 /// Signs of a value that was formatted wrongly: nil, a wrong verb of printf, and a large number as a float.
 const GARBLED: [&str; 3] = ["<nil>", "%!", "e+07"];
@@ -30,7 +30,8 @@ struct Case {
 
 /// All cases, in batches whose paths do not overlap: the same input at the same depth.
 fn batches() -> Vec<Vec<Case>> {
-    let values: Value = serde_yaml::from_str(&text_of("charts/sluice/values.yaml")).unwrap();
+    let values: Value =
+        serde_yaml::from_str(&read_repository_file("charts/sluice/values.yaml")).unwrap();
     let mut batches = BTreeMap::<_, Vec<Case>>::new();
     let mut pending = vec![(String::new(), &values)];
     while let Some((prefix, section)) = pending.pop() {

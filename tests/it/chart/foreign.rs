@@ -5,11 +5,11 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::scenarios::Space;
+use super::scenarios::TestNamespace;
 
 /// A platform team gives a label to each pod and Job that lacks it, as Kyverno and Gatekeeper do by default also on updates. So
 /// it arrives with the controller's own writes.
-pub(super) async fn a_policy_labels_what_is_updated(space: &Space) {
+pub(super) async fn a_policy_labels_what_is_updated(space: &TestNamespace) {
     space.limit("gpu", 1).await;
     space.limit("jobs", 1).await;
     space.pod("first").ungated().slots("gpu").create().await;

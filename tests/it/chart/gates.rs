@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::helm::{Helm, REGISTRY, chart, documents, rendered};
 use super::render::{NEWEST, OLDEST, find};
 use crate::support::SLUICE;
-use crate::support::tools::{ended, words};
+use crate::support::tools::{run_to_exit, words};
 
 /// What gates pods in these objects: the version of the policies, the webhook, or nothing.
 fn gatekeeper(objects: &[Value]) -> &str {
@@ -175,7 +175,7 @@ async fn edits_are_answered_by_json_patches() {
 #[tokio::test]
 async fn the_controller_knows_every_policy() {
     let mut command = std::process::Command::new(&*SLUICE);
-    let (_, help, _) = ended(command.args(["controller", "--help"]));
+    let (_, help, _) = run_to_exit(command.args(["controller", "--help"]));
     for (policy, count) in [("enabled", 18), ("disabled", 13)] {
         let value = format!("admission.policy={policy:?}");
         let objects = rendered(NEWEST, &[&value]).await;

@@ -25,7 +25,7 @@ pub(crate) const CONTROLLER: &str = "system:serviceaccount:sluice-system:sluice"
 /// Where the image is: a value that the chart requires. No test pulls it.
 pub(crate) const REGISTRY: &str = r#"image.registry="registry.invalid""#;
 /// How long anything that is waited for may take, in seconds.
-const PATIENCE_SECONDS: u64 = 180;
+const TIMEOUT_SECONDS: u64 = 180;
 
 /// Helm, with a home of its own.
 pub(crate) struct Helm {
@@ -155,12 +155,12 @@ pub(crate) async fn eventually<T>(
     what: &str,
     mut condition: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(PATIENCE_SECONDS);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
     loop {
         match condition().await {
             Ok(value) => return value,
             Err(last) if tokio::time::Instant::now() > deadline => {
-                panic!("{what}: not within {PATIENCE_SECONDS} s; last: {last}")
+                panic!("{what}: not within {TIMEOUT_SECONDS} s; last: {last}")
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }

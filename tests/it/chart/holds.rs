@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use super::helm::RELEASE;
-use super::scenarios::Space;
+use super::scenarios::TestNamespace;
 
 /// Runs `sluice` with this kubeconfig. Returns its exit code and all of its output.
-async fn sluice(space: &Space, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
+async fn sluice(space: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
     let mut command = tokio::process::Command::from(space.sluice_here(line));
     let output = command
         .env("KUBECONFIG", kubeconfig)
@@ -19,7 +19,7 @@ async fn sluice(space: &Space, kubeconfig: &Path, line: &str) -> (Option<i32>, S
 }
 
 /// The two users are two logins of one role on EKS, where the session is part of the user name.
-pub(super) async fn a_hold_belongs_to_its_user(space: &Space) {
+pub(super) async fn a_hold_belongs_to_its_user(space: &TestNamespace) {
     space.limit("staging", 1).await;
     space.kubectl(&format!(
         "create rolebinding developers --clusterrole={RELEASE}-claimer --group=developers"

@@ -11,7 +11,7 @@ use sluice_testenv::{ControlPlane, Options};
 use super::helm::Helm;
 use super::stage::pods_are_gated;
 use crate::support::repository;
-use crate::support::tools::ended;
+use crate::support::tools::run_to_exit;
 
 /// For Kubernetes 1.36 and later.
 const NEWER: &str = "install.yaml";
@@ -45,7 +45,7 @@ async fn they_are_what_the_chart_installs() {
 fn apply(plane: &ControlPlane, file: &str) -> Result<(), String> {
     let path = repository().join(file).display().to_string();
     let mut apply = plane.kubectl(&["apply", "-f", &path]).unwrap();
-    let (code, _, complaint) = ended(&mut apply);
+    let (code, _, complaint) = run_to_exit(&mut apply);
     (code == Some(0)).then_some(()).ok_or(complaint)
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use sluice::client::{AcquireError, Client, ClientBuilder, Pod};
 
 use super::helm::RELEASE;
-use super::scenarios::Space;
+use super::scenarios::TestNamespace;
 
 /// How long a lease is: nothing here waits for its end.
 const LEASE: Duration = Duration::from_secs(600);
@@ -16,7 +16,7 @@ const LEASE: Duration = Duration::from_secs(600);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Two pods, and the programs in them.
-pub(super) async fn a_program_lives_as_long_as_its_pod(space: &Space) {
+pub(super) async fn a_program_lives_as_long_as_its_pod(space: &TestNamespace) {
     space.limit("card", 1).await;
     space
         .apply_json(json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
@@ -25,8 +25,8 @@ pub(super) async fn a_program_lives_as_long_as_its_pod(space: &Space) {
             "subjects": [{"kind": "ServiceAccount", "name": "default", "namespace": space.namespace()}]}))
         .await;
     let (one, other) = (
-        space.pod_of_program("one").await,
-        space.pod_of_program("other").await,
+        space.client_pod("one").await,
+        space.client_pod("other").await,
     );
     let inside = config_in(space, &one).await;
 
@@ -83,18 +83,18 @@ pub(super) async fn a_program_lives_as_long_as_its_pod(space: &Space) {
     space.end("other").await;
 }
 
-async fn client(space: &Space, config: Config, pod: &Pod) -> Client {
+async fn client(space: &TestNamespace, config: Config, pod: &Pod) -> Client {
     connect(space, Client::builder().config(config), pod).await
 }
 
-async fn connect(space: &Space, builder: ClientBuilder, pod: &Pod) -> Client {
+async fn connect(space: &TestNamespace, builder: ClientBuilder, pod: &Pod) -> Client {
     let builder = builder.pod(pod.clone());
     let builder = builder.namespace(space.namespace()).lease(LEASE);
     builder.connect().await.unwrap()
 }
 
 /// As a program in a pod has it: with a token that is bound to that pod.
-async fn config_in(space: &Space, pod: &Pod) -> Config {
+async fn config_in(space: &TestNamespace, pod: &Pod) -> Config {
     let pod = space.get(pod.name()).await;
     let config = space
         .plane()

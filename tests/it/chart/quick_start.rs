@@ -4,14 +4,14 @@
 //! Skips the setup that the test environment already provides (kind, Docker, Helm), and
 //! `sluice top`, which needs a terminal.
 
-use super::scenarios::Space;
+use super::scenarios::TestNamespace;
 use crate::support::{PodFacts as _, Shell, commands};
 
 /// The documents, in the order in which a new user reads them.
 const DOCUMENTS: [&str; 2] = ["README.md", "docs/quick-start.md"];
 
 /// Types all of it, and cleans up.
-pub(super) async fn is_typed(space: &Space) {
+pub(super) async fn is_typed(space: &TestNamespace) {
     let shell = Shell::open(space.plane(), space.namespace()).await;
     let typed: Vec<String> = DOCUMENTS.into_iter().flat_map(commands).collect();
     assert!(typed.len() > 8, "{typed:#?}");
@@ -24,7 +24,7 @@ pub(super) async fn is_typed(space: &Space) {
 }
 
 /// What the documents say of the moment after a command.
-async fn is_as_written(space: &Space, shell: &Shell, line: &str, printed: &str) {
+async fn is_as_written(space: &TestNamespace, shell: &Shell, line: &str, printed: &str) {
     let (running, waiting) = if line.starts_with("kubectl apply -f examples/job.yaml") {
         (3, 21)
     } else if line.contains("--replicas=8") {

@@ -60,7 +60,7 @@ impl Site {
 
     /// Makes an account that may do anything; gives its kubeconfig.
     async fn administrator(&self, name: &str) -> PathBuf {
-        let client = self.world.client();
+        let client = self.fixture.client();
         let account = json!({"metadata": {"name": name}});
         let account: ServiceAccount = serde_json::from_value(account).unwrap();
         let accounts = Api::namespaced(client.clone(), NAMESPACE);
@@ -77,7 +77,7 @@ impl Site {
             .create(&PostParams::default(), &binding)
             .await
             .unwrap();
-        let plane = self.world.plane();
+        let plane = self.fixture.plane();
         let kubeconfig = plane.kubeconfig_for_service_account(NAMESPACE, name);
         kubeconfig.await.unwrap()
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::helm::{Helm, REGISTRY, chart, rendered};
 use crate::support::tools::words;
-use crate::support::{repository, text_of};
+use crate::support::{read_repository_file, repository};
 
 /// A server that has the mutating policy.
 pub(super) const NEWEST: &str = "1.37.1";
@@ -299,7 +299,7 @@ async fn prometheus_finds_the_metrics_and_gets_alerts() {
     for object in [monitor, rule] {
         assert_eq!(object["metadata"]["labels"]["release"], "prometheus");
     }
-    let explained = text_of("docs/cli.md");
+    let explained = read_repository_file("docs/cli.md");
     let rules = rule["spec"]["groups"][0]["rules"].as_array().unwrap();
     for rule in rules {
         let explained_at = rule["annotations"]["runbook_url"].as_str().unwrap();

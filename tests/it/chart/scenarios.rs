@@ -19,10 +19,10 @@ use super::holds::a_hold_belongs_to_its_user;
 use super::programs::a_program_lives_as_long_as_its_pod;
 use super::quick_start;
 use super::site::LOST_NODE;
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
-/// One namespace of a world.
-pub(super) type Space = <World as Deref>::Target;
+/// One namespace of a fixture.
+pub(super) type TestNamespace = <Fixture as Deref>::Target;
 
 /// How many namespaces [`all`] takes, from the first one on.
 pub(super) const NAMESPACES: usize = 13;
@@ -31,25 +31,25 @@ pub(super) const NAMESPACES: usize = 13;
 const TOUCHERS: usize = 4;
 
 /// Every one of them. The audit log is that of the control plane.
-pub(super) async fn all(world: &World, audit: &Audit) {
+pub(super) async fn all(fixture: &Fixture, audit: &Audit) {
     tokio::join!(
-        a_job_queues(world.space(0)),
-        a_lock_goes_round(world.space(1)),
-        a_family_comes_and_goes(world.space(2)),
-        a_wait_ends_in_failure(world.space(3)),
-        a_lost_node_is_proof(world.space(4)),
-        an_operator_frees_a_slot(world.space(5)),
-        an_edit_starts_over(world.space(6)),
-        a_limit_is_touched_all_the_time(world.space(7), audit),
-        claims_come_and_go(world.space(8)),
-        a_program_lives_as_long_as_its_pod(world.space(9)),
-        quick_start::is_typed(world.space(10)),
-        a_policy_labels_what_is_updated(world.space(11)),
-        a_hold_belongs_to_its_user(world.space(12)),
+        a_job_queues(fixture.nth_namespace(0)),
+        a_lock_goes_round(fixture.nth_namespace(1)),
+        a_family_comes_and_goes(fixture.nth_namespace(2)),
+        a_wait_ends_in_failure(fixture.nth_namespace(3)),
+        a_lost_node_is_proof(fixture.nth_namespace(4)),
+        an_operator_frees_a_slot(fixture.nth_namespace(5)),
+        an_edit_starts_over(fixture.nth_namespace(6)),
+        a_limit_is_touched_all_the_time(fixture.nth_namespace(7), audit),
+        claims_come_and_go(fixture.nth_namespace(8)),
+        a_program_lives_as_long_as_its_pod(fixture.nth_namespace(9)),
+        quick_start::is_typed(fixture.nth_namespace(10)),
+        a_policy_labels_what_is_updated(fixture.nth_namespace(11)),
+        a_hold_belongs_to_its_user(fixture.nth_namespace(12)),
     );
 }
 
-async fn a_job_queues(space: &Space) {
+async fn a_job_queues(space: &TestNamespace) {
     space.limit("gpu", 2).await;
     let pod = space.pod("unused").ungated().slots("gpu").run_for("20ms");
     space.job("render", 6, pod).await;
@@ -64,7 +64,7 @@ async fn a_job_queues(space: &Space) {
 }
 
 /// It has no pod before it has all of its slots.
-async fn a_whole_job_waits(space: &Space) {
+async fn a_whole_job_waits(space: &TestNamespace) {
     space.pod("holder").ungated().slots("gpu").create().await;
     space.granted("holder").await;
     let pod = space.pod("unused").ungated().run_for("20ms");
@@ -86,7 +86,7 @@ async fn a_whole_job_waits(space: &Space) {
 }
 
 /// The second one is told why it waits.
-async fn a_lock_goes_round(space: &Space) {
+async fn a_lock_goes_round(space: &TestNamespace) {
     space.lock("door").await;
     let first = space.pod("first").ungated().locks("door").create().await;
     assert!(first.is_gated(), "{:?}", first.spec);
@@ -104,7 +104,7 @@ async fn a_lock_goes_round(space: &Space) {
 }
 
 /// A worker's limit is created, put right after a change by hand, and deleted.
-async fn a_family_comes_and_goes(space: &Space) {
+async fn a_family_comes_and_goes(space: &TestNamespace) {
     let family = json!({"slots": 1, "perWorker": {"idleSeconds": 1}});
     space.limit_with("tile", family).await;
     let pod = space.pod("a").ungated().worker("east");
@@ -126,7 +126,7 @@ async fn a_family_comes_and_goes(space: &Space) {
         .await;
 }
 
-async fn a_wait_ends_in_failure(space: &Space) {
+async fn a_wait_ends_in_failure(space: &TestNamespace) {
     space.limit("gpu", 1).await;
     space.pod("holder").ungated().slots("gpu").create().await;
     space.granted("holder").await;
@@ -139,7 +139,7 @@ async fn a_wait_ends_in_failure(space: &Space) {
 }
 
 /// `Confirmed`: what a node took with it counts until the node is known to be gone.
-async fn a_lost_node_is_proof(space: &Space) {
+async fn a_lost_node_is_proof(space: &TestNamespace) {
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
     space.granting("licence", spec).await;
     let pod = json!({"apiVersion": "v1", "kind": "Pod",
@@ -171,7 +171,7 @@ async fn a_lost_node_is_proof(space: &Space) {
         .await;
 }
 
-async fn an_operator_frees_a_slot(space: &Space) {
+async fn an_operator_frees_a_slot(space: &TestNamespace) {
     space.limit("gpu", 1).await;
     space.pod("stuck").ungated().slots("gpu").create().await;
     let stuck = space.granted("stuck").await;
@@ -185,7 +185,7 @@ async fn an_operator_frees_a_slot(space: &Space) {
 }
 
 /// The policy of attempts raises the attempt in the edit itself, and the controller goes on from there.
-async fn an_edit_starts_over(space: &Space) {
+async fn an_edit_starts_over(space: &TestNamespace) {
     space.limit("full", 0).await;
     space.limit("free", 1).await;
     space.pod("a").ungated().slots("full").create().await;
@@ -200,7 +200,7 @@ async fn an_edit_starts_over(space: &Space) {
 
 /// A limit and a lock whose labels change all the time give their slots all the same: where a conflict is no one writer's
 /// fault, the controller tests what matters and not the version, which takes a right of its own.
-async fn a_limit_is_touched_all_the_time(space: &Space, audit: &Audit) {
+async fn a_limit_is_touched_all_the_time(space: &TestNamespace, audit: &Audit) {
     space.limit("gpu", 1).await;
     space.lock("door").await;
     let wanted =

@@ -21,8 +21,8 @@ use super::scenarios;
 use super::site::{MANY_START, Site};
 use super::stage::{api, asking};
 use crate::cli::check::findings;
-use crate::support::tools::ended;
-use crate::support::{PodFacts as _, Space, World};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, PodFacts as _, TestNamespace};
 
 /// Namespaces of a site: one for each story, and one for what comes after.
 const NAMESPACES: usize = scenarios::NAMESPACES + 1;
@@ -35,14 +35,14 @@ const BETWEEN_COMERS: Duration = Duration::from_millis(50);
 #[ignore = "takes long: .ci/long runs it"]
 async fn cluster_wide() {
     let mut site = Site::cluster_wide(NAMESPACES, &[MANY_START]).await;
-    scenarios::all(&site.world, &site.audit).await;
+    scenarios::all(&site.fixture, &site.audit).await;
     site.people_hold_and_wait().await;
     let people = site.people().namespace().to_owned();
     site.looking_changes_nothing(&people, "third").await;
     site.a_check_finds_all_well_or_says_what_is_not().await;
     site.a_missing_guard_is_told().await;
     site.an_upgrade_loses_nothing().await;
-    site.world.quiet().await;
+    site.fixture.quiescent().await;
     site.rights_are_all_used(&[
         &rbac::SERVED,
         &rbac::EVERYWHERE,
@@ -57,16 +57,16 @@ async fn cluster_wide() {
 async fn in_listed_namespaces() {
     let mut site = Site::for_namespaces(NAMESPACES, past_admission).await;
     site.a_pod_that_came_past_admission_counts().await;
-    scenarios::all(&site.world, &site.audit).await;
+    scenarios::all(&site.fixture, &site.audit).await;
     site.people_hold_and_wait().await;
-    site.world.quiet().await;
+    site.fixture.quiescent().await;
     site.rights_are_all_used(&[&rbac::SERVED, &rbac::CLUSTER_SCOPED, &rbac::TURNS]);
     site.an_uninstall_leaves_nobody_waiting().await;
 }
 
 /// Before the install a pod takes a slot that is not counted.
-async fn past_admission(world: &World) {
-    let space = world.space(scenarios::NAMESPACES);
+async fn past_admission(fixture: &Fixture) {
+    let space = fixture.nth_namespace(scenarios::NAMESPACES);
     space.limit_with("old", json!({"slots": 1})).await;
     space.pod("old").ungated().slots("old").create().await;
     space.running("old").await;
@@ -74,8 +74,8 @@ async fn past_admission(world: &World) {
 
 impl Site {
     /// The namespace for what comes after the stories.
-    fn people(&self) -> &<World as Deref>::Target {
-        self.world.space(scenarios::NAMESPACES)
+    fn people(&self) -> &<Fixture as Deref>::Target {
+        self.fixture.nth_namespace(scenarios::NAMESPACES)
     }
 
     async fn a_pod_that_came_past_admission_counts(&self) {
@@ -112,7 +112,7 @@ impl Site {
 
     /// `sluice check` on a release that works, and with a limit in quarantine.
     async fn a_check_finds_all_well_or_says_what_is_not(&self) {
-        let (passed, results) = findings(&self.world, "check");
+        let (passed, results) = findings(&self.fixture, "check");
         let checks = [
             "server",
             "crds",
@@ -134,12 +134,12 @@ impl Site {
                 it.holds("Quarantined").is_some()
             })
             .await;
-        let (passed, results) = findings(&self.world, "check");
+        let (passed, results) = findings(&self.fixture, "check");
         assert!(
             results.contains(&"limits failed".to_owned()) && !passed,
             "{results:?}"
         );
-        let shown = self.world.sluice_command("check").output().unwrap();
+        let shown = self.fixture.sluice_command("check").output().unwrap();
         let shown = String::from_utf8(shown.stdout).unwrap();
         let named = format!("quarantined and not granting: {namespace}/gpu");
         assert!(shown.contains(&named), "{shown}");
@@ -156,7 +156,7 @@ impl Site {
         self.unguarded(present, "in force").await;
         let api = |kind| {
             let kind = ("admissionregistration.k8s.io", "v1", kind);
-            api(self.world.client(), kind, None)
+            api(self.fixture.client(), kind, None)
         };
         let validating = api("ValidatingAdmissionPolicyBinding");
         for (actions, expected) in [
@@ -191,7 +191,7 @@ impl Site {
     async fn unguarded(&self, expected: [&str; 2], says: &str) {
         self.people()
             .limit_is("gpu", &format!("Unguarded={expected:?}"), |it| {
-                it.says("Unguarded", expected, says)
+                it.has_condition("Unguarded", expected, says)
             })
             .await;
     }
@@ -208,8 +208,8 @@ impl Site {
         }
         people.running("primary").await;
         let values = ["controller.maxPriority=5", MANY_START];
-        self.upgrade(&values, async |world| {
-            let people = world.space(scenarios::NAMESPACES);
+        self.upgrade(&values, async |fixture| {
+            let people = fixture.nth_namespace(scenarios::NAMESPACES);
             a_tenant_sees_that_no_controller_runs(people);
             people.end("first").await;
             people.succeeded("first").await;
@@ -253,7 +253,7 @@ impl Site {
             "metadata": {"name": "queued", "annotations": {(names::SLOTS): "licence"}},
             "spec": {"template": self.people().pod("unused").ungated().template()}});
         self.people().apply_json(queued).await;
-        let before = self.world.history().await.revision();
+        let before = self.fixture.history().await.revision();
         let crowd = people_keep_coming(self.people().pods());
         let printed = tokio::select! {
             printed = self.uninstall(true) => printed.unwrap(),
@@ -262,7 +262,7 @@ impl Site {
         assert!(printed.contains("gate and finalizer from"), "{printed}");
 
         for index in 0..NAMESPACES {
-            let space = self.world.space(index);
+            let space = self.fixture.nth_namespace(index);
             for pod in space.all_pods().await {
                 let place = format!("{}/{}", space.namespace(), pod.name_any());
                 assert!(!pod.is_gated(), "{place} waits without an end");
@@ -292,11 +292,11 @@ impl Site {
 }
 
 /// With no more than Kubernetes' own role `view` in a namespace.
-fn a_tenant_sees_that_no_controller_runs(people: &Space) {
+fn a_tenant_sees_that_no_controller_runs(people: &TestNamespace) {
     people.kubectl("create rolebinding tenant --clusterrole=view --user=tenant");
     let tenant = people.plane().kubeconfig_as("tenant", &[]).unwrap();
     let mut why = people.sluice_here("why fourth");
-    let (code, told, said) = ended(why.env("KUBECONFIG", tenant));
+    let (code, told, said) = run_to_exit(why.env("KUBECONFIG", tenant));
     assert_eq!(code, Some(0), "{said}");
     assert!(told.contains("nothing has been granted since"), "{told}");
 }

@@ -19,7 +19,7 @@ use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, eventually};
 use super::process::{Process, Program};
 use super::stage::{asking, pods_are_gated};
-use crate::support::{PodFacts as _, World, dry_run};
+use crate::support::{Fixture, PodFacts as _, dry_run};
 
 /// A node that is to be lost: only pods that tolerate it get there.
 pub(super) const LOST_NODE: &str = "lost";
@@ -29,7 +29,7 @@ const OF_HOOK: &str = "app.kubernetes.io/component=cleanup";
 
 /// A release with its controller at work.
 pub(crate) struct Site {
-    pub(crate) world: World,
+    pub(crate) fixture: Fixture,
     pub(super) helm: Helm,
     pub(super) audit: Audit,
     /// The controller, and the uid of the pod it stands for.
@@ -45,35 +45,37 @@ impl Site {
         let (audit, plane, nodes) = ground().await;
         let helm = Helm::on(&plane).await;
         helm.install(values).await.unwrap();
-        let world = world(namespaces, plane, nodes).await;
-        Self::begin(world, helm, audit).await
+        let fixture = fixture(namespaces, plane, nodes).await;
+        Self::begin(fixture, helm, audit).await
     }
 
     /// For some namespaces, in which something was done before.
-    pub(super) async fn for_namespaces(count: usize, before: impl AsyncFnOnce(&World)) -> Self {
+    pub(super) async fn for_namespaces(count: usize, before: impl AsyncFnOnce(&Fixture)) -> Self {
         let (audit, plane, nodes) = ground().await;
         let helm = Helm::on(&plane).await;
         // People who may install into some namespaces only get the CRDs from an administrator.
-        let world = world(count, plane, nodes).await;
-        before(&world).await;
-        let namespaces: Vec<&str> = (0..count).map(|it| world.space(it).namespace()).collect();
+        let fixture = fixture(count, plane, nodes).await;
+        before(&fixture).await;
+        let namespaces: Vec<&str> = (0..count)
+            .map(|it| fixture.nth_namespace(it).namespace())
+            .collect();
         let namespaces = format!("controller.namespaces={}", json!(namespaces));
         helm.install(&["crds.install=false", MANY_START, &namespaces])
             .await
             .unwrap();
-        Self::begin(world, helm, audit).await
+        Self::begin(fixture, helm, audit).await
     }
 
-    async fn begin(world: World, helm: Helm, audit: Audit) -> Self {
-        let mut site = Self::around(world, helm, audit).await;
+    async fn begin(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
+        let mut site = Self::around(fixture, helm, audit).await;
         site.start_controller().await;
         site
     }
 
     /// Around a release that is installed, without its controller.
-    pub(super) async fn around(world: World, helm: Helm, audit: Audit) -> Self {
+    pub(super) async fn around(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
         let site = Self {
-            world,
+            fixture,
             helm,
             audit,
             controller: None,
@@ -84,7 +86,7 @@ impl Site {
 
     /// Waits until pods are gated and edits raise the attempt: the server takes policies up a moment after their install.
     async fn admission_works(&self) {
-        let pods = self.world.pods();
+        let pods = self.fixture.pods();
         pods_are_gated(&pods).await;
         let probe = asking("probe", "probe");
         pods.create(&PostParams::default(), &probe).await.unwrap();
@@ -105,7 +107,7 @@ impl Site {
 
     /// What is mutated by policies is refused until the server has learnt its schema, up to some seconds after its CRD.
     async fn claims_get_their_user(&self) {
-        let claims = self.world.claims();
+        let claims = self.fixture.claims();
         let probe = claim("probe", json!({"slots": [{"limit": "probe"}]}));
         eventually("claims to be given their user", async || {
             let made = claims.create(&dry_run(), &probe).await;
@@ -121,7 +123,7 @@ impl Site {
     async fn start_controller(&mut self) {
         assert!(self.controller.is_none(), "one at a time");
         let (program, pod) = self.program().await;
-        let mut process = program.start(self.world.plane().directory());
+        let mut process = program.start(self.fixture.plane().directory());
         process.ready().await;
         self.controller = Some((process, pod.uid().unwrap()));
     }
@@ -129,13 +131,13 @@ impl Site {
     /// What the Deployment's newest template runs, and a pod of it.
     pub(super) async fn program(&self) -> (Program, Pod) {
         self.rolled_out().await;
-        let pod = running_pod(&self.world.client(), OF_CONTROLLER).await;
-        (Program::of(self.world.plane(), &pod).await, pod)
+        let pod = running_pod(&self.fixture.client(), OF_CONTROLLER).await;
+        (Program::of(self.fixture.plane(), &pod).await, pod)
     }
 
     /// Waits until all replicas are of the newest template, and none of an older one is left.
     async fn rolled_out(&self) {
-        let deployments: Api<Deployment> = Api::namespaced(self.world.client(), NAMESPACE);
+        let deployments: Api<Deployment> = Api::namespaced(self.fixture.client(), NAMESPACE);
         eventually("the rollout to end", async || {
             let found = deployments.get(RELEASE).await;
             let found = found.map_err(|error| error.to_string())?;
@@ -162,11 +164,11 @@ impl Site {
 
     /// Upgrades the release to values that change the Deployment, and does what its rollout asks for: the controller is
     /// stopped, something happens while there is none, and the next is started from the new pod.
-    pub(super) async fn upgrade(&mut self, values: &[&str], meanwhile: impl AsyncFnOnce(&World)) {
+    pub(super) async fn upgrade(&mut self, values: &[&str], meanwhile: impl AsyncFnOnce(&Fixture)) {
         self.helm.upgrade(values).await.unwrap();
         self.await_end_of_controllers_pod().await;
         self.stop_controller().await;
-        meanwhile(&self.world).await;
+        meanwhile(&self.fixture).await;
         self.start_controller().await;
     }
 
@@ -177,8 +179,8 @@ impl Site {
         let mut uninstall = self.helm.start(&command);
         let mut printed = None;
         if hook {
-            let pod = hook_pod(&self.world.client()).await;
-            printed = Some(run_hook(self.world.plane(), &pod).await);
+            let pod = hook_pod(&self.fixture.client()).await;
+            printed = Some(run_hook(self.fixture.plane(), &pod).await);
         }
         let ended = uninstall.wait().await.unwrap();
         assert!(ended.success(), "helm uninstall: {ended}");
@@ -190,7 +192,7 @@ impl Site {
     /// Waits until the pod that the controller stands for is told to end, or gone.
     async fn await_end_of_controllers_pod(&self) {
         let (_, uid) = self.controller.as_ref().unwrap();
-        let client = self.world.client();
+        let client = self.fixture.client();
         eventually("the end of the controller's pod", async || {
             let live = list(&client, OF_CONTROLLER).await?.into_iter().find(|pod| {
                 pod.uid().as_deref() == Some(uid) && pod.metadata.deletion_timestamp.is_none()
@@ -209,11 +211,11 @@ impl Site {
 
     /// Proves from etcd's history that no invariant was broken, but for the gates opened from this revision on.
     pub(crate) async fn prove(&self, gates_opened_from: i64) {
-        let history = self.world.history().await;
+        let history = self.fixture.history().await;
         let assumptions = Assumptions::none().gates_opened_from(gates_opened_from);
         let violations = check(&history, &assumptions);
         if let Some(first) = violations.first() {
-            self.world.fail(&format!(
+            self.fixture.fail(&format!(
                 "{} violations: {violations:#?}\n{}",
                 violations.len(),
                 history.transcript(&first.object.name)
@@ -238,13 +240,13 @@ pub(super) async fn ground() -> (Audit, ControlPlane, FakeNodes) {
 }
 
 /// People's namespaces; the release brings the controller.
-pub(super) async fn world(namespaces: usize, plane: ControlPlane, nodes: FakeNodes) -> World {
-    World::plan("team")
+pub(super) async fn fixture(namespaces: usize, plane: ControlPlane, nodes: FakeNodes) -> Fixture {
+    Fixture::builder("team")
         .namespaces(namespaces)
         .everywhere()
         .controllers(0)
         .on(plane, Some(nodes))
-        .begin()
+        .start()
         .await
 }
 

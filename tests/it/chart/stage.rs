@@ -8,7 +8,7 @@ use serde_json::json;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use super::helm::{Helm, NAMESPACE, RELEASE, eventually};
-use crate::support::tools::{ended, words};
+use crate::support::tools::{run_to_exit, words};
 use crate::support::{PodFacts, dry_run};
 
 /// Kinds that a release consists of.
@@ -108,7 +108,7 @@ impl Stage {
     /// Runs kubectl as the admin in the team's namespace, with such a [line](words); gives what it printed.
     pub(crate) fn kubectl(&self, line: &str) -> String {
         let all = [&["-n", &self.team], &*words(line)].concat();
-        let (code, printed, said) = ended(&mut self.plane.kubectl(&all).unwrap());
+        let (code, printed, said) = run_to_exit(&mut self.plane.kubectl(&all).unwrap());
         assert_eq!(code, Some(0), "kubectl {line}: {said}");
         printed
     }

@@ -18,7 +18,7 @@ const OVER_PODS: &str = "over-pods";
 async fn by_people() {
     let mut site = Site::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
     site.both_hold_and_wait().await;
-    let before = site.world.history().await.revision();
+    let before = site.fixture.history().await.revision();
     site.people_without_the_right_to_bypass_read_so().await;
     site.an_operator_opens_one_namespace().await;
     site.uninstall(false).await;
@@ -30,7 +30,7 @@ async fn by_people() {
 impl Site {
     /// In both namespaces `holder` holds, `next` and `last` wait, and `licensed` holds what only proof frees.
     async fn both_hold_and_wait(&self) {
-        for space in [self.world.space(0), self.world.space(1)] {
+        for space in [self.fixture.nth_namespace(0), self.fixture.nth_namespace(1)] {
             space.limit("gpu", 1).await;
             let confirmed = json!({"slots": 1, "releasePolicy": "Confirmed"});
             space.limit_with("licence", confirmed).await;
@@ -48,7 +48,7 @@ impl Site {
             }
         }
         let rights = "--verb=get,list,patch --resource=pods";
-        self.world
+        self.fixture
             .kubectl(&format!("create clusterrole {OVER_PODS} {rights}"));
         for (user, role) in [
             ("dev", OVER_PODS),
@@ -57,15 +57,15 @@ impl Site {
         ] {
             let name = format!("{user}-{role}");
             let (role, user) = (format!("--clusterrole={role}"), format!("--user={user}"));
-            self.world
+            self.fixture
                 .kubectl(&format!("create clusterrolebinding {name} {role} {user}"));
         }
     }
 
     /// `--namespaces` of the first of them.
     fn first_only(&self, user: &str) -> Program {
-        let kubeconfig = self.world.plane().kubeconfig_as(user, &[]).unwrap();
-        let namespaces = format!("--namespaces={}", self.world.namespace());
+        let kubeconfig = self.fixture.plane().kubeconfig_as(user, &[]).unwrap();
+        let namespaces = format!("--namespaces={}", self.fixture.namespace());
         Program::by_hand(kubeconfig, &["ungate-all", &namespaces])
     }
 
@@ -75,14 +75,14 @@ impl Site {
             told.contains("sluice-guard") && told.contains("\"bypass\""),
             "{told}"
         );
-        self.world.is_gated("next").await;
+        self.fixture.is_gated("next").await;
     }
 
     /// The controller is at work meanwhile: pods that were let go count, and no other is granted.
     async fn an_operator_opens_one_namespace(&self) {
         let printed = self.first_only("operator").succeed().await;
         assert_eq!(printed, "removed Sluice's gate and finalizer from 3 pods\n");
-        let (first, second) = (self.world.space(0), self.world.space(1));
+        let (first, second) = (self.fixture.nth_namespace(0), self.fixture.nth_namespace(1));
         first.holders("gpu", ["holder", "next", "last"]).await;
         let over = first.limit_now("gpu").await;
         assert_eq!(over.holds("OverCommitted"), Some("HoldersKept"));
@@ -96,7 +96,7 @@ impl Site {
 
     /// The release is gone without a hook. No pod is let go by that; whatever is deleted goes, but for what waits for proof.
     async fn what_is_left_waits_and_can_be_deleted(&self) {
-        let second = self.world.space(1);
+        let second = self.fixture.nth_namespace(1);
         second.is_gated("next").await;
         second.is_gated("last").await;
         for name in ["holder", "last"] {
@@ -115,13 +115,13 @@ impl Site {
     async fn an_admin_opens_the_rest(&self) {
         let binding = format!("{RELEASE}-gate");
         let arguments = ["ungate-all", "--remove-admission-binding", &binding];
-        let admin = Program::by_hand(self.world.plane().kubeconfig(), &arguments);
+        let admin = Program::by_hand(self.fixture.plane().kubeconfig(), &arguments);
         for freed in [2, 0] {
             let printed = admin.succeed().await;
             let expected = format!("removed Sluice's gate and finalizer from {freed} pods\n");
             assert_eq!(printed, expected);
         }
-        let second = self.world.space(1);
+        let second = self.fixture.nth_namespace(1);
         second.running("next").await;
         second.gone("licensed").await;
     }

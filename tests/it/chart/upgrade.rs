@@ -21,8 +21,8 @@ use sluice::api::{ClaimPhase, names};
 use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, chart};
 use super::process::{Process, Program};
-use super::site::{Site, ground, world};
-use crate::support::{SLUICE, World, ours_are_served};
+use super::site::{Site, fixture, ground};
+use crate::support::{Fixture, SLUICE, crds_are_served};
 
 /// Folder with the program `sluice` and the `chart` of the earlier version.
 const EARLIER: &str = "SLUICE_TESTENV_EARLIER";
@@ -66,10 +66,10 @@ async fn from_an_earlier_version_and_back() {
     let earlier = fleet.site.program().await.0.by(&fleet.earlier);
     fleet.start(&earlier).await;
     fleet.start(&earlier).await;
-    everything_in_use(&fleet.site.world).await;
+    everything_in_use(&fleet.site.fixture).await;
     fleet.goes_on("before the upgrade").await;
     if let Some(file) = std::env::var_os(STORED) {
-        std::fs::write(file, stored(&fleet.site.world)).unwrap();
+        std::fs::write(file, stored(&fleet.site.fixture)).unwrap();
     }
 
     let reuse = "--reset-then-reuse-values";
@@ -82,11 +82,11 @@ async fn from_an_earlier_version_and_back() {
     fleet.stop_first().await;
     fleet.stop_first().await;
     fleet.goes_on("after the upgrade").await;
-    whole_jobs(&fleet.site.world).await;
+    whole_jobs(&fleet.site.fixture).await;
     fleet.replace(&earlier).await;
     if !supports_whole_jobs(&folder) {
         // That version quarantines the limit that a Job holds, and no other. The event has its wording.
-        let said = fleet.site.world.event("whole", "Quarantined").await;
+        let said = fleet.site.fixture.event("whole", "Quarantined").await;
         assert!(said.contains("its status cannot be read"), "{said}");
     }
     fleet
@@ -105,18 +105,18 @@ async fn from_an_earlier_version_and_back() {
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
     fleet.replace(&today).await;
     fleet.goes_on("after the second upgrade").await;
-    let world = fleet.site.world;
-    world.holders("whole", ["simulate"]).await;
-    world.kubectl("delete job simulate");
-    world.holders("whole", ["next"]).await;
+    let fixture = fleet.site.fixture;
+    fixture.holders("whole", ["simulate"]).await;
+    fixture.kubectl("delete job simulate");
+    fixture.holders("whole", ["next"]).await;
     let end = json!({"metadata": {"annotations": {(names::QUARANTINE): null}}});
-    world.patch_limit("aside", end).await;
-    world
+    fixture.patch_limit("aside", end).await;
+    fixture
         .limit_is("aside", "counted again", |it| it.is_fenced())
         .await;
-    world.end("render").await;
-    world.granted("waiter").await;
-    world.finish().await;
+    fixture.end("render").await;
+    fixture.granted("waiter").await;
+    fixture.finish().await;
 }
 
 /// Returns the folder that contains the earlier version.
@@ -136,8 +136,8 @@ impl Fleet {
     async fn of(folder: &Path) -> Self {
         let (audit, plane, nodes) = ground().await;
         let helm = Helm::on(&plane).await;
-        let world = world(1, plane, nodes).await;
-        world.kubectl(&format!("delete crd {}", CRDS.join(" ")));
+        let fixture = fixture(1, plane, nodes).await;
+        fixture.kubectl(&format!("delete crd {}", CRDS.join(" ")));
         let chart = folder.join("chart").display().to_string();
         let values = std::fs::read_to_string(folder.join("chart/values.yaml")).unwrap();
         let image = match values.contains("\n  registry:") {
@@ -147,9 +147,9 @@ impl Fleet {
         let install = ["install", RELEASE, &chart, "--create-namespace"];
         let flags = ["--namespace", NAMESPACE, "--set", image];
         helm.run(&[&install[..], &flags].concat()).await.unwrap();
-        ours_are_served(&world.client()).await;
+        crds_are_served(&fixture.client()).await;
         Self {
-            site: Site::around(world, helm, audit).await,
+            site: Site::around(fixture, helm, audit).await,
             earlier: folder.join("sluice"),
             controllers: Vec::new(),
             turns: 0,
@@ -159,12 +159,12 @@ impl Fleet {
     async fn helm(&self, arguments: &[&str]) {
         let all = [arguments, &["--namespace", NAMESPACE]].concat();
         self.site.helm.run(&all).await.unwrap();
-        ours_are_served(&self.site.world.client()).await;
+        crds_are_served(&self.site.fixture.client()).await;
     }
 
     /// Starts a controller beside those that run.
     async fn start(&mut self, program: &Program) {
-        let directory = self.site.world.plane().directory();
+        let directory = self.site.fixture.plane().directory();
         let mut process = program.clone().start(directory);
         process.ready().await;
         self.controllers.push(process);
@@ -184,29 +184,29 @@ impl Fleet {
 
     /// Everyone holds what they had, slots go round, and both commands show it.
     async fn goes_on(&mut self, when: &str) {
-        let world = &self.site.world;
+        let fixture = &self.site.fixture;
         let (last, next) = (self.turns, self.turns + 1);
         if last == 0 {
-            turn(world, 0).await;
-            world.granted("turn-0").await;
+            turn(fixture, 0).await;
+            fixture.granted("turn-0").await;
         }
-        turn(world, next).await;
-        world.waiting("turns", 1).await;
-        world.is_gated(&format!("turn-{next}")).await;
-        world.end(&format!("turn-{last}")).await;
-        world.granted(&format!("turn-{next}")).await;
+        turn(fixture, next).await;
+        fixture.waiting("turns", 1).await;
+        fixture.is_gated(&format!("turn-{next}")).await;
+        fixture.end(&format!("turn-{last}")).await;
+        fixture.granted(&format!("turn-{next}")).await;
         self.turns = next;
-        world.is_gated("waiter").await;
+        fixture.is_gated("waiter").await;
         for (key, holders) in HOLDERS {
             let expected: BTreeSet<String> = holders.iter().map(|&it| it.to_owned()).collect();
             for binary in [&self.earlier, &*SLUICE] {
                 let what = format!("{key} held by {holders:?} {when}, by {}", binary.display());
-                world
+                fixture
                     .eventually(&what, async || self.holders(binary, key) == expected)
                     .await;
             }
         }
-        for limit in world.all_limits().await {
+        for limit in fixture.all_limits().await {
             let name = limit.object().metadata.name.clone().unwrap();
             let aside = (name == "aside").then_some("SetAside");
             assert_eq!(limit.holds("Quarantined"), aside, "{name} {when}");
@@ -218,10 +218,10 @@ impl Fleet {
 
     /// Names of the holders, as the command of a version shows them.
     fn holders(&self, binary: &Path, key: &str) -> BTreeSet<String> {
-        let world = &self.site.world;
+        let fixture = &self.site.fixture;
         let mut command = Command::new(binary);
-        command.args(["holders", key, "-o", "json", "-n", world.namespace()]);
-        let command = command.env("KUBECONFIG", world.plane().kubeconfig());
+        command.args(["holders", key, "-o", "json", "-n", fixture.namespace()]);
+        let command = command.env("KUBECONFIG", fixture.plane().kubeconfig());
         let output = command.output().unwrap();
         let complaint = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{key}: {complaint}");
@@ -234,26 +234,26 @@ impl Fleet {
 }
 
 /// A pod that wants the only slot of `turns`.
-async fn turn(world: &World, number: usize) {
+async fn turn(fixture: &Fixture, number: usize) {
     let name = format!("turn-{number}");
-    world.pod(&name).ungated().slots("turns").create().await;
+    fixture.pod(&name).ungated().slots("turns").create().await;
 }
 
 /// A Job that holds a limit as a whole, and one that waits for it.
-async fn whole_jobs(world: &World) {
-    world.limit("whole", 1).await;
+async fn whole_jobs(fixture: &Fixture) {
+    fixture.limit("whole", 1).await;
     for name in ["simulate", "next"] {
-        let template = world.pod(name).ungated().template();
+        let template = fixture.pod(name).ungated().template();
         let job = json!({"apiVersion": "batch/v1", "kind": "Job",
             "metadata": {"name": name, "annotations": {(names::SLOTS): "whole"}}, "spec": {"template": template}});
-        world.apply_json(job).await;
-        world.holders("whole", ["simulate"]).await;
+        fixture.apply_json(job).await;
+        fixture.holders("whole", ["simulate"]).await;
     }
-    world.waiting("whole", 1).await;
+    fixture.waiting("whole", 1).await;
 }
 
 /// Limits, locks, pods and claims of every kind.
-async fn everything_in_use(world: &World) {
+async fn everything_in_use(fixture: &Fixture) {
     for (name, spec) in [
         ("gpu", json!({"slots": 4, "maxSlotsPerNamespace": 3})),
         ("db", json!({"slots": 10, "order": "Strict"})),
@@ -268,13 +268,13 @@ async fn everything_in_use(world: &World) {
         ("shrunk", json!({"slots": 2})),
         ("turns", json!({"slots": 1})),
     ] {
-        world.limit_with(name, spec).await;
-        world
+        fixture.limit_with(name, spec).await;
+        fixture
             .limit_is(name, "ready", |it| it.holds("Ready").is_some())
             .await;
     }
-    world.lock("schema").await;
-    world.lock("deploy").await;
+    fixture.lock("schema").await;
+    fixture.lock("deploy").await;
     for (name, slots, locks) in [
         ("render", "gpu=2, db=3", "schema:shared"),
         ("report", "gpu", "schema:shared"),
@@ -286,7 +286,7 @@ async fn everything_in_use(world: &World) {
         ("deployer", "", "deploy"),
         ("caller", "", ""),
     ] {
-        let mut pod = world.pod(name).ungated();
+        let mut pod = fixture.pod(name).ungated();
         pod = match (slots, locks) {
             ("", "") => pod.annotation(names::RATE_LIMITS, "api=5"),
             ("", locks) => pod.locks(locks),
@@ -300,7 +300,7 @@ async fn everything_in_use(world: &World) {
             pod
         };
         pod.create().await;
-        world.running(name).await;
+        fixture.running(name).await;
     }
     for (name, spec) in [
         ("import", json!({"slots": [{"limit": "db", "slots": 2}]})),
@@ -319,19 +319,22 @@ async fn everything_in_use(world: &World) {
     ] {
         let mut claim = claim(name, spec);
         claim.spec.lease_duration_seconds = Some(3_600);
-        let created = world.claims().create(&PostParams::default(), &claim).await;
+        let created = fixture
+            .claims()
+            .create(&PostParams::default(), &claim)
+            .await;
         created.unwrap();
-        world.claim_is(name, ClaimPhase::Granted).await;
+        fixture.claim_is(name, ClaimPhase::Granted).await;
     }
     // Its namespace has as much as it may have.
-    world.pod("waiter").ungated().slots("gpu").create().await;
+    fixture.pod("waiter").ungated().slots("gpu").create().await;
     // They run, and do not fit any more.
-    world.delete_limit("shrunk").await;
-    world.limit_with("shrunk", json!({"slots": 1})).await;
-    world.holders("shrunk", ["one", "two"]).await;
+    fixture.delete_limit("shrunk").await;
+    fixture.limit_with("shrunk", json!({"slots": 1})).await;
+    fixture.holders("shrunk", ["one", "two"]).await;
     let why = json!({"metadata": {"annotations": {(names::QUARANTINE): "a test"}}});
-    world.patch_limit("aside", why).await;
-    world
+    fixture.patch_limit("aside", why).await;
+    fixture
         .limit_is("aside", "in quarantine", |it| {
             it.holds("Quarantined").is_some()
         })
@@ -339,10 +342,10 @@ async fn everything_in_use(world: &World) {
 }
 
 /// Limits, locks, claims and pods as they are stored, one each line, without what says nothing to a reader.
-fn stored(world: &World) -> String {
+fn stored(fixture: &Fixture) -> String {
     let mut text = String::new();
     for kinds in ["climit,locks.sluice.dev,sclaim", "pods"] {
-        let list = world.kubectl(&format!("get {kinds} -o json"));
+        let list = fixture.kubectl(&format!("get {kinds} -o json"));
         let list: Value = serde_json::from_str(&list).unwrap();
         for mut object in list["items"].as_array().unwrap().clone() {
             let metadata = object["metadata"].as_object_mut().unwrap();
@@ -350,5 +353,5 @@ fn stored(world: &World) -> String {
             text += &format!("{object}\n");
         }
     }
-    text.replace(world.namespace(), "team")
+    text.replace(fixture.namespace(), "team")
 }

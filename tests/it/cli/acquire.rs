@@ -7,18 +7,18 @@ use serde_json::json;
 
 use super::holder_of;
 use super::run::{lives, send};
-use crate::support::tools::{ended, require_pid_namespaces, search_path};
-use crate::support::{SLUICE, World};
+use crate::support::tools::{require_pid_namespaces, run_to_exit, search_path};
+use crate::support::{Fixture, SLUICE};
 
 /// A script that finds `sluice` in its path, and the namespace in $NS.
-pub(super) fn script(world: &World, text: &str) -> Command {
+pub(super) fn script(fixture: &Fixture, text: &str) -> Command {
     let folder = SLUICE.parent().unwrap();
     let path = search_path().into_string().unwrap();
     let mut bash = Command::new("bash");
     bash.args(["-c", text])
         .env("PATH", format!("{}:{path}", folder.display()))
-        .env("KUBECONFIG", world.plane().kubeconfig())
-        .env("NS", world.namespace())
+        .env("KUBECONFIG", fixture.plane().kubeconfig())
+        .env("NS", fixture.namespace())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
@@ -27,10 +27,10 @@ pub(super) fn script(world: &World, text: &str) -> Command {
 
 #[tokio::test]
 async fn a_script_acquires_and_gives_back() {
-    let world = World::with_limit("cli-acquire", "gpu", 1).await;
-    world.lock("door").await;
-    let (code, out, said) = ended(&mut script(
-        &world,
+    let fixture = Fixture::with_limit("cli-acquire", "gpu", 1).await;
+    fixture.lock("door").await;
+    let (code, out, said) = run_to_exit(&mut script(
+        &fixture,
         r#"
         claim=$(sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s) || exit 3
         echo "$claim"
@@ -48,26 +48,26 @@ async fn a_script_acquires_and_gives_back() {
     assert_eq!((lines[1], lines[2]), ("1", "124"), "{out}{said}");
     assert!(lines[3].contains("slots are free"), "{out}");
     assert!(lines[4].starts_with("door="), "{out}");
-    world.holders("gpu", []).await;
-    world.lock_holders("door", []).await;
-    let (code, _, said) = ended(&mut script(
-        &world,
+    fixture.holders("gpu", []).await;
+    fixture.lock_holders("door", []).await;
+    let (code, _, said) = run_to_exit(&mut script(
+        &fixture,
         "sluice acquire -n $NS --parent $$ --slots nowhere",
     ));
     assert_eq!(code, Some(123), "{said}");
-    let (code, _, said) = ended(&mut script(
-        &world,
+    let (code, _, said) = run_to_exit(&mut script(
+        &fixture,
         "sluice acquire -n $NS --parent 4000000 --slots gpu",
     ));
     assert_eq!(code, Some(2), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// A script stops if it follows the examples of the help, or uses the short form under `set -e`, also after wrong arguments.
 #[tokio::test]
 async fn a_script_stops_when_acquiring_fails() {
-    let world = World::new("cli-acquire-fails").await;
-    let help = world.sluice("acquire --help");
+    let fixture = Fixture::new("cli-acquire-fails").await;
+    let help = fixture.sluice("acquire --help");
     let example =
         "vars=$(sluice acquire --parent $$ --lock deploy-db --export) || exit\n  eval \"$vars\"\n";
     assert!(help.contains(example), "{help}");
@@ -89,48 +89,48 @@ async fn a_script_stops_when_acquiring_fails() {
             2,
         ),
     ] {
-        let (code, out, said) = ended(&mut script(&world, &format!("{text}echo unlocked")));
+        let (code, out, said) = run_to_exit(&mut script(&fixture, &format!("{text}echo unlocked")));
         assert_eq!((code, out.as_str()), (Some(expected), ""), "{text}{said}");
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_killed_script_releases_its_slots_and_lost_slots_end_the_script() {
-    let world = World::with_limit("cli-acquire-parent", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-acquire-parent", "gpu", 1).await;
     let holds = "sluice acquire -n $NS --parent $$ --slots gpu > /dev/null || exit 3";
-    let mut waits = script(&world, &format!("{holds}; read line"));
+    let mut waits = script(&fixture, &format!("{holds}; read line"));
     let mut child = waits.spawn().unwrap();
-    world
+    fixture
         .limit_is("gpu", "held", |it| it.holders().len() == 1)
         .await;
     send("-KILL", child.id());
     child.wait().unwrap();
-    world.holders("gpu", []).await;
+    fixture.holders("gpu", []).await;
 
     // When an operator releases the slots, the script gets SIGTERM.
-    let mut works = script(&world, &format!("{holds}; while :; do sleep 0.1; done"));
+    let mut works = script(&fixture, &format!("{holds}; while :; do sleep 0.1; done"));
     let child = works.spawn().unwrap();
-    world
+    fixture
         .limit_is("gpu", "held", |it| it.holders().len() == 1)
         .await;
-    let claim = holder_of(&world, "gpu");
-    world.sluice(&format!(
+    let claim = holder_of(&fixture, "gpu");
+    fixture.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
     let pid = child.id().to_string();
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.signal(), Some(15));
     assert!(!lives(&pid));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// The keeper process may be killed when memory runs out. The script then gets SIGTERM while its slots are still taken.
 #[tokio::test]
 async fn a_script_whose_keeper_is_killed_gets_sigterm() {
-    let world = World::with_limit("cli-acquire-keeper", "gpu", 1).await;
-    let (code, out, said) = ended(&mut script(
-        &world,
+    let fixture = Fixture::with_limit("cli-acquire-keeper", "gpu", 1).await;
+    let (code, out, said) = run_to_exit(&mut script(
+        &fixture,
         r#"
         keeper=$(sluice acquire -n $NS --parent $$ --slots gpu -o json | grep '"keeper"' | tr -dc 0-9)
         trap 'sluice holders gpu -n $NS -o json | grep -c SlotClaim; exit 7' TERM
@@ -138,14 +138,14 @@ async fn a_script_whose_keeper_is_killed_gets_sigterm() {
         "#,
     ));
     assert_eq!((code, out.trim()), (Some(7), "1"), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// The script is process 1 of the container, and the kernel drops signals to process 1 that it does not handle.
 #[tokio::test]
 async fn the_main_script_of_a_container_acquires() {
     require_pid_namespaces();
-    let world = World::with_limit("cli-acquire-container", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-acquire-container", "gpu", 1).await;
     let text = r#"
         box="unshare --pid --fork --mount-proc --kill-child"
         [ "$(id -u)" = 0 ] || box="$box --user --map-root-user"
@@ -155,23 +155,23 @@ async fn the_main_script_of_a_container_acquires() {
             keeper=$(sluice acquire -n $NS --parent $$ --slots gpu -o json | grep \"keeper\" | tr -dc 0-9)
             kill -KILL $keeper; SECONDS=0; until [ $SECONDS = 2 ]; do :; done; sleep 600; echo "$$ $?"
         '"#;
-    let (code, out, said) = ended(&mut script(&world, text));
+    let (code, out, said) = run_to_exit(&mut script(&fixture, text));
     assert_eq!((code, out.trim()), (Some(0), "1 143"), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_rate_limit_command_keeps_to_the_rate_of_a_limit() {
-    let world = World::with_limit("cli-rate", "gpu", 5).await;
-    let told = world.sluice_fails("rate-limit lock/gpu");
+    let fixture = Fixture::with_limit("cli-rate", "gpu", 5).await;
+    let told = fixture.sluice_fails("rate-limit lock/gpu");
     assert!(told.contains("only limits can have a rate"), "{told}");
     let decay = json!({"slots": 1, "perSeconds": 3600});
     let spec = json!({"slots": 2, "decay": decay});
-    world.granting("api", spec).await;
+    fixture.granting("api", spec).await;
     let take = |limit: &str| {
         let line = format!("rate-limit {limit} --timeout 0");
-        ended(&mut world.sluice_here(&line)).0.unwrap()
+        run_to_exit(&mut fixture.sluice_here(&line)).0.unwrap()
     };
     assert_eq!(["api", "api", "api", "nowhere"].map(take), [0, 0, 124, 123]);
-    world.finish().await;
+    fixture.finish().await;
 }

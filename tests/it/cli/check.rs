@@ -5,12 +5,13 @@
 
 use serde_json::{Value, json};
 
-use crate::support::World;
-use crate::support::tools::ended;
+use crate::support::Fixture;
+use crate::support::tools::run_to_exit;
 
 /// Runs `sluice check`: returns whether it passed, and the name and result of each check.
-pub(crate) fn findings(world: &World, line: &str) -> (bool, Vec<String>) {
-    let (code, printed, said) = ended(&mut world.sluice_command(&format!("{line} -o json")));
+pub(crate) fn findings(fixture: &Fixture, line: &str) -> (bool, Vec<String>) {
+    let (code, printed, said) =
+        run_to_exit(&mut fixture.sluice_command(&format!("{line} -o json")));
     let list = serde_json::from_str::<Value>(&printed);
     let list = list.unwrap_or_else(|error| panic!("{error}: {said}"));
     let items = list["items"].as_array().unwrap();
@@ -24,14 +25,14 @@ pub(crate) fn findings(world: &World, line: &str) -> (bool, Vec<String>) {
 
 #[tokio::test]
 async fn check_pre_finds_missing_rights_before_the_installation() {
-    let world = World::plan("cli-check").controllers(0).begin().await;
-    let (passed, results) = findings(&world, "check --pre");
+    let fixture = Fixture::builder("cli-check").controllers(0).start().await;
+    let (passed, results) = findings(&fixture, "check --pre");
     assert_eq!(results, ["server ok", "admission ok", "rights ok"]);
     assert!(passed);
 
-    let kubeconfig = world.plane().kubeconfig_as("stranger", &[]).unwrap();
-    let mut check = world.sluice_command("check --pre");
-    let (code, shown, _) = ended(check.env("KUBECONFIG", kubeconfig));
+    let kubeconfig = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
+    let mut check = fixture.sluice_command("check --pre");
+    let (code, shown, _) = run_to_exit(check.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(1));
     let line = shown.lines().last().unwrap();
     assert!(
@@ -44,8 +45,11 @@ async fn check_pre_finds_missing_rights_before_the_installation() {
 
 #[tokio::test]
 async fn without_a_release_each_line_says_what_is_missing() {
-    let world = World::plan("cli-unchecked").controllers(0).begin().await;
-    let (passed, results) = findings(&world, "check");
+    let fixture = Fixture::builder("cli-unchecked")
+        .controllers(0)
+        .start()
+        .await;
+    let (passed, results) = findings(&fixture, "check");
     assert!(!passed);
     let first = [
         "server ok",
@@ -55,14 +59,14 @@ async fn without_a_release_each_line_says_what_is_missing() {
         "controller failed",
     ];
     assert_eq!(results[..5], first);
-    let mut nowhere = world.sluice_command("check --context nowhere");
-    assert_eq!(ended(&mut nowhere).0, Some(1));
+    let mut nowhere = fixture.sluice_command("check --context nowhere");
+    assert_eq!(run_to_exit(&mut nowhere).0, Some(1));
 }
 
 #[tokio::test]
 async fn releases_are_checked_in_turn_unless_they_share_a_namespace() {
-    let plan = World::plan("cli-releases").controllers(0);
-    let world = plan.on_api_server().await.begin().await;
+    let plan = Fixture::builder("cli-releases").controllers(0);
+    let fixture = plan.on_api_server().await.start().await;
     let install = async |name: &str, namespaces: &str| {
         let labels = json!({"app.kubernetes.io/part-of": "sluice", "app.kubernetes.io/component": "controller", "app": name});
         let args = [
@@ -76,11 +80,11 @@ async fn releases_are_checked_in_turn_unless_they_share_a_namespace() {
         let spec =
             json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": template});
         let metadata = json!({"name": name, "labels": labels});
-        world
+        fixture
             .apply_json(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}))
             .await;
     };
-    let output = || ended(&mut world.sluice_command("check")).1;
+    let output = || run_to_exit(&mut fixture.sluice_command("check")).1;
     install("red", "a,b").await;
     install("blue", "c").await;
     let text = output();

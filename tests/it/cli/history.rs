@@ -11,8 +11,8 @@ use jiff::{Timestamp, ToSpan as _};
 use serde_json::{Value, json};
 
 use super::column;
-use crate::support::tools::{ended, tool, words};
-use crate::support::{SLUICE, Shell, World, commands, text_of};
+use crate::support::tools::{run_to_exit, tool, words};
+use crate::support::{Fixture, SLUICE, Shell, commands, read_repository_file};
 
 const PAGE: &str = "docs/history.md";
 
@@ -64,28 +64,28 @@ fn serve(folder: &Path, previous: String, current: String) -> PathBuf {
 fn history(kubeconfig: &Path, line: &str) -> (Option<i32>, String, String) {
     let mut command = Command::new(&*SLUICE);
     command.arg("history").args(words(line));
-    ended(command.env("KUBECONFIG", kubeconfig))
+    run_to_exit(command.env("KUBECONFIG", kubeconfig))
 }
 
 /// Waits until the current controller has logged `count` leases or releases, and returns its log.
-async fn log_with(world: &World, count: usize) -> String {
-    let read = || std::fs::read_to_string(world.controllers().last().unwrap().log()).unwrap();
+async fn log_with(fixture: &Fixture, count: usize) -> String {
+    let read = || std::fs::read_to_string(fixture.controllers().last().unwrap().log()).unwrap();
     let has_all = async || read().matches("granted_at").count() >= count;
-    world.eventually("the history lines", has_all).await;
+    fixture.eventually("the history lines", has_all).await;
     read()
 }
 
 #[tokio::test]
 async fn a_lease_is_followed_across_a_crash_of_the_controller() {
-    let world = World::with_limit("cli-history", "db", 1).await;
-    world.holder("first", "db").await;
-    world.pod("second").slots("db").create().await;
-    world.waiting("db", 1).await;
-    let previous = log_with(&world, 1).await;
-    world.restart_controller().await;
-    world.end("first").await;
-    world.running("second").await;
-    let current = log_with(&world, 2).await;
+    let fixture = Fixture::with_limit("cli-history", "db", 1).await;
+    fixture.holder("first", "db").await;
+    fixture.pod("second").slots("db").create().await;
+    fixture.waiting("db", 1).await;
+    let previous = log_with(&fixture, 1).await;
+    fixture.restart_controller().await;
+    fixture.end("first").await;
+    fixture.running("second").await;
+    let current = log_with(&fixture, 2).await;
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("current.log");
@@ -120,15 +120,15 @@ async fn a_lease_is_followed_across_a_crash_of_the_controller() {
         table.contains("is unknown") && !table.contains("not held"),
         "{table}"
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn errors_name_their_cause() {
-    let world = World::new("cli-history-errors").await;
+    let fixture = Fixture::new("cli-history-errors").await;
     let none = Path::new("/no/kubeconfig");
-    let admin = world.plane().kubeconfig();
-    let user = world.plane().kubeconfig_as("nobody", &[]).unwrap();
+    let admin = fixture.plane().kubeconfig();
+    let user = fixture.plane().kubeconfig_as("nobody", &[]).unwrap();
     for (kubeconfig, line, code, message) in [
         (
             &*user,
@@ -153,31 +153,31 @@ async fn errors_name_their_cause() {
             "{line}: {error}"
         );
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn examples_work_as_documented() {
-    let world = World::plan("cli-history-page")
+    let fixture = Fixture::builder("cli-history-page")
         .flag("--log-format=json")
-        .begin()
+        .start()
         .await;
-    world.limit("warehouse", 2).await;
-    world.holder("finance-export", "warehouse=2").await;
+    fixture.limit("warehouse", 2).await;
+    fixture.holder("finance-export", "warehouse=2").await;
     let second: Timestamp = format!("{:.0}", Timestamp::now() + 2.seconds())
         .parse()
         .unwrap();
     let has_passed = async || Timestamp::now() > second + 2.seconds();
-    world
+    fixture
         .eventually("the lease to span a whole second", has_passed)
         .await;
-    world.end("finance-export").await;
-    world.sluice("create lock/deploy");
-    let namespace = world.namespace();
-    world.sluice(&format!("lock deploy -n {namespace} --holder demo -- true"));
-    let log = log_with(&world, 4).await;
+    fixture.end("finance-export").await;
+    fixture.sluice("create lock/deploy");
+    let namespace = fixture.namespace();
+    fixture.sluice(&format!("lock deploy -n {namespace} --holder demo -- true"));
+    let log = log_with(&fixture, 4).await;
 
-    let page = text_of(PAGE);
+    let page = read_repository_file(PAGE);
     let lines = log
         .lines()
         .filter_map(|it| serde_json::from_str::<Value>(it).ok());
@@ -193,7 +193,7 @@ async fn examples_work_as_documented() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("source"), &log).unwrap();
     let kubeconfig = serve(folder.path(), String::new(), log);
-    let shell = Shell::open(world.plane(), namespace).await;
+    let shell = Shell::open(fixture.plane(), namespace).await;
     shell.install("kubectl", "cat source");
     let setup = format!(
         "cd {}; export TZ=UTC KUBECONFIG={} PATH=$PATH:{}",
@@ -217,5 +217,5 @@ async fn examples_work_as_documented() {
             "{output}"
         );
     }
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -11,8 +11,8 @@ use sluice::api::{ClaimPhase, SlotClaim};
 use super::acquire::script;
 use super::json as shown;
 use super::run::{line_in, send};
-use crate::support::tools::{Process, ended};
-use crate::support::{Space, World, three_names, tokens_of};
+use crate::support::tools::{Process, run_to_exit};
+use crate::support::{Fixture, TestNamespace, three_names, tokens_of};
 
 /// Runs a command without blocking the test's other tasks. Returns its exit code and its stderr.
 pub(super) async fn outcome(command: Command) -> (Option<i32>, String) {
@@ -25,7 +25,7 @@ pub(super) async fn outcome(command: Command) -> (Option<i32>, String) {
 }
 
 /// Runs `sluice hold`, and checks its exit code and a part of its stderr.
-pub(super) async fn expect(space: &Space, line: &str, code: i32, message: &str) {
+pub(super) async fn expect(space: &TestNamespace, line: &str, code: i32, message: &str) {
     let (found, stderr) = outcome(space.sluice_here(&format!("hold {line}"))).await;
     assert!(
         found == Some(code) && stderr.contains(message),
@@ -34,23 +34,23 @@ pub(super) async fn expect(space: &Space, line: &str, code: i32, message: &str) 
 }
 
 /// Returns the stored end time of a hold.
-pub(super) async fn until(space: &Space, name: &str) -> Timestamp {
+pub(super) async fn until(space: &TestNamespace, name: &str) -> Timestamp {
     space.claim_now(name).await.spec.hold_until().unwrap()
 }
 
 /// Fails unless the hold ends this many hours from now, give or take the duration of a test.
-pub(super) async fn ends_in_hours(space: &Space, name: &str, hours: i64) {
+pub(super) async fn ends_in_hours(space: &TestNamespace, name: &str, hours: i64) {
     let expected = Timestamp::now() + SignedDuration::from_hours(hours);
     let early = expected.duration_since(until(space, name).await).as_secs();
     assert!((-1..60).contains(&early), "{name} ends {early} s early");
 }
 
 /// Starts `sluice hold` for a full limit, and waits until it prints why it is waiting.
-pub(super) async fn waiter(world: &World, line: &str) -> (Process, String) {
+pub(super) async fn waiter(fixture: &Fixture, line: &str) -> (Process, String) {
     let log = tempfile::NamedTempFile::new().unwrap();
-    let mut command = world.sluice_here(&format!("hold {line}"));
+    let mut command = fixture.sluice_here(&format!("hold {line}"));
     let process = Process::start(command.stdout(Stdio::null()).stderr(log.reopen().unwrap()));
-    (process, line_in(world, log.path()).await)
+    (process, line_in(fixture, log.path()).await)
 }
 
 fn uid(claim: SlotClaim) -> String {
@@ -59,9 +59,9 @@ fn uid(claim: SlotClaim) -> String {
 
 #[tokio::test]
 async fn a_hold_outlives_its_command_and_is_extended_and_released() {
-    let world = World::new("cli-hold").await;
-    world.granting("staging", three_names()).await;
-    let printed = world.sluice("hold staging --for 4h --reason demo");
+    let fixture = Fixture::new("cli-hold").await;
+    fixture.granting("staging", three_names()).await;
+    let printed = fixture.sluice("hold staging --for 4h --reason demo");
     let (claim, rest) = printed.split_once(' ').unwrap();
     let name = claim.strip_prefix("claim/").unwrap();
     assert!(name.starts_with("hold-"), "{printed}");
@@ -69,19 +69,19 @@ async fn a_hold_outlives_its_command_and_is_extended_and_released() {
         rest.starts_with("holds staging (amber) until "),
         "{printed}"
     );
-    assert_eq!(world.claim_now(name).await.spec.holder, "demo");
-    ends_in_hours(&world, name, 4).await;
+    assert_eq!(fixture.claim_now(name).await.spec.holder, "demo");
+    ends_in_hours(&fixture, name, 4).await;
 
     // Concurrent extensions cannot shorten each other.
     let lines = ["1h", "6h", "5h", "2h"].map(|time| format!("{claim} --for {time}"));
-    futures::future::join_all(lines.iter().map(|line| expect(&world, line, 0, ""))).await;
-    ends_in_hours(&world, name, 6).await;
-    let token = tokens_of(&world.claim_now(name).await)[0].1;
+    futures::future::join_all(lines.iter().map(|line| expect(&fixture, line, 0, ""))).await;
+    ends_in_hours(&fixture, name, 6).await;
+    let token = tokens_of(&fixture.claim_now(name).await)[0].1;
     let expected = json!({
-        "claim": name, "namespace": world.namespace(), "until": until(&world, name).await.to_string(),
+        "claim": name, "namespace": fixture.namespace(), "until": until(&fixture, name).await.to_string(),
         "tokens": format!("staging={token}"), "lockTokens": "", "slotNames": {"staging": ["amber"]},
     });
-    assert_eq!(shown(&world, &format!("hold {claim} --for 1m")), expected);
+    assert_eq!(shown(&fixture, &format!("hold {claim} --for 1m")), expected);
     let text = format!(
         r#"eval "$(sluice hold {claim} -n $NS --for 1m --export)"
         echo $SLUICE_CLAIM $SLUICE_TOKENS $SLUICE_SLOT_NAMES_STAGING
@@ -89,28 +89,28 @@ async fn a_hold_outlives_its_command_and_is_extended_and_released() {
         sluice release -n $NS --claim "$SLUICE_CLAIM" >&2
         eval "$(sluice hold {claim} -n $NS --for 1m --export)""#
     );
-    let (code, stdout, stderr) = ended(&mut script(&world, &text));
+    let (code, stdout, stderr) = run_to_exit(&mut script(&fixture, &text));
     assert_eq!(
         stdout,
         format!("{name} staging={token} amber\n{claim}\n:4\n")
     );
     assert_eq!(code, Some(122), "{stderr}");
-    world.holders("staging", []).await;
+    fixture.holders("staging", []).await;
 
-    let printed = world.sluice("hold staging=2 --for 24h");
+    let printed = fixture.sluice("hold staging=2 --for 24h");
     assert!(printed.contains("staging=2 (birch,cedar)"), "{printed}");
     assert!(!printed.contains(name), "{printed}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_hold_that_cannot_be_granted_leaves_nothing_behind() {
-    let world = World::new("cli-hold-refused").await;
-    world.lock("schema").await;
-    world.family("build", 1).await;
+    let fixture = Fixture::new("cli-hold-refused").await;
+    fixture.lock("schema").await;
+    fixture.family("build", 1).await;
     let capped = json!({"slots": 2, "leaseDurationSeconds": 600});
-    world.granting("capped", capped).await;
-    world.claim("process").slots("capped", 1).create().await;
+    fixture.granting("capped", capped).await;
+    fixture.claim("process").slots("capped", 1).create().await;
     for (line, code, message) in [
         ("lock/schema:shared --for 1h --id a --reason audit", 0, ""),
         ("lock/schema --shared --for 1h --id b", 0, ""),
@@ -127,12 +127,12 @@ async fn a_hold_that_cannot_be_granted_leaves_nothing_behind() {
         ("claim/process --for 1m", 123, "is not a hold"),
         ("claim/nowhere --for 1m", 122, "does not exist"),
     ] {
-        expect(&world, line, code, message).await;
+        expect(&fixture, line, code, message).await;
     }
-    let quiet = world.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
+    let quiet = fixture.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
     assert_eq!(quiet, "");
 
-    let (mut process, progress) = waiter(&world, "lock/schema --for 1h").await;
+    let (mut process, progress) = waiter(&fixture, "lock/schema --for 1h").await;
     assert!(progress.contains("waiting for lock/schema"), "{progress}");
     assert!(
         progress.contains("audit") && progress.contains("until"),
@@ -140,67 +140,67 @@ async fn a_hold_that_cannot_be_granted_leaves_nothing_behind() {
     );
     send("-TERM", process.child().id());
     assert_eq!(process.child().wait().unwrap().signal(), Some(15));
-    let mut live = world.all_claims().await;
+    let mut live = fixture.all_claims().await;
     live.retain(|it| !it.spec.release && !crate::support::phase_of(it).is_final());
     let live: Vec<String> = live.into_iter().filter_map(|it| it.metadata.name).collect();
     assert_eq!(live, ["a", "b", "c", "d", "process"]);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_same_id_resumes_extends_or_queues_again() {
-    let world = World::with_limit("cli-hold-id", "staging", 1).await;
-    world.holder("first", "staging").await;
+    let fixture = Fixture::with_limit("cli-hold-id", "staging", 1).await;
+    fixture.holder("first", "staging").await;
     let line = "staging --for 1h --id ci-7";
-    waiter(&world, line).await.0.kill();
-    let queued = uid(world.claim_is("ci-7", ClaimPhase::Pending).await);
-    expect(&world, "claim/ci-7 --for 1h", 123, "is still waiting").await;
-    let (mut resumed, _) = waiter(&world, line).await;
-    world.end("first").await;
+    waiter(&fixture, line).await.0.kill();
+    let queued = uid(fixture.claim_is("ci-7", ClaimPhase::Pending).await);
+    expect(&fixture, "claim/ci-7 --for 1h", 123, "is still waiting").await;
+    let (mut resumed, _) = waiter(&fixture, line).await;
+    fixture.end("first").await;
     assert!(resumed.child().wait().unwrap().success());
-    assert_eq!(uid(world.claim_now("ci-7").await), queued);
-    ends_in_hours(&world, "ci-7", 1).await;
+    assert_eq!(uid(fixture.claim_now("ci-7").await), queued);
+    ends_in_hours(&fixture, "ci-7", 1).await;
 
     let again = format!(
         "{}/staging --for 2h --id ci-7 --reason b",
-        world.namespace()
+        fixture.namespace()
     );
-    expect(&world, &again, 0, "--reason has no effect").await;
-    expect(&world, "staging=2 --for 3h --id ci-7", 123, "other slots").await;
+    expect(&fixture, &again, 0, "--reason has no effect").await;
+    expect(&fixture, "staging=2 --for 3h --id ci-7", 123, "other slots").await;
     let rules = json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["*"]}]);
-    let other = world.user_who_may(rules).await;
+    let other = fixture.user_with_rules(rules).await;
     let as_other = format!(
         "staging --for 3h --id ci-7 --kubeconfig {}",
         other.display()
     );
-    expect(&world, &as_other, 123, "already exists and belongs to").await;
-    world.claim_granted("ci-7").await;
-    ends_in_hours(&world, "ci-7", 2).await;
+    expect(&fixture, &as_other, 123, "already exists and belongs to").await;
+    fixture.claim_granted("ci-7").await;
+    ends_in_hours(&fixture, "ci-7", 2).await;
 
-    world.sluice("release staging --holder claim/ci-7 --force --reason test");
-    world.claim_is("ci-7", ClaimPhase::Revoked).await;
-    expect(&world, "claim/ci-7 --for 1h", 122, "has ended").await;
-    world.holders("staging", []).await;
-    expect(&world, line, 0, "").await;
-    assert_ne!(uid(world.claim_granted("ci-7").await), queued);
-    world.finish().await;
+    fixture.sluice("release staging --holder claim/ci-7 --force --reason test");
+    fixture.claim_is("ci-7", ClaimPhase::Revoked).await;
+    expect(&fixture, "claim/ci-7 --for 1h", 122, "has ended").await;
+    fixture.holders("staging", []).await;
+    expect(&fixture, line, 0, "").await;
+    assert_ne!(uid(fixture.claim_granted("ci-7").await), queued);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_hold_survives_changes_to_its_limit() {
-    let world = World::with_limit("cli-hold-limit", "staging", 1).await;
-    world.sluice("hold staging --for 1h --id demo");
+    let fixture = Fixture::with_limit("cli-hold-limit", "staging", 1).await;
+    fixture.sluice("hold staging --for 1h --id demo");
     for (hours, change) in [(2, "pause staging"), (3, "set slots staging 0")] {
-        world.sluice(change);
-        world.sluice(&format!("hold claim/demo --for {hours}h"));
-        ends_in_hours(&world, "demo", hours).await;
-        world.holders("staging", ["demo"]).await;
+        fixture.sluice(change);
+        fixture.sluice(&format!("hold claim/demo --for {hours}h"));
+        ends_in_hours(&fixture, "demo", hours).await;
+        fixture.holders("staging", ["demo"]).await;
     }
-    world.delete_limit("staging").await;
-    world.limit("staging", 1).await;
-    world.holders("staging", ["demo"]).await;
-    world.sluice("hold claim/demo --for 4h");
-    ends_in_hours(&world, "demo", 4).await;
-    expect(&world, "staging --for 1h --timeout 0", 124, "demo").await;
-    world.finish().await;
+    fixture.delete_limit("staging").await;
+    fixture.limit("staging", 1).await;
+    fixture.holders("staging", ["demo"]).await;
+    fixture.sluice("hold claim/demo --for 4h");
+    ends_in_hours(&fixture, "demo", 4).await;
+    expect(&fixture, "staging --for 1h --timeout 0", 124, "demo").await;
+    fixture.finish().await;
 }

@@ -11,65 +11,65 @@ use super::hold::{ends_in_hours, expect, outcome};
 use super::http_proxy::HttpProxy;
 use super::run::send;
 use crate::support::tools::Process;
-use crate::support::{World, dry_run};
+use crate::support::{Fixture, dry_run};
 
 #[tokio::test]
 async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
-    let world = World::with_limit("cli-hold-lost", "staging", 2).await;
-    let proxy = HttpProxy::start(&world);
+    let fixture = Fixture::with_limit("cli-hold-lost", "staging", 2).await;
+    let proxy = HttpProxy::start(&fixture);
     let hold = async |line: &str, lose: &[&'static str]| {
         proxy.faults().lose = lose.to_vec();
-        let (found, stderr) = outcome(proxy.sluice(&world, &format!("hold {line}"))).await;
+        let (found, stderr) = outcome(proxy.sluice(&fixture, &format!("hold {line}"))).await;
         assert_eq!(found, Some(0), "{line}: {stderr}");
         assert_eq!(proxy.faults().lose, [""; 0], "{line}");
     };
     hold("staging --for 1h", &["POST", "PATCH"]).await;
-    let [claim] = world.all_claims().await.try_into().unwrap();
+    let [claim] = fixture.all_claims().await.try_into().unwrap();
     let name = claim.metadata.name.unwrap();
-    ends_in_hours(&world, &name, 1).await;
+    ends_in_hours(&fixture, &name, 1).await;
     hold(&format!("claim/{name} --for 2h"), &["GET", "PATCH"]).await;
-    ends_in_hours(&world, &name, 2).await;
+    ends_in_hours(&fixture, &name, 2).await;
 
     // The release after a timeout loses its response too. If the timeout elapses before the claim
     // exists, there is nothing to release, so the command is repeated with a longer one.
     proxy.faults().lose = vec!["POST", "PATCH"];
     for seconds in [3, 10, 30] {
         let line = format!("hold staging=2 --for 1h --timeout {seconds}s --id timed-out");
-        let (found, stderr) = outcome(proxy.sluice(&world, &line)).await;
+        let (found, stderr) = outcome(proxy.sluice(&fixture, &line)).await;
         assert_eq!(found, Some(124), "{line}: {stderr}");
         if proxy.faults().lose.is_empty() {
             break;
         }
     }
     assert_eq!(proxy.faults().lose, [""; 0]);
-    world.claim_gone("timed-out").await;
-    world.waiting("staging", 0).await;
+    fixture.claim_gone("timed-out").await;
+    fixture.waiting("staging", 0).await;
 
     // So does the release after a signal.
     proxy.faults().lose = vec!["POST", "PATCH"];
-    let mut command = proxy.sluice(&world, "hold staging=2 --for 1h --id late");
+    let mut command = proxy.sluice(&fixture, "hold staging=2 --for 1h --id late");
     let mut process = Process::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    world.waiting("staging", 1).await;
+    fixture.waiting("staging", 1).await;
     send("-TERM", process.child().id());
     assert_eq!(process.child().wait().unwrap().signal(), Some(15));
     assert_eq!(proxy.faults().lose, [""; 0]);
-    world.claim_gone("late").await;
+    fixture.claim_gone("late").await;
 
     // To the command, the server's clock is three hours ahead of its own.
     proxy.faults().clock_offset = SignedDuration::from_hours(3);
     hold("staging --for 1h --id ahead", &[]).await;
-    ends_in_hours(&world, "ahead", 4).await;
-    world.finish().await;
+    ends_in_hours(&fixture, "ahead", 4).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn crds_that_prune_the_end_time_fail_the_command_and_leave_nothing_held() {
-    let world = World::plan("cli-hold-crd").on_api_server().await;
-    let world = world.begin().await;
+    let fixture = Fixture::builder("cli-hold-crd").on_api_server().await;
+    let fixture = fixture.start().await;
     let field =
         "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/renew/properties/until";
     let older = json!([{"op": "remove", "path": field}]);
-    world.kubectl(&format!(
+    fixture.kubectl(&format!(
         "patch crd slotclaims.sluice.dev --type=json -p '{older}'"
     ));
     let probe = json!({
@@ -77,17 +77,17 @@ async fn crds_that_prune_the_end_time_fail_the_command_and_leave_nothing_held() 
         "spec": {"slots": [{"limit": "staging"}], "renew": {"until": "2030-01-01T00:00:00Z"}},
     });
     let probe = serde_json::from_value(probe).unwrap();
-    world
+    fixture
         .eventually("the older CRD to be loaded", async || {
-            let stored = world.claims().create(&dry_run(), &probe).await;
+            let stored = fixture.claims().create(&dry_run(), &probe).await;
             stored.is_ok_and(|it| !it.spec.is_hold())
         })
         .await;
-    world.limit("staging", 1).await;
+    fixture.limit("staging", 1).await;
     for line in ["staging --for 4h", "staging --for 5m --id ci-7"] {
-        expect(&world, line, 125, "CRDs do not support holds").await;
-        assert!(world.all_claims().await.iter().all(|it| it.spec.release));
-        world.holders("staging", []).await;
+        expect(&fixture, line, 125, "CRDs do not support holds").await;
+        assert!(fixture.all_claims().await.iter().all(|it| it.spec.release));
+        fixture.holders("staging", []).await;
     }
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -1,7 +1,7 @@
 //! Runs the commands in docs/holds.md, and checks that they behave as documented.
 
 use super::hold::ends_in_hours;
-use crate::support::{Shell, World, commands, text_of};
+use crate::support::{Fixture, Shell, commands, read_repository_file};
 
 const PAGE: &str = "docs/holds.md";
 /// The random name of the first hold, as the page shows it.
@@ -9,8 +9,8 @@ const EXAMPLE: &str = "hold-7xk2p";
 
 #[tokio::test]
 async fn examples_work_as_documented() {
-    let world = World::new("cli-holds-page").await;
-    let shell = Shell::open(world.plane(), world.namespace()).await;
+    let fixture = Fixture::new("cli-holds-page").await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     let mut name = EXAMPLE.to_owned();
     for line in commands(PAGE).iter().filter(|it| !it.contains("$PIPELINE")) {
         let printed = shell.run(&line.replace(EXAMPLE, &name)).await;
@@ -21,22 +21,22 @@ async fn examples_work_as_documented() {
                 rest.starts_with("holds staging (amber) until "),
                 "{printed}"
             );
-            ends_in_hours(&world, &name, 4).await;
+            ends_in_hours(&fixture, &name, 4).await;
         } else if line.starts_with("sluice holders") {
             assert!(
                 printed.contains(&name) && printed.contains("demo"),
                 "{printed}"
             );
         } else if line.starts_with("sluice hold claim/") {
-            ends_in_hours(&world, &name, 6).await;
+            ends_in_hours(&fixture, &name, 6).await;
         }
     }
     assert_ne!(name, EXAMPLE);
-    world.holders("staging", []).await;
+    fixture.holders("staging", []).await;
 
     // Each job of the pipeline is a separate shell.
     shell.install("deploy", "echo $SLUICE_LOCK_TOKENS");
-    let page = text_of(PAGE);
+    let page = read_repository_file(PAGE);
     let blocks = page.split("```sh\n").skip(1);
     let mut blocks = blocks.map(|rest| rest.split("```").next().unwrap());
     let pipeline = blocks.find(|it| it.contains("$PIPELINE")).unwrap();
@@ -47,11 +47,11 @@ async fn examples_work_as_documented() {
         .unwrap();
     let job = async |script: &str| shell.run(&format!("PIPELINE=4711\n{script}")).await;
     job(first).await;
-    world.lock_holders("production", ["ci-4711"]).await;
+    fixture.lock_holders("production", ["ci-4711"]).await;
     assert!(job(second).await.starts_with("production="));
-    ends_in_hours(&world, "ci-4711", 1).await;
+    ends_in_hours(&fixture, "ci-4711", 1).await;
     job(last).await;
-    world.lock_holders("production", []).await;
+    fixture.lock_holders("production", []).await;
     assert_eq!(job(&format!("({second}); echo $?")).await, "122\n");
-    world.finish().await;
+    fixture.finish().await;
 }

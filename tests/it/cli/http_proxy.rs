@@ -15,7 +15,7 @@ use jiff::SignedDuration;
 use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
 use serde_json::json;
 
-use crate::support::Space;
+use crate::support::TestNamespace;
 use crate::support::tools::Process;
 
 /// The faults to inject. Methods refer to requests for Sluice's kinds.
@@ -38,7 +38,7 @@ pub(super) struct HttpProxy {
 }
 
 impl HttpProxy {
-    pub(super) fn start(space: &Space) -> Self {
+    pub(super) fn start(space: &TestNamespace) -> Self {
         let mut kubectl = space.plane().kubectl(&["proxy", "--port=0"]).unwrap();
         let mut kubectl = Process::start(kubectl.env_remove("GOGC").stdout(Stdio::piped()));
         let mut line = String::new();
@@ -82,7 +82,7 @@ impl HttpProxy {
     }
 
     /// Returns a `sluice` command that connects through this proxy.
-    pub(super) fn sluice(&self, space: &Space, line: &str) -> Command {
+    pub(super) fn sluice(&self, space: &TestNamespace, line: &str) -> Command {
         let mut command = space.sluice_here(line);
         command.env("KUBECONFIG", &self.kubeconfig);
         command

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::column;
-use crate::support::World;
+use crate::support::Fixture;
 
 /// The kubeconfig that every case starts from.
 const BASE: &str = "\
@@ -95,16 +95,19 @@ fn seen(mut command: Command, folder: &TempDir, list: &str) -> (Option<Vec<Strin
 
 #[tokio::test]
 async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
-    let world = World::plan("cli-kubeconfig").controllers(0).begin().await;
-    world
+    let fixture = Fixture::builder("cli-kubeconfig")
+        .controllers(0)
+        .start()
+        .await;
+    fixture
         .limit_with("gpu", serde_json::json!({"slots": 1}))
         .await;
-    let plane = world.plane();
+    let plane = fixture.plane();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
     let (certificate, key) = plane.client_certificate("admin", "system:masters").unwrap();
-    let account = plane.kubeconfig_for_service_account(world.namespace(), "default");
+    let account = plane.kubeconfig_for_service_account(fixture.namespace(), "default");
     let account = Kubeconfig::read_from(account.await.unwrap()).unwrap();
     let account = serde_json::to_value(&account.auth_infos[0]).unwrap();
     let [_, _, authority] = plane.serving_files();
@@ -118,7 +121,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
     let server = plane.config().cluster_url.to_string();
     let base = BASE
         .replace("SERVER", &server)
-        .replace("FIRST", world.namespace());
+        .replace("FIRST", fixture.namespace());
 
     let changes = CHANGES.lines().map(|line| {
         let [what, from, to] = line.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
@@ -201,7 +204,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
             .kubectl(&["get", "concurrencylimits", "-o", "json"])
             .unwrap();
         let (expected, of_kubectl) = seen(kubectl, &folder, list);
-        let (found, told) = seen(world.sluice_command("limits -o json"), &folder, list);
+        let (found, told) = seen(fixture.sluice_command("limits -o json"), &folder, list);
         accepted += usize::from(expected.is_some());
         if found != expected {
             differ.push(format!(

@@ -10,7 +10,7 @@ use sluice_testenv::Page;
 
 use super::ui::{ENTER, shows};
 use crate::support::browser::Browser;
-use crate::support::{Proxy, Wire, World};
+use crate::support::{Fixture, Link, Proxy};
 
 const TAB: &str = "\u{e004}";
 
@@ -18,7 +18,7 @@ const TAB: &str = "\u{e004}";
 pub(super) fn open(mut command: Command, kubeconfig: &Path) -> (Page, Browser) {
     let page = Page::open(command.env("KUBECONFIG", kubeconfig)).unwrap();
     let browser = Browser::open();
-    browser.go(&page.link);
+    browser.navigate(&page.link);
     (page, browser)
 }
 
@@ -26,23 +26,23 @@ pub(super) fn open(mut command: Command, kubeconfig: &Path) -> (Page, Browser) {
 /// right to read namespaces, which is no use in a single one.
 #[tokio::test]
 async fn the_role_view_in_one_namespace_is_enough() {
-    let world = World::with_limit("live-role", "gpu", 1).await;
-    let namespace = world.namespace();
-    world.holder("first", "gpu").await;
-    world.pod("second").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
-    world.kubectl("create serviceaccount ana");
+    let fixture = Fixture::with_limit("live-role", "gpu", 1).await;
+    let namespace = fixture.namespace();
+    fixture.holder("first", "gpu").await;
+    fixture.pod("second").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    fixture.kubectl("create serviceaccount ana");
     let ours = "concurrencylimits.sluice.dev,locks.sluice.dev,slotclaims.sluice.dev";
-    world.kubectl(&format!(
+    fixture.kubectl(&format!(
         "create role sluice-viewer --verb=get,list,watch --resource={ours}"
     ));
     for role in ["--clusterrole=view", "--role=sluice-viewer"] {
         let name = role.rsplit('=').next().unwrap();
-        world.kubectl(&format!(
+        fixture.kubectl(&format!(
             "create rolebinding {name} {role} --serviceaccount={namespace}:ana"
         ));
     }
-    let plane = world.plane();
+    let plane = fixture.plane();
     let kubeconfig = plane.kubeconfig_for_service_account(namespace, "ana").await;
     let kubeconfig = kubeconfig.unwrap();
     let text = std::fs::read_to_string(&kubeconfig).unwrap();
@@ -50,10 +50,10 @@ async fn the_role_view_in_one_namespace_is_enough() {
     config["contexts"][0]["context"]["namespace"] = namespace.into();
     std::fs::write(&kubeconfig, config.to_string()).unwrap();
 
-    let (_page, browser) = open(world.sluice_command("ui"), &kubeconfig);
-    shows(&world, &browser, "h1", "1 waiting for slots").await;
+    let (_page, browser) = open(fixture.sluice_command("ui"), &kubeconfig);
+    shows(&fixture, &browser, "h1", "1 waiting for slots").await;
     shows(
-        &world,
+        &fixture,
         &browser,
         "#place",
         &format!("namespace {namespace}"),
@@ -62,25 +62,25 @@ async fn the_role_view_in_one_namespace_is_enough() {
     let note = format!(
         "you have permission to list limits, pods, claims, jobs only in namespace {namespace}"
     );
-    shows(&world, &browser, "main", &note).await;
+    shows(&fixture, &browser, "main", &note).await;
     browser.run(&format!("location.hash = '#/pod/{namespace}/second'"));
-    shows(&world, &browser, ".answer", "Waiting for 1 slot of gpu").await;
-    world.finish().await;
+    shows(&fixture, &browser, ".answer", "Waiting for 1 slot of gpu").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_page_says_since_when_the_api_server_is_away() {
-    let world = World::with_limit("live-away", "gpu", 1).await;
-    world.holder("first", "gpu").await;
-    world.pod("second").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
-    let proxy = Proxy::to_server(&world);
-    let (_page, browser) = open(world.sluice_here("ui"), &proxy.kubeconfig(&world));
+    let fixture = Fixture::with_limit("live-away", "gpu", 1).await;
+    fixture.holder("first", "gpu").await;
+    fixture.pod("second").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    let proxy = Proxy::to_server(&fixture);
+    let (_page, browser) = open(fixture.sluice_here("ui"), &proxy.kubeconfig(&fixture));
     browser.run(&format!(
         "location.hash = '#/limit/{}/gpu'",
-        world.namespace()
+        fixture.namespace()
     ));
-    shows(&world, &browser, ".queue", "second").await;
+    shows(&fixture, &browser, ".queue", "second").await;
     // What the page would show an hour later, if it heard nothing until then.
     let in_an_hour = || {
         let said = browser.run(
@@ -90,47 +90,47 @@ async fn the_page_says_since_when_the_api_server_is_away() {
         said.as_str().unwrap().to_owned()
     };
     assert!(in_an_hour().contains('h'), "{}", in_an_hour());
-    for (wire, next) in [(Wire::Cut, "third"), (Wire::Dead, "fourth")] {
+    for (wire, next) in [(Link::Reset, "third"), (Link::Blackholed, "fourth")] {
         proxy.set(wire);
         let away = "No response from the API server since";
-        shows(&world, &browser, "#live", away).await;
+        shows(&fixture, &browser, "#live", away).await;
         assert!(!in_an_hour().contains('h'), "{}", in_an_hour());
         // The page must not trust a watch whose connection is dead.
-        world.pod(next).slots("gpu").create().await;
-        proxy.set(Wire::Whole);
-        shows(&world, &browser, ".queue", next).await;
-        shows(&world, &browser, "#live", "Live").await;
+        fixture.pod(next).slots("gpu").create().await;
+        proxy.set(Link::Healthy);
+        shows(&fixture, &browser, ".queue", next).await;
+        shows(&fixture, &browser, "#live", "Live").await;
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
-    let world = World::with_limit("live-goes-on", "gpu", 1).await;
-    let pod = world.pod("").slots("gpu");
-    world.deployment("web", 2, pod).await;
-    world.waiting("gpu", 1).await;
-    world.kubectl("run plain --image=x --restart=Never");
-    let (mut page, browser) = open(world.sluice_here("ui"), &world.plane().kubeconfig());
-    shows(&world, &browser, "h1", "waiting for slots, the longest").await;
+    let fixture = Fixture::with_limit("live-goes-on", "gpu", 1).await;
+    let pod = fixture.pod("").slots("gpu");
+    fixture.deployment("web", 2, pod).await;
+    fixture.waiting("gpu", 1).await;
+    fixture.kubectl("run plain --image=x --restart=Never");
+    let (mut page, browser) = open(fixture.sluice_here("ui"), &fixture.plane().kubeconfig());
+    shows(&fixture, &browser, "h1", "waiting for slots, the longest").await;
     browser.press(TAB);
     browser.press(ENTER);
     assert_eq!(browser.run("return document.activeElement.id"), "main");
     for wrong in ["#/no/such/thing", "#/.."] {
         browser.run(&format!("location.hash = {wrong:?}"));
-        shows(&world, &browser, "h1", "Page not found").await;
+        shows(&fixture, &browser, "h1", "Page not found").await;
     }
     browser.run("location.hash = '#main'");
-    shows(&world, &browser, "h1", "waiting for slots, the longest").await;
+    shows(&fixture, &browser, "h1", "waiting for slots, the longest").await;
 
     // The pod that waits is the first result.
     browser.press("/");
     browser.press("deploy/web");
     browser.press(ENTER);
     let advice = "2 replicas but capacity for only 1; scale it down: kubectl scale deployment/web";
-    shows(&world, &browser, ".answer", advice).await;
+    shows(&fixture, &browser, ".answer", advice).await;
     browser.run("history.back()");
-    shows(&world, &browser, "h1", "Search results").await;
+    shows(&fixture, &browser, "h1", "Search results").await;
     assert_eq!(
         browser.run("return document.getElementById('search').value"),
         "deploy/web"
@@ -138,7 +138,7 @@ async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
     browser.press("/");
     browser.press("plain");
     browser.press(ENTER);
-    shows(&world, &browser, ".answer", "none of the annotations").await;
+    shows(&fixture, &browser, ".answer", "none of the annotations").await;
 
     let hide = |hidden: bool| {
         let script = format!(
@@ -150,6 +150,6 @@ async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
     assert_eq!(hide(true), "Live");
     page.kill();
     assert_eq!(hide(false), "Connecting…");
-    shows(&world, &browser, "#live", "No connection since").await;
-    world.finish().await;
+    shows(&fixture, &browser, "#live", "No connection since").await;
+    fixture.finish().await;
 }

@@ -7,19 +7,19 @@ use std::process::Command;
 use super::acquire::script;
 use super::holder_of;
 use super::run::{line_in, lives, send};
-use crate::support::World;
-use crate::support::tools::ended;
+use crate::support::Fixture;
+use crate::support::tools::run_to_exit;
 
 /// Starts a long program, which writes its process ID into a file.
 const WORK: &str = r#"sh -c 'echo $$ > work; exec sleep 600'"#;
 
-async fn pid(world: &World, folder: &Path, file: &str) -> String {
-    line_in(world, &folder.join(file)).await
+async fn pid(fixture: &Fixture, folder: &Path, file: &str) -> String {
+    line_in(fixture, &folder.join(file)).await
 }
 
-pub(super) async fn lose(world: &World) {
-    let claim = holder_of(world, "gpu");
-    world.sluice(&format!(
+pub(super) async fn lose(fixture: &Fixture) {
+    let claim = holder_of(fixture, "gpu");
+    fixture.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
 }
@@ -27,33 +27,33 @@ pub(super) async fn lose(world: &World) {
 /// This is the example of the help: the script itself only waits for the program that does the work.
 #[tokio::test]
 async fn the_program_of_a_script_that_has_lost_its_slots_ends() {
-    let world = World::with_limit("cli-lost-script", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-lost-script", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
     let text = format!("claim=$(sluice acquire -n $NS --parent $$ --slots gpu) || exit\n{WORK}\n:");
-    let mut running = script(&world, &text)
+    let mut running = script(&fixture, &text)
         .current_dir(folder.path())
         .spawn()
         .unwrap();
-    let work = pid(&world, folder.path(), "work").await;
-    lose(&world).await;
-    world
+    let work = pid(&fixture, folder.path(), "work").await;
+    lose(&fixture).await;
+    fixture
         .eventually("the end of the program", async || !lives(&work))
         .await;
     assert_eq!(running.wait().unwrap().code(), None);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// An interactive shell has jobs that have nothing to do with the slots.
 #[tokio::test]
 async fn earlier_jobs_of_an_interactive_shell_go_on() {
-    let world = World::with_limit("cli-lost-shell", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-lost-shell", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
     let text = format!(
         "sleep 600 > /dev/null 2>&1 & echo $! > before
         claim=$(sluice acquire -n $NS --parent $$ --slots gpu) || exit
         {WORK}; echo $? > after"
     );
-    let running = script(&world, &text);
+    let running = script(&fixture, &text);
     let mut shell = Command::new("bash");
     shell.args(["--norc", "-i"]).args(running.get_args());
     shell.envs(
@@ -62,21 +62,21 @@ async fn earlier_jobs_of_an_interactive_shell_go_on() {
             .filter_map(|(name, value)| Some((name, value?))),
     );
     let shell = shell.current_dir(folder.path()).spawn();
-    let work = pid(&world, folder.path(), "work").await;
-    let before = pid(&world, folder.path(), "before").await;
-    lose(&world).await;
-    assert_eq!(pid(&world, folder.path(), "after").await, "143");
+    let work = pid(&fixture, folder.path(), "work").await;
+    let before = pid(&fixture, folder.path(), "before").await;
+    lose(&fixture).await;
+    assert_eq!(pid(&fixture, folder.path(), "after").await, "143");
     assert!(!lives(&work) && lives(&before));
     send("-KILL", before.parse().unwrap());
     shell.unwrap().wait().unwrap();
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// A script releases what it holds in a trap. A script that it starts does the same, but holds nothing.
 #[tokio::test]
 async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
-    let world = World::with_limit("cli-lost-nested", "gpu", 1).await;
-    world.lock("door").await;
+    let fixture = Fixture::with_limit("cli-lost-nested", "gpu", 1).await;
+    fixture.lock("door").await;
     let folder = tempfile::tempdir().unwrap();
     let inner = r#"
         set -e
@@ -96,7 +96,7 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
         ASKED="--lock door" bash inner; echo "inner: $?"
         # The shell replaces itself with its only command, so the outer script is the caller.
         bash -c 'sluice release -n $NS --claim "$SLUICE_CLAIM"'"#;
-    let (code, out, said) = ended(script(&world, outer).current_dir(folder.path()));
+    let (code, out, said) = run_to_exit(script(&fixture, outer).current_dir(folder.path()));
     let lines: Vec<&str> = out.lines().collect();
     assert_eq!(lines[..3], ["inner: 124", "inner: 2", "1"], "{out}{said}");
     assert_eq!(lines[3], "inner works", "{out}{said}");
@@ -105,15 +105,15 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
     assert!(lines[6].contains("slots are free"), "{out}{said}");
     assert_eq!(code, Some(0), "{said}");
     assert!(said.contains("nothing was released"), "{said}");
-    world.holders("gpu", []).await;
-    world.lock_holders("door", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.lock_holders("door", []).await;
+    fixture.finish().await;
 }
 
 /// Each case acquires, tries to release, and prints whether the claim was released.
 #[tokio::test]
 async fn only_a_script_that_inherited_a_claim_cannot_release_it() {
-    let world = World::with_limit("cli-lost-inherited", "gpu", 20).await;
+    let fixture = Fixture::with_limit("cli-lost-inherited", "gpu", 20).await;
     let folder = tempfile::tempdir().unwrap();
     let trap =
         |name: &str| format!("trap 'sluice release -n $NS --claim \"${name}\"' EXIT; exit 0");
@@ -151,7 +151,7 @@ async fn only_a_script_that_inherited_a_claim_cannot_release_it() {
         ),
     ];
     let start = |(text, _): &(String, bool)| {
-        let mut script = script(&world, &format!("{text}; exit"));
+        let mut script = script(&fixture, &format!("{text}; exit"));
         script.current_dir(folder.path()).spawn().unwrap()
     };
     for (child, (text, releases)) in cases.each_ref().map(start).into_iter().zip(&cases) {
@@ -161,6 +161,6 @@ async fn only_a_script_that_inherited_a_claim_cannot_release_it() {
         assert_eq!(all.contains("slots are free"), *releases, "{text}: {all}");
         assert_eq!(all.contains("only inherited"), !releases, "{text}: {all}");
     }
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }

@@ -41,16 +41,16 @@ mod why;
 
 use serde_json::Value;
 
-use crate::support::World;
+use crate::support::Fixture;
 
 /// The JSON that a command prints.
-fn json(world: &World, line: &str) -> Value {
-    serde_json::from_str(&world.sluice(&format!("{line} -o json"))).unwrap()
+fn json(fixture: &Fixture, line: &str) -> Value {
+    serde_json::from_str(&fixture.sluice(&format!("{line} -o json"))).unwrap()
 }
 
 /// The claim that holds a limit, as commands name it.
-fn holder_of(world: &World, limit: &str) -> String {
-    let holders = json(world, &format!("holders {limit}"));
+fn holder_of(fixture: &Fixture, limit: &str) -> String {
+    let holders = json(fixture, &format!("holders {limit}"));
     format!("claim/{}", column(&holders, "name")[0])
 }
 

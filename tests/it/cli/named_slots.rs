@@ -6,28 +6,29 @@ use sluice_testenv::Page;
 use super::acquire::script;
 use super::json as output_json;
 use super::ui::shows;
-use crate::support::World;
+use crate::support::Fixture;
 use crate::support::browser::Browser;
-use crate::support::tools::ended;
+use crate::support::tools::run_to_exit;
 
 /// Runs a command that must succeed, and returns its stderr.
-fn notes(world: &World, line: &str) -> String {
-    let (code, _, stderr) = ended(&mut world.sluice_here(line));
+fn notes(fixture: &Fixture, line: &str) -> String {
+    let (code, _, stderr) = run_to_exit(&mut fixture.sluice_here(line));
     assert_eq!(code, Some(0), "{line}: {stderr}");
     stderr
 }
 
 /// Asserts that a command fails with the exit code `code` and a message that contains `expected`.
-fn assert_fails(world: &World, line: &str, code: i32, expected: &str) {
-    let (actual, _, stderr) = ended(&mut world.sluice_command(&in_namespace(world, line)));
+fn assert_fails(fixture: &Fixture, line: &str, code: i32, expected: &str) {
+    let (actual, _, stderr) =
+        run_to_exit(&mut fixture.sluice_command(&in_namespace(fixture, line)));
     assert_eq!(actual, Some(code), "{line}: {stderr}");
     assert!(stderr.contains(expected), "{line}: {stderr}");
 }
 
 /// Adds the namespace flag to a command line, ahead of any `--`.
-fn in_namespace(world: &World, line: &str) -> String {
+fn in_namespace(fixture: &Fixture, line: &str) -> String {
     let (flags, command) = line.split_at(line.find(" -- ").unwrap_or(line.len()));
-    format!("{flags} -n {}{command}", world.namespace())
+    format!("{flags} -n {}{command}", fixture.namespace())
 }
 
 /// Returns whether a table has a row that starts with `words`.
@@ -36,28 +37,28 @@ fn has_row(table: &str, words: &str) -> bool {
     table.lines().any(|line| row(line).starts_with(words))
 }
 
-async fn paused_names(world: &World, limit: &str) -> Value {
-    world.limit_now(limit).await.spec()["pausedNames"].clone()
+async fn paused_names(fixture: &Fixture, limit: &str) -> Value {
+    fixture.limit_now(limit).await.spec()["pausedNames"].clone()
 }
 
 #[tokio::test]
 async fn holders_and_paused_names_are_displayed() {
-    let world = World::new("cli-names").await;
-    let ns = world.namespace();
+    let fixture = Fixture::new("cli-names").await;
+    let ns = fixture.namespace();
     assert_eq!(
-        world.sluice("create env --names amber,birch,cedar"),
+        fixture.sluice("create env --names amber,birch,cedar"),
         format!("limit {ns}/env created with 3 slots (names: amber, birch, cedar)\n")
     );
-    world.holder("a", "env").await;
-    let paused = world.sluice("pause env --name amber,birch --reason 'disk full'");
+    fixture.holder("a", "env").await;
+    let paused = fixture.sluice("pause env --name amber,birch --reason 'disk full'");
     assert!(
         paused.contains(&format!("is paused; pod {ns}/a keeps it")),
         "{paused}"
     );
-    world.pod("b").slots("env=2").create().await;
-    world.event("b", "NamesPaused").await;
+    fixture.pod("b").slots("env=2").create().await;
+    fixture.event("b", "NamesPaused").await;
 
-    let holders = world.sluice("holders env");
+    let holders = fixture.sluice("holders env");
     for row in [
         "NAMESPACE NAME SLOTS SLOT SINCE",
         &format!("{ns} a 1 amber"),
@@ -65,21 +66,21 @@ async fn holders_and_paused_names_are_displayed() {
     ] {
         assert!(has_row(&holders, row), "{row}: {holders}");
     }
-    let holders = output_json(&world, "holders env");
+    let holders = output_json(&fixture, "holders env");
     assert_eq!(holders["items"][0]["slotNames"], json!(["amber"]));
     assert_eq!(
         holders["pausedNames"][1],
         json!({"name": "birch", "reason": "disk full"})
     );
-    let details = world.sluice("get env");
+    let details = fixture.sluice("get env");
     for row in [&format!("amber Paused pod {ns}/a disk full"), "cedar Free"] {
         assert!(has_row(&details, row), "{row}: {details}");
     }
     assert!(has_row(
-        &world.sluice("why a"),
+        &fixture.sluice("why a"),
         &format!("{ns} env 1 yes amber")
     ));
-    let why = output_json(&world, "why b");
+    let why = output_json(&fixture, "why b");
     assert_eq!(
         why["command"],
         format!("sluice resume env --name amber -n {ns}")
@@ -89,111 +90,125 @@ async fn holders_and_paused_names_are_displayed() {
         "{why}"
     );
     for line in ["limits", "queue env", "why climit/env", "resume env"] {
-        let notes = notes(&world, line);
+        let notes = notes(&fixture, line);
         assert!(notes.contains("birch (disk full)"), "{line}: {notes}");
     }
 
     assert_eq!(
-        world.sluice("resume env --name birch"),
+        fixture.sluice("resume env --name birch"),
         format!("name birch of limit {ns}/env is resumed\n")
     );
-    world.granted("b").await;
-    let limits = output_json(&world, "why b")["limits"].clone();
+    fixture.granted("b").await;
+    let limits = output_json(&fixture, "why b")["limits"].clone();
     assert_eq!(limits[0]["slotNames"], json!(["birch", "cedar"]));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn names_are_added_replaced_and_scaled() {
-    let world = World::with_limit("cli-set-names", "env", 2).await;
-    world.holder("old", "env").await;
+    let fixture = Fixture::with_limit("cli-set-names", "env", 2).await;
+    fixture.holder("old", "env").await;
     assert!(has_row(
-        &world.sluice("holders env"),
+        &fixture.sluice("holders env"),
         "NAMESPACE NAME SLOTS SINCE"
     ));
-    let plain = output_json(&world, "holders env").to_string()
-        + &output_json(&world, "get env").to_string();
+    let plain = output_json(&fixture, "holders env").to_string()
+        + &output_json(&fixture, "get env").to_string();
     assert!(!plain.contains("Names\""), "{plain}");
 
-    let stderr = notes(&world, "set names env a,b,c");
+    let stderr = notes(&fixture, "set names env a,b,c");
     assert!(stderr.contains("1 holder without a name"), "{stderr}");
     for line in ["limits", "get env", "why climit/env"] {
-        let notes = notes(&world, line);
+        let notes = notes(&fixture, line);
         assert!(
             notes.contains("3 names but 2 slots, so c is unused"),
             "{line}: {notes}"
         );
     }
-    assert_eq!(output_json(&world, "get env")["unusedNames"], json!(["c"]));
-    world.pod("new").slots("env").create().await;
-    world.event("new", "UnnamedHolders").await;
-    world.end("old").await;
-    world.granted("new").await;
+    assert_eq!(
+        output_json(&fixture, "get env")["unusedNames"],
+        json!(["c"])
+    );
+    fixture.pod("new").slots("env").create().await;
+    fixture.event("new", "UnnamedHolders").await;
+    fixture.end("old").await;
+    fixture.granted("new").await;
 
-    assert_eq!(notes(&world, "set slots env 3"), "");
-    let stderr = notes(&world, "set names env 0..3");
+    assert_eq!(notes(&fixture, "set slots env 3"), "");
+    let stderr = notes(&fixture, "set names env 0..3");
     assert!(stderr.contains("until their holders finish: a"), "{stderr}");
-    let limit = world.limit_now("env").await;
+    let limit = fixture.limit_now("env").await;
     assert_eq!(
         (&limit.spec()["slots"], &limit.spec()["slotNames"]),
         (&json!(4), &json!(["0..3"]))
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_workers_name_is_paused_in_its_family() {
-    let world = World::new("cli-worker-names").await;
-    world.sluice("create gpu --names 0..3 --per-worker");
-    let stderr = notes(&world, "pause gpu:w --name 0 --reason 'ECC errors'");
+    let fixture = Fixture::new("cli-worker-names").await;
+    fixture.sluice("create gpu --names 0..3 --per-worker");
+    let stderr = notes(&fixture, "pause gpu:w --name 0 --reason 'ECC errors'");
     assert!(
         stderr.contains("worker w has no limit at the moment"),
         "{stderr}"
     );
-    world.sluice("pause gpu --name 2");
+    fixture.sluice("pause gpu --name 2");
     assert_eq!(
-        paused_names(&world, "gpu").await,
+        paused_names(&fixture, "gpu").await,
         json!({"w:0": "ECC errors", "2": ""})
     );
     let run = "run --slots gpu=2 --worker w --timeout 60s -- printenv SLUICE_SLOT_NAMES_GPU";
-    let (_, names, stderr) = ended(&mut world.sluice_command(&in_namespace(&world, run)));
+    let (_, names, stderr) = run_to_exit(&mut fixture.sluice_command(&in_namespace(&fixture, run)));
     assert_eq!(names, "1,3\n", "{stderr}");
 
-    assert_fails(&world, "resume gpu:w --name 2", 1, "paused for all workers");
     assert_fails(
-        &world,
+        &fixture,
+        "resume gpu:w --name 2",
+        1,
+        "paused for all workers",
+    );
+    assert_fails(
+        &fixture,
         "set names gpu:w 0..7",
         1,
         "`sluice set names gpu NAMES",
     );
-    assert_fails(&world, "set slots gpu:w 5", 2, "has only 4 names (0..3)");
+    assert_fails(&fixture, "set slots gpu:w 5", 2, "has only 4 names (0..3)");
     for (verb, expected) in [("pause", "0\n1\n2\n3\n:4\n"), ("resume", "0\n:4\n")] {
-        let line = format!("__complete {verb} gpu:w -n {} --name ''", world.namespace());
+        let line = format!(
+            "__complete {verb} gpu:w -n {} --name ''",
+            fixture.namespace()
+        );
         // Completion returns no candidates if the server takes more than two seconds.
-        let completes = async || ended(&mut world.sluice_command(&line)).1 == expected;
-        world.eventually(&line, completes).await;
+        let completes = async || run_to_exit(&mut fixture.sluice_command(&line)).1 == expected;
+        fixture.eventually(&line, completes).await;
     }
-    world.sluice("resume gpu:w --name 0");
-    assert_eq!(paused_names(&world, "gpu").await, json!({"2": ""}));
-    world.sluice("resume gpu --name 2");
-    assert!(output_json(&world, "get gpu")["pausedNames"].is_null());
-    world.finish().await;
+    fixture.sluice("resume gpu:w --name 0");
+    assert_eq!(paused_names(&fixture, "gpu").await, json!({"2": ""}));
+    fixture.sluice("resume gpu --name 2");
+    assert!(output_json(&fixture, "get gpu")["pausedNames"].is_null());
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn invalid_input_is_rejected_and_changes_nothing() {
-    let world = World::plan("cli-bad-names").controllers(0).begin().await;
-    world
-        .apply(&world.sluice("create env --names amber,birch --dry-run"))
+    let fixture = Fixture::builder("cli-bad-names")
+        .controllers(0)
+        .start()
         .await;
-    world.limit_with("plain", json!({"slots": 1})).await;
-    world
+    fixture
+        .apply(&fixture.sluice("create env --names amber,birch --dry-run"))
+        .await;
+    fixture.limit_with("plain", json!({"slots": 1})).await;
+    fixture
         .limit_with(
             "api",
             json!({"slots": 1, "decay": {"slots": 1, "perSeconds": 1}}),
         )
         .await;
-    let before = world.limit_now("env").await.spec().clone();
+    let before = fixture.limit_now("env").await.spec().clone();
     assert_eq!(before["slots"], 2);
     for (line, expected) in [
         ("create new --names a,b,a", "\"a\" is listed twice"),
@@ -213,21 +228,21 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
         ("resume env --name brich", "its names are amber, birch"),
         ("report env -- true", "has slot names"),
     ] {
-        assert_fails(&world, line, 2, expected);
+        assert_fails(&fixture, line, 2, expected);
     }
-    assert_fails(&world, "create env --names a", 1, "already exists");
-    assert_eq!(*world.limit_now("env").await.spec(), before);
-    assert!(world.limit_if_any("new").await.is_none());
+    assert_fails(&fixture, "create env --names a", 1, "already exists");
+    assert_eq!(*fixture.limit_now("env").await.spec(), before);
+    assert!(fixture.limit_if_any("new").await.is_none());
 }
 
 #[tokio::test]
 async fn commands_and_scripts_receive_only_their_own_names() {
-    let world = World::with_limit("cli-name-variables", "env--plain", 1).await;
+    let fixture = Fixture::with_limit("cli-name-variables", "env--plain", 1).await;
     for (key, names) in [("env", "amber"), ("a-b", "x"), ("a.b", "y")] {
-        world.sluice(&format!("create {key} --names {names}"));
+        fixture.sluice(&format!("create {key} --names {names}"));
     }
-    let (code, stdout, stderr) = ended(&mut script(
-        &world,
+    let (code, stdout, stderr) = run_to_exit(&mut script(
+        &fixture,
         r#"
         set -e
         run="sluice run -n $NS --timeout 60s --slots"
@@ -259,43 +274,49 @@ async fn commands_and_scripts_receive_only_their_own_names() {
     assert_eq!(stdout.lines().collect::<Vec<_>>(), expected, "{stderr}");
     let collision = "both a-b and a.b in SLUICE_SLOT_NAMES_A_B";
     assert_eq!(stderr.matches(collision).count(), 2, "{stderr}");
-    world.holders("a.b", []).await;
-    world.finish().await;
+    fixture.holders("a.b", []).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_page_displays_names_and_treats_reasons_as_text() {
-    let world = World::new("ui-names").await;
+    let fixture = Fixture::new("ui-names").await;
     let reason = "<b>disk</b> `rm x`";
     let spec = json!({"slots": 2, "slotNames": ["amber", "birch", "cedar"], "pausedNames": {"birch": reason}});
-    world.granting("env", spec).await;
-    world.holder("a", "env").await;
-    world.pod("b").slots("env=2").create().await;
-    let page = Page::open(&mut world.sluice_here("ui")).unwrap();
+    fixture.granting("env", spec).await;
+    fixture.holder("a", "env").await;
+    fixture.pod("b").slots("env=2").create().await;
+    let page = Page::open(&mut fixture.sluice_here("ui")).unwrap();
     let browser = Browser::open();
-    browser.go(&page.link);
-    shows(&world, &browser, ".limits", "1 name paused").await;
+    browser.navigate(&page.link);
+    shows(&fixture, &browser, ".limits", "1 name paused").await;
     let open = |kind: &str, name: &str| {
         browser.run(&format!(
             "location.hash = '#/{kind}/{}/{name}'",
-            world.namespace()
+            fixture.namespace()
         ))
     };
     let injected = "return [...document.querySelectorAll('main b, main code')].filter(it => /^(disk|rm x)$/.test(it.textContent)).length";
 
     open("limit", "env");
-    shows(&world, &browser, ".people .slot-names", "amber").await;
-    shows(&world, &browser, ".paused tbody", &format!("birch{reason}")).await;
-    shows(&world, &browser, "div.slot-names", "cedar is unused").await;
+    shows(&fixture, &browser, ".people .slot-names", "amber").await;
+    shows(
+        &fixture,
+        &browser,
+        ".paused tbody",
+        &format!("birch{reason}"),
+    )
+    .await;
+    shows(&fixture, &browser, "div.slot-names", "cedar is unused").await;
     assert_eq!(browser.run(injected), 0);
-    browser.looks(390, 720, false);
-    let barriers = browser.barriers();
+    browser.set_viewport(390, 720, false);
+    let barriers = browser.accessibility_violations();
     assert!(barriers.is_empty(), "{barriers:#?}");
 
     open("pod", "b");
-    shows(&world, &browser, ".answer", "<b>disk</b>").await;
+    shows(&fixture, &browser, ".answer", "<b>disk</b>").await;
     assert_eq!(browser.run(injected), 0);
     open("pod", "a");
-    shows(&world, &browser, ".shares .slot-names", "amber").await;
-    world.finish().await;
+    shows(&fixture, &browser, ".shares .slot-names", "amber").await;
+    fixture.finish().await;
 }

@@ -7,14 +7,14 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use sluice::api::names;
 
-use crate::support::{PodFacts as _, Shell, World, commands, text_of};
+use crate::support::{Fixture, PodFacts as _, Shell, commands, read_repository_file};
 
 const PAGE: &str = "docs/named-slots.md";
 const ENVIRONMENTS: [&str; 3] = ["amber", "birch", "cedar"];
 
 /// Returns the page's manifests: a Job, a pod and a Deployment.
 fn manifests() -> [String; 3] {
-    let page = text_of(PAGE);
+    let page = read_repository_file(PAGE);
     let blocks = page.split("```yaml\n").skip(1);
     let blocks = blocks.map(|rest| rest.split("```").next().unwrap().to_owned());
     blocks.collect::<Vec<_>>().try_into().unwrap()
@@ -22,7 +22,7 @@ fn manifests() -> [String; 3] {
 
 /// Applies a manifest with the gate and label that admission would add. The shared control plane
 /// has no admission policies.
-async fn apply_gated(world: &World, manifest: &str) {
+async fn apply_gated(fixture: &Fixture, manifest: &str) {
     let mut object: Value = serde_yaml::from_str(manifest).unwrap();
     let pod = match object["kind"] == "Pod" {
         true => &mut object,
@@ -30,7 +30,7 @@ async fn apply_gated(world: &World, manifest: &str) {
     };
     pod["metadata"]["labels"][names::MANAGED] = names::MANAGED_VALUE.into();
     pod["spec"]["schedulingGates"] = json!([{"name": names::GATE}]);
-    world.apply_json(object).await;
+    fixture.apply_json(object).await;
 }
 
 /// Resolves a variable that refers to an annotation, as a kubelet would.
@@ -43,14 +43,14 @@ fn variable(pod: &Pod, name: &str) -> Option<String> {
 }
 
 /// Waits until `count` live pods have a value for this variable, and returns the distinct values.
-async fn values_of(world: &World, name: &str, count: usize) -> BTreeSet<String> {
+async fn values_of(fixture: &Fixture, name: &str, count: usize) -> BTreeSet<String> {
     let values = async || -> Vec<String> {
-        let pods = world.all_pods().await;
+        let pods = fixture.all_pods().await;
         let live = pods.iter().filter(|pod| !pod.is_terminal());
         live.filter_map(|pod| variable(pod, name)).collect()
     };
     let what = format!("{count} pods to have a value for {name}");
-    world
+    fixture
         .eventually(&what, async || values().await.len() == count)
         .await;
     values().await.into_iter().collect()
@@ -77,8 +77,8 @@ impl Reader {
 
 #[tokio::test]
 async fn examples_work_as_documented() {
-    let world = World::new("cli-named-page").await;
-    let shell = Shell::open(world.plane(), world.namespace()).await;
+    let fixture = Fixture::new("cli-named-page").await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.install("run-tests", "echo $1");
     shell.install("train", "echo $CUDA_VISIBLE_DEVICES");
     let lines = commands(PAGE).into_iter();
@@ -87,46 +87,46 @@ async fn examples_work_as_documented() {
 
     let environment = reader.run_through("sluice run --slots staging").await;
     assert!(ENVIRONMENTS.contains(&environment.trim()), "{environment}");
-    apply_gated(&world, &job).await;
-    world.used("staging", 3, 9).await;
-    let environments = values_of(&world, "ENVIRONMENT", 3).await;
+    apply_gated(&fixture, &job).await;
+    fixture.used("staging", 3, 9).await;
+    let environments = values_of(&fixture, "ENVIRONMENT", 3).await;
     assert_eq!(environments, ENVIRONMENTS.map(str::to_owned).into());
 
     assert_eq!(reader.run_through("sluice run --slots gpu").await, "0,1\n");
-    apply_gated(&world, &pod).await;
-    let devices = values_of(&world, "CUDA_VISIBLE_DEVICES", 1).await;
+    apply_gated(&fixture, &pod).await;
+    let devices = values_of(&fixture, "CUDA_VISIBLE_DEVICES", 1).await;
     assert_eq!(devices, ["2,3".to_owned()].into());
 
     reader.run_through("sluice create node-id").await;
-    apply_gated(&world, &deployment).await;
-    assert_eq!(values_of(&world, "NODE_ID", 3).await.len(), 3);
+    apply_gated(&fixture, &deployment).await;
+    assert_eq!(values_of(&fixture, "NODE_ID", 3).await.len(), 3);
     // The spare name lets a rolling update finish.
     let rollout = "kubectl rollout restart deploy/ids && kubectl rollout status deploy/ids";
     reader.shell.run(&format!("{rollout} --timeout=60s")).await;
-    assert_eq!(values_of(&world, "NODE_ID", 3).await.len(), 3);
+    assert_eq!(values_of(&fixture, "NODE_ID", 3).await.len(), 3);
 
     let holders = reader.run_through("sluice holders").await;
     for expected in ENVIRONMENTS.into_iter().chain(["disk full"]) {
         assert!(holders.contains(expected), "{holders}");
     }
     reader.run_through("sluice set names").await;
-    let environments = values_of(&world, "ENVIRONMENT", 4).await;
+    let environments = values_of(&fixture, "ENVIRONMENT", 4).await;
     assert!(environments.contains("dune"), "{environments:?}");
     reader.run_through("sluice set slots").await;
     assert_eq!(reader.lines.next(), None);
-    let (staging, gpu) = tokio::join!(world.limit_now("staging"), world.limit_now("gpu"));
+    let (staging, gpu) = tokio::join!(fixture.limit_now("staging"), fixture.limit_now("gpu"));
     assert_eq!(staging.spec()["slots"], 2);
     assert_eq!(staging.spec()["slotNames"][3], "dune");
     assert_eq!(staging.spec()["pausedNames"]["birch"], Value::Null);
     assert_eq!(gpu.spec()["pausedNames"]["worker-1:2"], "ECC errors");
     // The holders of retired names keep them.
-    assert_eq!(values_of(&world, "ENVIRONMENT", 4).await, environments);
-    world.finish().await;
+    assert_eq!(values_of(&fixture, "ENVIRONMENT", 4).await, environments);
+    fixture.finish().await;
 }
 
 /// `tests/e2e` runs the example file on real nodes, which also covers the page's volume.
 #[test]
 fn example_file_contains_the_documented_job() {
     let [job, ..] = manifests();
-    assert!(text_of("examples/named-slots.yaml").ends_with(&job));
+    assert!(read_repository_file("examples/named-slots.yaml").ends_with(&job));
 }

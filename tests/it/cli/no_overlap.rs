@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::run::{DEAF, PATIENCE, Running, UNTIL_GO, lives, send};
 use super::{column, json as shown};
-use crate::support::{Proxy, Wire, World};
+use crate::support::{Fixture, Link, Proxy};
 
 /// A script that writes whether the process with this ID is alive. A zombie counts as dead: its stopped parent does not reap
 /// it.
@@ -17,21 +17,21 @@ pub(super) fn finds(pid: &str) -> String {
 }
 
 /// Ends the `sluice` of a holder in the given way. The next holder has to find the former command dead.
-async fn next_finds_it_dead(world: &World, end: impl AsyncFnOnce(&Running)) -> Running {
-    next_finds_dead(world, &[], end).await
+async fn next_finds_it_dead(fixture: &Fixture, end: impl AsyncFnOnce(&Running)) -> Running {
+    next_finds_dead(fixture, &[], end).await
 }
 
 /// The same for a `sluice` that has these variables in its environment.
 async fn next_finds_dead(
-    world: &World,
+    fixture: &Fixture,
     environment: &[(&str, &str)],
     end: impl AsyncFnOnce(&Running),
 ) -> Running {
     let request = "run --slots gpu --lease 15s";
-    let first = Running::start_with(world, environment, request, DEAF);
-    let pid = first.wrote(world, "pid").await;
-    let next = Running::start(world, "run --slots gpu --timeout 90s", &finds(&pid));
-    world.waiting("gpu", 1).await;
+    let first = Running::start_with(fixture, environment, request, DEAF);
+    let pid = first.wrote(fixture, "pid").await;
+    let next = Running::start(fixture, "run --slots gpu --timeout 90s", &finds(&pid));
+    fixture.waiting("gpu", 1).await;
     end(&first).await;
     // The lease of the first holder has to expire first.
     let since = Instant::now();
@@ -39,53 +39,53 @@ async fn next_finds_dead(
         assert!(since.elapsed() < PATIENCE, "the next one never started");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(next.wrote(world, "found").await, "dead");
+    assert_eq!(next.wrote(fixture, "found").await, "dead");
     next.end();
     first
 }
 
 #[tokio::test]
 async fn the_command_of_a_killed_sluice_is_dead_before_the_next_one_starts() {
-    let world = World::with_limit("cli-run-killed", "gpu", 1).await;
-    let first = next_finds_it_dead(&world, async |it| it.signal("-KILL")).await;
+    let fixture = Fixture::with_limit("cli-run-killed", "gpu", 1).await;
+    let first = next_finds_it_dead(&fixture, async |it| it.signal("-KILL")).await;
     let (status, ..) = first.end();
     assert_eq!(status.signal(), Some(9));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_command_of_a_stopped_sluice_is_dead_before_the_next_one_starts() {
-    let world = World::with_limit("cli-run-stopped", "gpu", 1).await;
-    let first = next_finds_it_dead(&world, async |it| it.signal("-STOP")).await;
+    let fixture = Fixture::with_limit("cli-run-stopped", "gpu", 1).await;
+    let first = next_finds_it_dead(&fixture, async |it| it.signal("-STOP")).await;
     first.signal("-CONT");
     let (status, _, said) = first.end();
     assert_eq!(status.code(), Some(122), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// Cuts a `sluice` off in this way, and connects it again when the next holder has started.
-async fn cut_off(name: &str, wire: Wire) {
-    let world = World::new(name).await;
-    world.limit("gpu", 1).await;
-    let proxy = Proxy::to_server(&world);
-    let kubeconfig = proxy.kubeconfig(&world);
+async fn cut_off(name: &str, wire: Link) {
+    let fixture = Fixture::new(name).await;
+    fixture.limit("gpu", 1).await;
+    let proxy = Proxy::to_server(&fixture);
+    let kubeconfig = proxy.kubeconfig(&fixture);
     let environment = [("KUBECONFIG", kubeconfig.to_str().unwrap())];
-    let first = next_finds_dead(&world, &environment, async |_| proxy.set(wire)).await;
-    proxy.set(Wire::Whole);
+    let first = next_finds_dead(&fixture, &environment, async |_| proxy.set(wire)).await;
+    proxy.set(Link::Healthy);
     let (status, _, said) = first.end();
     assert_eq!(status.code(), Some(122), "{said}");
     assert!(said.contains("lease expired: no renewal"), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_command_of_a_sluice_whose_connections_are_reset_is_dead_before_the_next_one_starts() {
-    cut_off("cli-run-cut", Wire::Cut).await;
+    cut_off("cli-run-cut", Link::Reset).await;
 }
 
 #[tokio::test]
 async fn the_command_of_a_sluice_that_hears_nothing_is_dead_before_the_next_one_starts() {
-    cut_off("cli-run-silent", Wire::Silent).await;
+    cut_off("cli-run-silent", Link::Stalled).await;
 }
 
 /// IDs of the child processes of `parent` that have `word` as an argument.
@@ -108,16 +108,16 @@ fn below(parent: u32, word: &str) -> Vec<u32> {
 /// killed.
 #[tokio::test]
 async fn processes_in_another_session_end_with_their_command() {
-    let world = World::with_limit("cli-run-moved", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-run-moved", "gpu", 1).await;
     let moved = format!(
         "setsid -f sh -c '{}'; {DEAF}",
         DEAF.replace("trap '' TERM; ", "").replace("pid", "moved")
     );
     let request = "run --slots gpu --lease 15s";
-    let first = Running::start(&world, request, &moved);
+    let first = Running::start(&fixture, request, &moved);
     let pids = [
-        first.wrote(&world, "pid").await,
-        first.wrote(&world, "moved").await,
+        first.wrote(&fixture, "pid").await,
+        first.wrote(&fixture, "moved").await,
     ];
     let group = std::process::Command::new("ps")
         .args(["-o", "pgid=", "-p", &pids[0]])
@@ -135,24 +135,24 @@ async fn processes_in_another_session_end_with_their_command() {
         .unwrap();
     assert!(status.success());
     first.end();
-    world
+    fixture
         .eventually("the end of both", async || !pids.iter().any(|it| lives(it)))
         .await;
-    assert_eq!(column(&shown(&world, "holders gpu"), "name").len(), 1);
-    world.finish().await;
+    assert_eq!(column(&shown(&fixture, "holders gpu"), "name").len(), 1);
+    fixture.finish().await;
 }
 
 /// The slots are held all the time, because `sluice` itself goes on. Its guardian has to learn that before it acts.
 #[tokio::test]
 async fn a_command_outlives_a_guardian_that_stood_still_for_longer_than_the_lease() {
-    let world = World::with_limit("cli-run-still", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-run-still", "gpu", 1).await;
     let script = format!("trap 'echo heard > heard' USR1; echo held > held; {UNTIL_GO}; exit 4");
-    let running = Running::start(&world, "run --slots gpu --lease 15s", &script);
-    running.wrote(&world, "held").await;
+    let running = Running::start(&fixture, "run --slots gpu --lease 15s", &script);
+    running.wrote(&fixture, "held").await;
     let guardian = below(running.child.id(), "guardian")[0];
     send("-STOP", guardian);
     let since = Instant::now();
-    world
+    fixture
         .eventually("more time than a lease", async || {
             since.elapsed() > Duration::from_secs(17)
         })
@@ -160,18 +160,18 @@ async fn a_command_outlives_a_guardian_that_stood_still_for_longer_than_the_leas
     send("-CONT", guardian);
     // The guardian passes this on, so it works again, and the command is alive.
     running.signal("-USR1");
-    running.wrote(&world, "heard").await;
-    let (status, _, said) = running.go();
+    running.wrote(&fixture, "heard").await;
+    let (status, _, said) = running.navigate();
     assert_eq!(status.code(), Some(4), "{said}");
     assert_eq!(said, "");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_command_ends_when_its_guardian_is_killed() {
-    let world = World::with_limit("cli-run-guardian", "gpu", 1).await;
-    let running = Running::start(&world, "run --slots gpu", DEAF);
-    let pid = running.wrote(&world, "pid").await;
+    let fixture = Fixture::with_limit("cli-run-guardian", "gpu", 1).await;
+    let running = Running::start(&fixture, "run --slots gpu", DEAF);
+    let pid = running.wrote(&fixture, "pid").await;
     let guardian = below(running.child.id(), "guardian");
     assert_eq!(guardian.len(), 1);
     send("-KILL", guardian[0]);
@@ -179,5 +179,5 @@ async fn a_command_ends_when_its_guardian_is_killed() {
     assert_eq!(status.code(), Some(122), "{said}");
     assert!(said.contains("the guardian process was killed"), "{said}");
     assert!(!lives(&pid));
-    world.finish().await;
+    fixture.finish().await;
 }

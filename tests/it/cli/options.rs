@@ -4,20 +4,20 @@
 use serde_json::json;
 
 use super::acquire::script;
-use crate::support::World;
-use crate::support::tools::ended;
+use crate::support::Fixture;
+use crate::support::tools::run_to_exit;
 
 #[tokio::test]
 async fn options_without_their_full_effect_cause_a_warning() {
-    let world = World::new("cli-options").await;
+    let fixture = Fixture::new("cli-options").await;
     let spec = json!({"slots": 9, "leaseDurationSeconds": 20});
-    world.granting("gpu", spec).await;
+    fixture.granting("gpu", spec).await;
     let decay = json!({"slots": 1, "perSeconds": 1});
-    world
+    fixture
         .granting("api", json!({"slots": 9, "decay": decay}))
         .await;
-    world.lock("door").await;
-    world.family("build", 1).await;
+    fixture.lock("door").await;
+    fixture.family("build", 1).await;
     let lease = "--lease is lowered from 60 s to 20 s";
     let worker = "--worker w1 has no effect";
     let create = "create new --slots 1 --dry-run";
@@ -61,10 +61,10 @@ async fn options_without_their_full_effect_cause_a_warning() {
         (create, "--reserve-after-seconds 5 --settle-seconds 5", ""),
     ] {
         let text = format!("sluice {command} -n $NS {rest}; exit");
-        let (code, _, said) = ended(&mut script(&world, &text));
+        let (code, _, said) = run_to_exit(&mut script(&fixture, &text));
         assert_eq!(code, Some(0), "{text}: {said}");
         let count = said.matches(&format!("warning: {warning}")).count();
         assert_eq!(count, usize::from(!warning.is_empty()), "{text}: {said}");
     }
-    world.finish().await;
+    fixture.finish().await;
 }

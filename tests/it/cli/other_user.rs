@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use super::holder_of;
 use super::run::{Running, UNTIL_GO, lives, under};
-use crate::support::tools::ended;
-use crate::support::{World, repository};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, repository};
 
 /// Longest time from the loss of the slots until `sluice` would have killed the command.
 const GRACE: Duration = Duration::from_secs(6);
@@ -23,14 +23,14 @@ fn preload_prefix(directory: &Path) -> String {
     let library = directory.join("other_user.so");
     let mut cc = Command::new("cc");
     cc.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    let (code, _, stderr) = ended(cc.arg(repository().join("tests/it/cli/other_user.c")));
+    let (code, _, stderr) = run_to_exit(cc.arg(repository().join("tests/it/cli/other_user.c")));
     assert_eq!(code, Some(0), "{stderr}");
     format!("env 'LD_PRELOAD={}'", library.display())
 }
 
 #[tokio::test]
 async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
-    let world = World::with_limit("cli-run-sudo", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-run-sudo", "gpu", 1).await;
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let directory = tempfile::tempdir().unwrap();
     let (limited, sudo) = match is_root {
@@ -43,25 +43,25 @@ async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
             "env SLUICE_TEST_OTHER_USER=1",
         ),
     };
-    let sluice = under(&limited, &world.sluice_here("run --slots gpu"));
+    let sluice = under(&limited, &fixture.sluice_here("run --slots gpu"));
     let script =
         format!("chmod 777 .; exec {sudo} sh -c 'trap : TERM; echo $$ > pid; {UNTIL_GO}; exit 5'");
     let running = Running::begin(sluice, &script);
-    let pid = running.wrote(&world, "pid").await;
-    running.says(&world, "cannot be stopped by Sluice").await;
-    let claim = holder_of(&world, "gpu");
-    world.sluice(&format!(
+    let pid = running.wrote(&fixture, "pid").await;
+    running.says(&fixture, "cannot be stopped by Sluice").await;
+    let claim = holder_of(&fixture, "gpu");
+    fixture.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
-    running.says(&world, "but process").await;
+    running.says(&fixture, "but process").await;
     let since = Instant::now();
-    world
+    fixture
         .eventually("the time at which others are killed", async || {
             since.elapsed() > GRACE
         })
         .await;
     assert!(lives(&pid));
-    let (status, _, said) = running.go();
+    let (status, _, said) = running.navigate();
     assert_eq!(status.code(), Some(122), "{said}");
     let last = said.lines().last().unwrap();
     assert!(last.contains("was not stopped"), "{said}");
@@ -72,5 +72,5 @@ async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
     ] {
         assert!(!said.contains(wrong), "{said}");
     }
-    world.finish().await;
+    fixture.finish().await;
 }

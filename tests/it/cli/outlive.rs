@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use super::acquire::script;
 use super::lost::lose;
 use super::run::{Running, line_in, lives, send};
-use crate::support::World;
-use crate::support::tools::{ended, require_pid_namespaces};
+use crate::support::Fixture;
+use crate::support::tools::{require_pid_namespaces, run_to_exit};
 
 /// A program that runs until the file `go` exists or its folder is removed.
 const WORK: &str = "echo $$ > pid; while [ -e work ] && [ ! -e go ]; do sleep 0.1; done";
@@ -28,11 +28,11 @@ struct Script {
 }
 
 impl Script {
-    async fn start(world: &World, limit: &str, text: &str, leads_group: bool) -> Self {
-        world.limit(limit, 1).await;
+    async fn start(fixture: &Fixture, limit: &str, text: &str, leads_group: bool) -> Self {
+        fixture.limit(limit, 1).await;
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("work"), WORK).unwrap();
-        let mut command = script(world, &format!("{text}\n:"));
+        let mut command = script(fixture, &format!("{text}\n:"));
         command.env("LIMIT", limit).current_dir(folder.path());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         if leads_group {
@@ -45,39 +45,39 @@ impl Script {
         }
     }
 
-    async fn wrote(&self, world: &World, file: &str) -> String {
-        line_in(world, &self.folder.path().join(file)).await
+    async fn wrote(&self, fixture: &Fixture, file: &str) -> String {
+        line_in(fixture, &self.folder.path().join(file)).await
     }
 
-    async fn exits(&self, world: &World) {
+    async fn exits(&self, fixture: &Fixture) {
         let pid = self.child.id().to_string();
         let has_exited = async || !lives(&pid);
-        world.eventually("the script to exit", has_exited).await;
+        fixture.eventually("the script to exit", has_exited).await;
     }
 
     /// Checks that the slot is held after the script's exit, and is released when the program exits.
-    async fn holds_until_its_program_exits(mut self, world: &World) {
-        self.exits(world).await;
-        let code = try_run(world, &self.limit, NOTICED_WITHIN).await;
+    async fn holds_until_its_program_exits(mut self, fixture: &Fixture) {
+        self.exits(fixture).await;
+        let code = try_run(fixture, &self.limit, NOTICED_WITHIN).await;
         assert_eq!(code, Some(124), "{}", self.limit);
         std::fs::write(self.folder.path().join("go"), "").unwrap();
-        world.holders(&self.limit, []).await;
+        fixture.holders(&self.limit, []).await;
         self.child.wait().unwrap();
     }
 }
 
 /// Returns the exit code of a command that waits for the slot of a limit.
-async fn try_run(world: &World, limit: &str, timeout: &str) -> Option<i32> {
+async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
     let line = format!("run --slots {limit} --timeout {timeout}");
-    let mut command = world.sluice_here(&line);
+    let mut command = fixture.sluice_here(&line);
     command.args(["--", "true"]);
-    let run = tokio::task::spawn_blocking(move || ended(&mut command).0);
+    let run = tokio::task::spawn_blocking(move || run_to_exit(&mut command).0);
     run.await.unwrap()
 }
 
 #[tokio::test]
 async fn a_killed_script_holds_until_its_programs_exit() {
-    let world = World::new("cli-outlive-killed").await;
+    let fixture = Fixture::new("cli-outlive-killed").await;
     let cases = [
         ("term", "-TERM", format!("{ACQUIRE}; sh work")),
         ("pipeline", "-HUP", format!("{ACQUIRE}; sh work | cat")),
@@ -93,20 +93,20 @@ async fn a_killed_script_holds_until_its_programs_exit() {
         ),
     ];
     let check = async |(limit, signal, text): &(&str, &str, String)| {
-        let script = Script::start(&world, limit, text, false).await;
-        script.wrote(&world, "pid").await;
+        let script = Script::start(&fixture, limit, text, false).await;
+        script.wrote(&fixture, "pid").await;
         // This also lasts long enough for the keeper to find the program while the script is running.
-        assert_eq!(try_run(&world, limit, "1s").await, Some(124));
+        assert_eq!(try_run(&fixture, limit, "1s").await, Some(124));
         send(signal, script.child.id());
-        script.holds_until_its_program_exits(&world).await;
+        script.holds_until_its_program_exits(&fixture).await;
     };
     join_all(cases.iter().map(check)).await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_program_started_just_before_the_exit_counts() {
-    let world = World::new("cli-outlive-late").await;
+    let fixture = Fixture::new("cli-outlive-late").await;
     let export = r#"eval "$(sluice acquire -n $NS --parent $$ --slots $LIMIT --export)""#;
     let cases = [
         ("exported", format!("{export}; (sh work &)"), false),
@@ -121,19 +121,19 @@ async fn a_program_started_just_before_the_exit_counts() {
             true,
         ),
     ];
-    world.limit("outer", 1).await;
+    fixture.limit("outer", 1).await;
     let check = async |(limit, text, leads_group): &(&str, String, bool)| {
-        let script = Script::start(&world, limit, text, *leads_group).await;
-        script.wrote(&world, "pid").await;
-        script.holds_until_its_program_exits(&world).await;
+        let script = Script::start(&fixture, limit, text, *leads_group).await;
+        script.wrote(&fixture, "pid").await;
+        script.holds_until_its_program_exits(&fixture).await;
     };
     join_all(cases.iter().map(check)).await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn daemons_do_not_keep_the_slots() {
-    let world = World::new("cli-outlive-daemons").await;
+    let fixture = Fixture::new("cli-outlive-daemons").await;
     let started = "until [ -s pid ]; do sleep 0.1; done";
     let release = "sluice release -n $NS --claim $claim";
     let cases = [
@@ -145,90 +145,90 @@ async fn daemons_do_not_keep_the_slots() {
         ("older", format!("sh work & {started}; {ACQUIRE}")),
     ];
     let check = async |(limit, text): &(&str, String)| {
-        let mut script = Script::start(&world, limit, text, true).await;
-        let daemon = script.wrote(&world, "pid").await;
-        script.exits(&world).await;
+        let mut script = Script::start(&fixture, limit, text, true).await;
+        let daemon = script.wrote(&fixture, "pid").await;
+        script.exits(&fixture).await;
         assert!(script.child.wait().unwrap().success(), "{limit}");
-        assert_eq!(try_run(&world, limit, "30s").await, Some(0), "{limit}");
+        assert_eq!(try_run(&fixture, limit, "30s").await, Some(0), "{limit}");
         assert!(lives(&daemon), "{limit}");
     };
     join_all(cases.iter().map(check)).await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// The first process of a container adopts orphans, so its next command looks like a program of the previous script.
 #[tokio::test]
 async fn the_next_script_of_a_container_does_not_delay_the_release() {
     require_pid_namespaces();
-    let world = World::with_limit("cli-outlive-container", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-outlive-container", "gpu", 1).await;
     let text = r#"
         box="unshare --pid --fork --mount-proc --kill-child"
         [ "$(id -u)" = 0 ] || box="$box --user --map-root-user"
         $box setsid bash -c 'bash -c "$0" && bash -c "$0"; exit' \
             'sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s; exit'"#;
-    let (code, _, said) = ended(&mut script(&world, text));
+    let (code, _, said) = run_to_exit(&mut script(&fixture, text));
     assert_eq!(code, Some(0), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
-    let world = World::new("cli-outlive-lost").await;
+    let fixture = Fixture::new("cli-outlive-lost").await;
     let text = r#"sluice acquire -n $NS --parent $$ --slots $LIMIT -o json | grep '"keeper"' | tr -dc '0-9\n' > keeper
         sh work &"#;
     let check = async |limit: &str| {
-        let mut script = Script::start(&world, limit, text, true).await;
-        let program = script.wrote(&world, "pid").await;
-        script.exits(&world).await;
+        let mut script = Script::start(&fixture, limit, text, true).await;
+        let program = script.wrote(&fixture, "pid").await;
+        script.exits(&fixture).await;
         script.child.wait().unwrap();
-        assert_eq!(try_run(&world, limit, NOTICED_WITHIN).await, Some(124));
+        assert_eq!(try_run(&fixture, limit, NOTICED_WITHIN).await, Some(124));
         match limit {
-            "gpu" => lose(&world).await,
+            "gpu" => lose(&fixture).await,
             _ => send(
                 "-KILL",
-                script.wrote(&world, "keeper").await.parse().unwrap(),
+                script.wrote(&fixture, "keeper").await.parse().unwrap(),
             ),
         }
         let has_exited = async || !lives(&program);
-        world.eventually("the program to exit", has_exited).await;
+        fixture.eventually("the program to exit", has_exited).await;
     };
     join_all(["gpu", "keeper"].map(check)).await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// Sends TERM to a `sluice run` whose script is waiting for a program. Returns the program's process ID too.
-async fn killed_command(world: &World) -> (Running, String) {
+async fn killed_command(fixture: &Fixture) -> (Running, String) {
     let text = format!("touch work; sh -c '{WORK}' > /dev/null; :");
-    let running = Running::start(world, "run --slots gpu", &text);
-    let program = running.wrote(world, "pid").await;
+    let running = Running::start(fixture, "run --slots gpu", &text);
+    let program = running.wrote(fixture, "pid").await;
     running.signal("-TERM");
     running
-        .says(world, "holding the slots until it exits")
+        .says(fixture, "holding the slots until it exits")
         .await;
-    assert_eq!(try_run(world, "gpu", "0").await, Some(124));
+    assert_eq!(try_run(fixture, "gpu", "0").await, Some(124));
     assert!(lives(&program));
     (running, program)
 }
 
 #[tokio::test]
 async fn a_killed_command_holds_until_its_programs_exit() {
-    let world = World::with_limit("cli-outlive-run", "gpu", 1).await;
-    let (running, _) = killed_command(&world).await;
-    let (status, _, said) = running.go();
+    let fixture = Fixture::with_limit("cli-outlive-run", "gpu", 1).await;
+    let (running, _) = killed_command(&fixture).await;
+    let (status, _, said) = running.navigate();
     assert_eq!(status.signal(), Some(15), "{said}");
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_second_signal_stops_the_programs_of_a_killed_command() {
-    let world = World::with_limit("cli-outlive-stop", "gpu", 1).await;
-    let (running, program) = killed_command(&world).await;
+    let fixture = Fixture::with_limit("cli-outlive-stop", "gpu", 1).await;
+    let (running, program) = killed_command(&fixture).await;
     running.signal("-TERM");
     let has_exited = async || !lives(&program);
-    world.eventually("the program to exit", has_exited).await;
+    fixture.eventually("the program to exit", has_exited).await;
     let (status, _, said) = running.end();
     assert_eq!(status.signal(), Some(15), "{said}");
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }

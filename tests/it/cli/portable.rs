@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::acquire::script;
 use super::holder_of;
 use super::run::{line_in, lives, send};
-use crate::support::World;
+use crate::support::Fixture;
 
 /// The exit code of `sluice run` after the slots were lost.
 const LOST: i32 = 122;
@@ -18,7 +18,7 @@ const WORK: &str = "echo $$ > pid; while [ -e work ]; do sleep 0.1; done";
 
 /// A script that holds the only slot of a limit. Its folder has [`WORK`] as the file `work`.
 struct Script<'a> {
-    world: &'a World,
+    fixture: &'a Fixture,
     limit: &'a str,
     child: Child,
     folder: TempDir,
@@ -26,16 +26,16 @@ struct Script<'a> {
 
 impl<'a> Script<'a> {
     /// Starts a script in which `$RUN` stands for `sluice run` with its options.
-    async fn start(world: &'a World, limit: &'a str, text: &str) -> Self {
-        world.limit(limit, 1).await;
+    async fn start(fixture: &'a Fixture, limit: &'a str, text: &str) -> Self {
+        fixture.limit(limit, 1).await;
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("work"), WORK).unwrap();
-        let run = format!("sluice run -n {} --slots {limit} --", world.namespace());
-        let mut command = script(world, text);
+        let run = format!("sluice run -n {} --slots {limit} --", fixture.namespace());
+        let mut command = script(fixture, text);
         command.envs([("SLUICE_TEST_PORTABLE", "1"), ("RUN", run.as_str())]);
         command.current_dir(folder.path()).stdout(Stdio::null());
         Self {
-            world,
+            fixture,
             limit,
             child: command.stderr(Stdio::inherit()).spawn().unwrap(),
             folder,
@@ -43,13 +43,13 @@ impl<'a> Script<'a> {
     }
 
     async fn wrote(&self, file: &str) -> String {
-        line_in(self.world, &self.folder.path().join(file)).await
+        line_in(self.fixture, &self.folder.path().join(file)).await
     }
 
     fn revoke(&self) {
-        let (limit, claim) = (self.limit, holder_of(self.world, self.limit));
+        let (limit, claim) = (self.limit, holder_of(self.fixture, self.limit));
         let release = format!("release {limit} --holder {claim} --reason test --force");
-        self.world.sluice(&release);
+        self.fixture.sluice(&release);
     }
 
     /// Waits until a program and the script have exited. Returns the script's exit code.
@@ -57,14 +57,14 @@ impl<'a> Script<'a> {
         let script = self.child.id().to_string();
         let what = format!("the script and its program to exit ({})", self.limit);
         let have_exited = async || !lives(program) && !lives(&script);
-        self.world.eventually(&what, have_exited).await;
+        self.fixture.eventually(&what, have_exited).await;
         self.child.wait().unwrap().code()
     }
 }
 
 #[tokio::test]
 async fn lost_slots_stop_the_children_of_a_command() {
-    let world = World::new("cli-portable-lost").await;
+    let fixture = Fixture::new("cli-portable-lost").await;
     // Without the claim in its environment, a program is like a system program of macOS.
     let cases = [
         ("child", "env -u SLUICE_CLAIM sh work; :"),
@@ -75,67 +75,67 @@ async fn lost_slots_stop_the_children_of_a_command() {
         ("orphan", "(setsid sh work &); sleep 600"),
     ];
     let check = async |(limit, command): &(&str, &str)| {
-        let script = Script::start(&world, limit, &format!("exec $RUN sh -c '{command}'")).await;
+        let script = Script::start(&fixture, limit, &format!("exec $RUN sh -c '{command}'")).await;
         let program = script.wrote("pid").await;
         script.revoke();
         assert_eq!(script.exits_with(&program).await, Some(LOST), "{limit}");
     };
     join_all(cases.iter().map(check)).await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_killed_guardian_stops_the_command_and_sluice_exits() {
-    let world = World::new("cli-portable-guardian").await;
+    let fixture = Fixture::new("cli-portable-guardian").await;
     let text = "exec $RUN sh -c 'echo $PPID > guardian; sh work; :'";
-    let script = Script::start(&world, "gpu", text).await;
+    let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wrote("pid").await;
     send("-KILL", script.wrote("guardian").await.parse().unwrap());
     assert_eq!(script.exits_with(&program).await, Some(LOST));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_killed_command_holds_until_its_children_exit() {
-    let world = World::new("cli-portable-survivor").await;
+    let fixture = Fixture::new("cli-portable-survivor").await;
     let text = "exec $RUN sh -c 'sh work; :' 2> log";
-    let script = Script::start(&world, "gpu", text).await;
+    let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wrote("pid").await;
     send("-TERM", script.child.id());
     let log = script.wrote("log").await;
     assert!(log.contains("(sh) is still running"), "{log}");
-    assert_eq!(world.limit_now("gpu").await.holders().len(), 1);
+    assert_eq!(fixture.limit_now("gpu").await.holders().len(), 1);
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
     assert_eq!(script.exits_with(&program).await, None);
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn ignored_signals_stay_ignored() {
-    let world = World::new("cli-portable-nohup").await;
+    let fixture = Fixture::new("cli-portable-nohup").await;
     let text = r#"trap "" HUP INT; exec $RUN sh -c 'kill -HUP $$; kill -INT $$; sh work; exit 7'"#;
-    let script = Script::start(&world, "gpu", text).await;
+    let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wrote("pid").await;
     send("-HUP", script.child.id());
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
     assert_eq!(script.exits_with(&program).await, Some(7));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn lost_slots_stop_the_programs_of_a_script() {
-    let world = World::new("cli-portable-acquire").await;
+    let fixture = Fixture::new("cli-portable-acquire").await;
     let text = r#"
         vars=$(sluice acquire -n $NS --parent $$ --slots gpu --export) || exit
         eval "$vars"
         sh -c 'sluice release -n $NS --claim "$SLUICE_CLAIM"; :' 2> inherited
         sh work; :"#;
-    let script = Script::start(&world, "gpu", text).await;
+    let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wrote("pid").await;
     let note = script.wrote("inherited").await;
     assert!(note.contains("nothing was released"), "{note}");
     script.revoke();
     assert_eq!(script.exits_with(&program).await, None);
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -5,18 +5,18 @@ use serde_json::json;
 
 use super::{column, json as shown};
 use crate::support::tools::words;
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
 async fn limits_and_locks_are_listed_with_their_numbers() {
-    let world = World::with_limit("cli-limits", "gpu", 2).await;
-    world.lock("door").await;
-    world.pod("a").slots("gpu=2").locks("door").create().await;
-    world.granted("a").await;
-    world.pod("b").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-limits", "gpu", 2).await;
+    fixture.lock("door").await;
+    fixture.pod("a").slots("gpu=2").locks("door").create().await;
+    fixture.granted("a").await;
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
 
-    let text = world.sluice("limits");
+    let text = fixture.sluice("limits");
     let lines = text.lines().map(|it| words(it).join(" "));
     assert_eq!(
         lines.collect::<Vec<_>>(),
@@ -27,48 +27,48 @@ async fn limits_and_locks_are_listed_with_their_numbers() {
         ],
         "{text}"
     );
-    let list = shown(&world, "limits");
+    let list = shown(&fixture, "limits");
     assert_eq!(column(&list, "key"), ["gpu", "door"]);
     assert_eq!(column(&list, "inUse"), ["2", "1"]);
     assert_eq!(column(&list, "kind"), ["limit", "lock"]);
     assert_eq!(list["notes"], json!([]));
-    let yaml = world.sluice("limits -o yaml");
+    let yaml = fixture.sluice("limits -o yaml");
     let read: serde_json::Value = serde_yaml::from_str(&yaml).unwrap();
     assert_eq!(read, list);
 
-    let everywhere = world.sluice("limits -A");
+    let everywhere = fixture.sluice("limits -A");
     assert!(everywhere.starts_with("NAMESPACE"), "{everywhere}");
-    let own = everywhere.matches(world.namespace());
+    let own = everywhere.matches(fixture.namespace());
     assert_eq!(own.count(), 2, "{everywhere}");
 
-    let one = shown(&world, "get gpu");
+    let one = shown(&fixture, "get gpu");
     assert_eq!(one["slots"], 2);
     assert_eq!(one["spec"]["order"], "Backfill");
     assert!(one["lastToken"].as_u64().unwrap() > 0);
-    let text = world.sluice("get lock/door");
+    let text = fixture.sluice("get lock/door");
     let shows = |line: &str| words(line) == ["releasePolicy", "Presumed"];
     assert!(text.lines().any(shows), "{text}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn holders_are_listed_with_the_phases_of_their_pods() {
-    let world = World::with_limit("cli-holders", "gpu", 3).await;
-    world.lock("door").await;
-    let a = world.pod("a").slots("gpu=2").locks("door:shared");
+    let fixture = Fixture::with_limit("cli-holders", "gpu", 3).await;
+    fixture.lock("door").await;
+    let a = fixture.pod("a").slots("gpu=2").locks("door:shared");
     a.create().await;
-    world.running("a").await;
-    world.pod("b").slots("gpu").fits_no_node().create().await;
-    let b = world.granted("b").await;
+    fixture.running("a").await;
+    fixture.pod("b").slots("gpu").fits_no_node().create().await;
+    let b = fixture.granted("b").await;
 
-    let list = shown(&world, "holders gpu");
+    let list = shown(&fixture, "holders gpu");
     assert_eq!(column(&list, "name"), ["a", "b"]);
     assert_eq!(column(&list, "slots"), ["2", "1"]);
     assert_eq!(column(&list, "phase"), ["Running", "Pending"]);
     assert_eq!(column(&list, "adopted"), ["false", "false"]);
     assert_eq!(list["items"][1]["uid"], b.id());
     assert_eq!(list["items"][1]["token"], b.token("gpu").unwrap());
-    let text = world.sluice("holders --lock door");
+    let text = fixture.sluice("holders --lock door");
     let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
     assert_eq!(
         (row[1], row[2], row[7]),
@@ -77,44 +77,44 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
     );
 
     // A running pod that came without a gate is counted, although its slots do not fit.
-    world.pod("past").ungated().slots("gpu=3").create().await;
-    world.running("past").await;
-    world.limit("db", 1).await;
+    fixture.pod("past").ungated().slots("gpu=3").create().await;
+    fixture.running("past").await;
+    fixture.limit("db", 1).await;
     let labelled = json!({"metadata": {"labels": {"sluice.dev/managed": "true"}}});
-    world.edit("past", labelled).await;
-    world
+    fixture.edit("past", labelled).await;
+    fixture
         .limit_is("gpu", "over-committed", |it| {
             it.holds("OverCommitted").is_some()
         })
         .await;
-    let list = shown(&world, "holders gpu");
+    let list = shown(&fixture, "holders gpu");
     assert!(column(&list, "name").contains(&"past".to_owned()), "{list}");
     assert_eq!(
-        world.sluice("holders db"),
-        format!("limit {}/db has no holders\n", world.namespace())
+        fixture.sluice("holders db"),
+        format!("limit {}/db has no holders\n", fixture.namespace())
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_queue_is_served_in_the_order_that_is_shown() {
-    let world = World::new("cli-queue").await;
-    let class = world.priority_class("urgent", 100).await;
-    world.limit("gpu", 1).await;
-    world.holder("holder", "gpu").await;
+    let fixture = Fixture::new("cli-queue").await;
+    let class = fixture.priority_class("urgent", 100).await;
+    fixture.limit("gpu", 1).await;
+    fixture.holder("holder", "gpu").await;
     for name in ["d", "c", "b"] {
-        world.pod(name).slots("gpu").create().await;
+        fixture.pod(name).slots("gpu").create().await;
     }
-    let pod = |name| world.pod(name).slots("gpu");
+    let pod = |name| fixture.pod(name).slots("gpu");
     let last = pod("last").annotation("sluice.dev/priority", "-1");
     last.create().await;
     pod("first").priority_class(&class).create().await;
-    world.pod("aside").slots("gpu, nowhere").create().await;
+    fixture.pod("aside").slots("gpu, nowhere").create().await;
     pod("other").foreign_gate("x").create().await;
     // The other two wait for a limit that does not exist, and for another gate.
-    world.waiting("gpu", 5).await;
+    fixture.waiting("gpu", 5).await;
 
-    let list = shown(&world, "queue gpu");
+    let list = shown(&fixture, "queue gpu");
     let order = column(&list, "name");
     let reasons = column(&list, "reason");
     assert_eq!(order.len(), 7, "{list}");
@@ -127,7 +127,7 @@ async fn the_queue_is_served_in_the_order_that_is_shown() {
         assert_eq!((order[at].as_str(), reasons[at].as_str()), (name, reason));
     }
     assert_eq!(column(&list, "position")[6], "null");
-    let text = world.sluice("queue gpu");
+    let text = fixture.sluice("queue gpu");
     assert!(text.starts_with("POSITION   NAME"), "{text}");
     assert!(text.contains("LimitNotFound: limit"), "{text}");
 
@@ -135,39 +135,39 @@ async fn the_queue_is_served_in_the_order_that_is_shown() {
     let mut holder = "holder".to_owned();
     let waits = |it: &&String| !["aside", "other"].contains(&it.as_str());
     for next in order.iter().filter(waits) {
-        world.end(&holder).await;
-        world.granted(next).await;
-        world.holders("gpu", [next.as_str()]).await;
+        fixture.end(&holder).await;
+        fixture.granted(next).await;
+        fixture.holders("gpu", [next.as_str()]).await;
         holder.clone_from(next);
     }
-    world.limit("nowhere", 1).await;
-    world.end(&holder).await;
-    world.granted("aside").await;
-    world.keep_gates("other", &["sluice.dev/slots"]).await;
-    world.end("aside").await;
-    world.granted("other").await;
-    let ns = world.namespace();
+    fixture.limit("nowhere", 1).await;
+    fixture.end(&holder).await;
+    fixture.granted("aside").await;
+    fixture.keep_gates("other", &["sluice.dev/slots"]).await;
+    fixture.end("aside").await;
+    fixture.granted("other").await;
+    let ns = fixture.namespace();
     let nothing = format!("no pods or claims are waiting for limit {ns}/gpu\n");
-    assert_eq!(world.sluice("queue gpu"), nothing);
-    world.finish().await;
+    assert_eq!(fixture.sluice("queue gpu"), nothing);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn why_tells_why_a_pod_waits_and_what_it_holds() {
-    let world = World::with_limit("cli-why", "gpu", 2).await;
-    world.limit("still", 1).await;
-    world.edit_limit("still", json!({"mode": "Paused"})).await;
-    world.family("build", 1).await;
-    let holder = world.holder("holder", "gpu=2").await;
-    world.a_second_after(&holder).await;
-    let first = world.pod("first").slots("gpu").create().await;
-    world.a_second_after(&first).await;
+    let fixture = Fixture::with_limit("cli-why", "gpu", 2).await;
+    fixture.limit("still", 1).await;
+    fixture.edit_limit("still", json!({"mode": "Paused"})).await;
+    fixture.family("build", 1).await;
+    let holder = fixture.holder("holder", "gpu=2").await;
+    fixture.a_second_after(&holder).await;
+    let first = fixture.pod("first").slots("gpu").create().await;
+    fixture.a_second_after(&first).await;
     let why = |pod: &str| {
-        let answer = shown(&world, &format!("why {pod}"));
+        let answer = shown(&fixture, &format!("why {pod}"));
         let text = |field: &str| answer[field].as_str().unwrap().to_owned();
         (text("state"), text("reason"), text("message"))
     };
-    let ns = world.namespace().to_owned();
+    let ns = fixture.namespace().to_owned();
     let full = format!(
         "limit {ns}/gpu is full; 2 of 2 slots are held, 1 ahead; held in this namespace by holder (2)"
     );
@@ -181,7 +181,7 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
         ("nobody", "build", "WorkerUnknown", no_worker),
         ("bad", "GPU", "BadAnnotation", "'G' is not allowed"),
     ] {
-        world.pod(name).slots(slots).create().await;
+        fixture.pod(name).slots(slots).create().await;
         let (state, shown_reason, message) = why(name);
         assert_eq!(
             (state.as_str(), shown_reason.as_str()),
@@ -190,7 +190,7 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
         );
         assert!(message.contains(said), "{message}");
         // The controller's event has the same reason.
-        world.event(name, reason).await;
+        fixture.event(name, reason).await;
     }
     let (state, _, message) = why("holder");
     assert_eq!(state, "Held");
@@ -198,20 +198,20 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
         message.starts_with(&format!("it has held 2 slots of limit {ns}/gpu since ")),
         "{message}"
     );
-    let text = world.sluice("why pod/second");
+    let text = fixture.sluice("why pod/second");
     assert!(
         text.contains(&format!("pod {ns}/second has been waiting for")),
         "{text}"
     );
-    let plain = world.pod("plain").ungated().create().await;
+    let plain = fixture.pod("plain").ungated().create().await;
     assert_eq!(plain.annotation("sluice.dev/slots"), None);
     assert_eq!(why("plain").0, "NotOurs");
-    world.end("holder").await;
-    world.succeeded("holder").await;
-    world.granted("first").await;
+    fixture.end("holder").await;
+    fixture.succeeded("holder").await;
+    fixture.granted("first").await;
     assert_eq!(why("holder").0, "Ended");
     for stuck in ["missing", "huge", "calm", "nobody", "bad"] {
-        world.delete(stuck).await;
+        fixture.delete(stuck).await;
     }
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -9,7 +9,7 @@ mod reader;
 use sluice::api::names;
 
 use self::reader::{PAGE, Reader, Recipe};
-use crate::support::{World, text_of};
+use crate::support::{Fixture, read_repository_file};
 
 /// The headings of the recipes that have a dedicated test.
 const DEDICATED: [&str; 7] = [
@@ -33,8 +33,8 @@ const PRINTED: [(&str, &str); 4] = [
 
 #[tokio::test]
 async fn remaining_recipes_work_as_documented() {
-    let world = World::new("cli-recipes").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipes").await;
+    let reader = Reader::open(&fixture).await;
     for program in ["helm", "export-reports", "simulate"] {
         reader.install(program, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
     }
@@ -43,25 +43,25 @@ async fn remaining_recipes_work_as_documented() {
         reader.run(&create).await;
     }
     let [cron_job] = Recipe::named("Keep a CronJob and a deployment from overlapping").manifests();
-    assert!(world.may_create(cron_job.clone()).await);
+    assert!(fixture.may_create(cron_job.clone()).await);
     let metadata = &cron_job["spec"]["jobTemplate"]["spec"]["template"]["metadata"];
     let locks = metadata["annotations"][names::LOCKS].as_str().unwrap();
 
-    let page = text_of(PAGE);
+    let page = read_repository_file(PAGE);
     let headings = page.lines().filter_map(|it| it.strip_prefix("## "));
     let remaining = headings.filter(|it| !DEDICATED.contains(it));
     let mut checked = 0;
     for line in remaining.flat_map(|it| Recipe::named(it).lines()) {
         if line.starts_with("sluice holders") || line.starts_with("sluice release") {
-            world.pod(REPORT).locks(locks).create().await;
-            world.running(REPORT).await;
+            fixture.pod(REPORT).locks(locks).create().await;
+            fixture.running(REPORT).await;
         } else if line.contains("--kubeconfig") {
             // Without a default kubeconfig, the command can succeed only by using the option.
             reader.run("mv ~/config ~/licences.yaml").await;
         }
         let printed = reader.run(&line).await;
         if line.contains(REPORT) {
-            world.lock_holders("shop", []).await;
+            fixture.lock_holders("shop", []).await;
         }
         for (_, expected) in PRINTED.iter().filter(|it| line.starts_with(it.0)) {
             assert!(printed.contains(expected), "{line}: {printed}");
@@ -69,8 +69,8 @@ async fn remaining_recipes_work_as_documented() {
         }
     }
     assert_eq!(checked, PRINTED.len());
-    let limit = world.limit_now("matlab").await;
+    let limit = fixture.limit_now("matlab").await;
     assert_eq!(limit.spec()["sharing"], "Fair");
     assert_eq!(limit.spec()["allowedNamespaces"]["from"], "Selector");
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -3,45 +3,45 @@
 use sluice::api::names;
 
 use super::json as shown;
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
-async fn annotation(world: &World, limit: &str) -> Option<String> {
-    let limit = world.limit_now(limit).await;
+async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
+    let limit = fixture.limit_now(limit).await;
     let annotations = limit.object().metadata.annotations.clone();
     annotations.and_then(|it| it.get(names::RELEASE).cloned())
 }
 
 #[tokio::test]
 async fn a_running_holder_is_released_and_not_counted_again() {
-    let world = World::with_limit("cli-release", "gpu", 1).await;
-    let a = world.pod("a").slots("gpu").create().await;
-    world.running("a").await;
-    world.pod("b").slots("gpu").create().await;
+    let fixture = Fixture::with_limit("cli-release", "gpu", 1).await;
+    let a = fixture.pod("a").slots("gpu").create().await;
+    fixture.running("a").await;
+    fixture.pod("b").slots("gpu").create().await;
 
     let release = "release gpu --holder a --reason 'ticket 4711'";
-    let told = world.sluice_fails(release);
+    let told = fixture.sluice_fails(release);
     assert!(
         told.contains("nothing was released") && told.contains("Running"),
         "{told}"
     );
-    assert_eq!(annotation(&world, "gpu").await, None);
+    assert_eq!(annotation(&fixture, "gpu").await, None);
 
-    let said = world.sluice(&format!("{release} --force"));
+    let said = fixture.sluice(&format!("{release} --force"));
     assert!(said.contains("are free"), "{said}");
     assert!(
         said.contains("the pod has not terminated. Its uid stays"),
         "{said}"
     );
-    world.granted("b").await;
-    world.holders("gpu", ["b"]).await;
-    assert_eq!(annotation(&world, "gpu").await.as_deref(), Some(a.id()));
-    let note = world.event("gpu", "ReleaseRequested").await;
+    fixture.granted("b").await;
+    fixture.holders("gpu", ["b"]).await;
+    assert_eq!(annotation(&fixture, "gpu").await.as_deref(), Some(a.id()));
+    let note = fixture.event("gpu", "ReleaseRequested").await;
     assert!(
         note.contains("ticket 4711") && note.contains("1 slot since"),
         "{note}"
     );
-    world.event("gpu", "ForcedRelease").await;
-    let why = shown(&world, "why a");
+    fixture.event("gpu", "ForcedRelease").await;
+    let why = shown(&fixture, "why a");
     assert!(
         why["message"]
             .as_str()
@@ -51,34 +51,34 @@ async fn a_running_holder_is_released_and_not_counted_again() {
     );
 
     // After the pod has ended, the same command removes its uid from the limit's annotation.
-    world.end("a").await;
-    world.succeeded("a").await;
+    fixture.end("a").await;
+    fixture.succeeded("a").await;
     let again = format!("release gpu --holder {} --reason done --force", a.id());
-    let said = world.sluice(&again);
+    let said = fixture.sluice(&again);
     assert!(said.contains("no longer holds any slots"), "{said}");
-    assert_eq!(annotation(&world, "gpu").await, None);
-    world.holders("gpu", ["b"]).await;
-    let told = world.sluice_fails(&again);
+    assert_eq!(annotation(&fixture, "gpu").await, None);
+    fixture.holders("gpu", ["b"]).await;
+    let told = fixture.sluice_fails(&again);
     assert!(told.contains("`sluice holders gpu"), "{told}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_release_without_a_controller_is_recorded_and_done_later() {
-    let world = World::with_limit("cli-release-alone", "gpu", 1).await;
-    world.pod("a").slots("gpu").create().await;
-    world.running("a").await;
-    world.kill_controllers();
+    let fixture = Fixture::with_limit("cli-release-alone", "gpu", 1).await;
+    fixture.pod("a").slots("gpu").create().await;
+    fixture.running("a").await;
+    fixture.kill_controllers();
     let release = "release gpu --holder pod/a --reason drill --force --wait-seconds 1";
-    let told = world.sluice_fails(release);
+    let told = fixture.sluice_fails(release);
     assert!(
         told.contains("no controller has processed")
             && told.contains("kubectl annotate climit/gpu"),
         "{told}"
     );
-    assert!(annotation(&world, "gpu").await.is_some());
-    world.start_controller();
-    world.ready().await;
-    world.holders("gpu", []).await;
-    world.finish().await;
+    assert!(annotation(&fixture, "gpu").await.is_some());
+    fixture.start_controller();
+    fixture.ready().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }

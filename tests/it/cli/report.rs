@@ -8,8 +8,8 @@ use sluice::api::names;
 
 use super::json as shown;
 use super::run::{Running, UNTIL_GO};
-use crate::support::tools::ended;
-use crate::support::{Shell, World, commands};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Shell, commands};
 
 /// A script that lists these uses.
 fn script(folder: &tempfile::TempDir, uses: &str) -> String {
@@ -20,78 +20,78 @@ fn script(folder: &tempfile::TempDir, uses: &str) -> String {
 }
 
 /// The command line. Tests name the namespace last, where it would belong to the script.
-fn report(world: &World, key: &str, script: &str) -> String {
-    format!("report {key} -n {} -- {script}", world.namespace())
+fn report(fixture: &Fixture, key: &str, script: &str) -> String {
+    format!("report {key} -n {} -- {script}", fixture.namespace())
 }
 
-async fn annotation(world: &World, limit: &str) -> Option<String> {
-    let limit = world.limit_now(limit).await;
+async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
+    let limit = fixture.limit_now(limit).await;
     let annotations = limit.object().metadata.annotations.clone();
     annotations.and_then(|it| it.get(names::OUTSIDE).cloned())
 }
 
-async fn note(world: &World, value: Option<&str>) {
+async fn note(fixture: &Fixture, value: Option<&str>) {
     let note = json!({"metadata": {"annotations": {(names::OUTSIDE): value}}});
-    world.patch_limit("matlab", note).await;
+    fixture.patch_limit("matlab", note).await;
 }
 
 #[tokio::test]
 async fn what_people_use_at_their_desks_is_not_granted() {
-    let world = World::with_limit("cli-report", "matlab", 3).await;
+    let fixture = Fixture::with_limit("cli-report", "matlab", 3).await;
     let folder = tempfile::tempdir().unwrap();
-    world.pod("sim").slots("matlab").create().await;
-    world.running("sim").await;
+    fixture.pod("sim").slots("matlab").create().await;
+    fixture.running("sim").await;
 
     // One of the three uses is that of the pod, which counts once.
     let uses = script(&folder, "ws-17 2\\nSIM.example.com\\n");
-    let said = world.sluice(&report(&world, "matlab", &uses));
+    let said = fixture.sluice(&report(&fixture, "matlab", &uses));
     assert!(
         said.contains("matlab: 2 used outside Sluice, 1 by holders"),
         "{said}"
     );
-    world.pod("next").slots("matlab").create().await;
+    fixture.pod("next").slots("matlab").create().await;
     let full = "is full; 1 of 3 slots are held, 2 used outside Sluice; 0 ahead";
-    world
+    fixture
         .eventually("the reason names the use outside", async || {
-            world.sluice("why next").contains(full)
+            fixture.sluice("why next").contains(full)
         })
         .await;
-    let event = world.event("next", "WaitingForSlots").await;
+    let event = fixture.event("next", "WaitingForSlots").await;
     assert!(event.contains(full), "{event}");
-    assert!(world.sluice("limits").contains("1+2"));
-    assert_eq!(shown(&world, "limits")["items"][0]["outside"], 2);
-    let notes = shown(&world, "holders matlab")["notes"].to_string();
+    assert!(fixture.sluice("limits").contains("1+2"));
+    assert_eq!(shown(&fixture, "limits")["items"][0]["outside"], 2);
+    let notes = shown(&fixture, "holders matlab")["notes"].to_string();
     assert!(notes.contains("2 used outside Sluice"), "{notes}");
-    world.counted("sluice_slots_outside{").await;
+    fixture.counted("sluice_slots_outside{").await;
 
     // `kubectl replace` drops the annotation, and the next count restores it, although the number is the same.
-    note(&world, None).await;
-    world.running("next").await;
-    world.sluice(&report(&world, "matlab", &uses));
+    note(&fixture, None).await;
+    fixture.running("next").await;
+    fixture.sluice(&report(&fixture, "matlab", &uses));
     assert!(
-        annotation(&world, "matlab")
+        annotation(&fixture, "matlab")
             .await
             .unwrap()
             .starts_with("2 ")
     );
 
     // More is used than there is: the holders stay.
-    world.pod("third").slots("matlab").create().await;
+    fixture.pod("third").slots("matlab").create().await;
     let uses = script(&folder, "ws-17 9\\n");
-    world.sluice(&report(&world, "matlab", &uses));
-    world.holders("matlab", ["next", "sim"]).await;
+    fixture.sluice(&report(&fixture, "matlab", &uses));
+    fixture.holders("matlab", ["next", "sim"]).await;
     let uses = script(&folder, "");
-    world.sluice(&report(&world, "matlab", &uses));
-    world.running("third").await;
-    world.finish().await;
+    fixture.sluice(&report(&fixture, "matlab", &uses));
+    fixture.running("third").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn what_cannot_be_counted_is_not_reported() {
-    let world = World::with_limit("cli-report-wrong", "matlab", 3).await;
-    world.sluice("create lock/deploy");
-    world.sluice("create api --slots 5 --decay 1/1s");
-    world.sluice("create build --slots 5 --per-worker");
+    let fixture = Fixture::with_limit("cli-report-wrong", "matlab", 3).await;
+    fixture.sluice("create lock/deploy");
+    fixture.sluice("create api --slots 5 --decay 1/1s");
+    fixture.sluice("create build --slots 5 --per-worker");
     for (key, script, why) in [
         ("matlab", "false", "nothing was reported"),
         ("matlab", "echo a b c", "in line 1"),
@@ -100,47 +100,51 @@ async fn what_cannot_be_counted_is_not_reported() {
         ("build", "true", "build:worker-1"),
         ("none", "true", "does not exist"),
     ] {
-        let told = world.sluice_fails(&report(&world, key, script));
+        let told = fixture.sluice_fails(&report(&fixture, key, script));
         assert!(told.contains(why), "{key} {script}: {told}");
     }
-    assert_eq!(annotation(&world, "matlab").await, None);
+    assert_eq!(annotation(&fixture, "matlab").await, None);
 
     // A text that cannot be read must not count as 0.
-    note(&world, Some("many")).await;
-    world
+    note(&fixture, Some("many")).await;
+    fixture
         .eventually("the limit is in quarantine", async || {
-            let limit = world.limit_now("matlab").await;
-            limit.says("Quarantined", ["True", "NotUnderstood"], names::OUTSIDE)
+            let limit = fixture.limit_now("matlab").await;
+            limit.has_condition("Quarantined", ["True", "NotUnderstood"], names::OUTSIDE)
         })
         .await;
-    note(&world, None).await;
-    world.pod("sim").slots("matlab").create().await;
-    world.running("sim").await;
-    world.finish().await;
+    note(&fixture, None).await;
+    fixture.pod("sim").slots("matlab").create().await;
+    fixture.running("sim").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn an_uncertain_line_leaves_the_last_report_in_effect() {
-    let world = World::with_limit("cli-report-lines", "matlab", 20).await;
+    let fixture = Fixture::with_limit("cli-report-lines", "matlab", 20).await;
     let folder = tempfile::tempdir().unwrap();
-    world.sluice(&report(&world, "matlab", &script(&folder, "desk-1 4")));
-    let last = annotation(&world, "matlab").await.unwrap();
+    fixture.sluice(&report(&fixture, "matlab", &script(&folder, "desk-1 4")));
+    let last = annotation(&fixture, "matlab").await.unwrap();
     assert!(last.starts_with("4 "), "{last}");
     for line in ["17", "0", "null", "10.0.0.7|17", "desk-1,17"] {
-        let error = world.sluice_fails(&report(&world, "matlab", &script(&folder, line)));
+        let error = fixture.sluice_fails(&report(&fixture, "matlab", &script(&folder, line)));
         assert!(error.contains(&format!("{line:?} in line 1")), "{error}");
     }
-    assert_eq!(annotation(&world, "matlab").await, Some(last));
-    world.finish().await;
+    assert_eq!(annotation(&fixture, "matlab").await, Some(last));
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_process_counts_once_whatever_its_description() {
-    let world = World::with_limit("cli-report-hosts", "matlab", 4).await;
+    let fixture = Fixture::with_limit("cli-report-hosts", "matlab", 4).await;
     let script = format!("echo held > held; {UNTIL_GO}");
-    let holder = Running::start(&world, "run --slots matlab=2 --holder 'desk-1: x'", &script);
-    holder.wrote(&world, "held").await;
-    let claim = world.all_claims().await.remove(0).metadata;
+    let holder = Running::start(
+        &fixture,
+        "run --slots matlab=2 --holder 'desk-1: x'",
+        &script,
+    );
+    holder.wrote(&fixture, "held").await;
+    let claim = fixture.all_claims().await.remove(0).metadata;
     let recorded = claim.annotations.unwrap();
     let mut hosts = vec![recorded[names::HOST].clone(), "127.0.0.1:53412".to_owned()];
     hosts.extend(
@@ -151,8 +155,8 @@ async fn a_process_counts_once_whatever_its_description() {
             .map(str::to_owned),
     );
     let count = |host: &str| {
-        let line = report(&world, "matlab", &format!("echo {host} 2"));
-        let (_, output, notes) = ended(&mut world.sluice_command(&line));
+        let line = report(&fixture, "matlab", &format!("echo {host} 2"));
+        let (_, output, notes) = run_to_exit(&mut fixture.sluice_command(&line));
         output + &notes
     };
     for host in hosts {
@@ -166,7 +170,7 @@ async fn a_process_counts_once_whatever_its_description() {
 
     // The claim of an older client has only its description.
     let name = claim.name.unwrap();
-    world.kubectl(&format!(
+    fixture.kubectl(&format!(
         "annotate slotclaim {name} {}- {}-",
         names::HOST,
         names::ADDRESSES
@@ -177,8 +181,8 @@ async fn a_process_counts_once_whatever_its_description() {
         output.contains("recorded no host name or address"),
         "{output}"
     );
-    assert!(holder.go().0.success());
-    world.finish().await;
+    assert!(holder.navigate().0.success());
+    fixture.finish().await;
 }
 
 /// What `lmutil lmstat` prints, in short.
@@ -198,8 +202,8 @@ Users of Simulink:  (Total of 5 licenses issued;  Total of 5 licenses in use)
 
 #[tokio::test]
 async fn the_page_about_licences_is_typed_as_it_stands() {
-    let world = World::new("cli-outside").await;
-    let shell = Shell::open(world.plane(), world.namespace()).await;
+    let fixture = Fixture::new("cli-outside").await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.install("lmutil", &format!("cat <<'END'\n{LMSTAT}\nEND"));
     shell.install("psql", "echo '10.0.0.9 12'");
     let mut printed = String::new();
@@ -209,5 +213,5 @@ async fn the_page_about_licences_is_typed_as_it_stands() {
     for said in ["/matlab: 7 used outside", "/database: 12 used outside"] {
         assert!(printed.contains(said), "{printed}");
     }
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use crate::support::repository;
-use crate::support::tools::ended;
+use crate::support::tools::run_to_exit;
 
 /// Runs `flexlm-users` for the feature `solver`, with an `lmutil` that prints `status`.
 fn flexlm_users(status: &str) -> (Option<i32>, String, String) {
@@ -20,7 +20,7 @@ fn flexlm_users(status: &str) -> (Option<i32>, String, String) {
     );
     let mut command = Command::new(repository().join("examples/outside/flexlm-users"));
     command.args(["27000@one", "solver"]).current_dir(&folder);
-    ended(command.env("PATH", path))
+    run_to_exit(command.env("PATH", path))
 }
 
 fn feature(in_use: u32) -> String {
@@ -132,7 +132,7 @@ fn postgres_users_ignores_psqlrc_and_stops_at_its_permission_check() {
         .args(["-c", "chmod +x psql && PATH=. \"$0\""])
         .current_dir(&folder);
     let (_, arguments, _) =
-        ended(command.arg(repository().join("examples/outside/postgres-users")));
+        run_to_exit(command.arg(repository().join("examples/outside/postgres-users")));
     for expected in ["-X\n", "\nON_ERROR_STOP=1\n", "pg_has_role"] {
         assert!(arguments.contains(expected), "{arguments}");
     }

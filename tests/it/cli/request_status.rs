@@ -8,8 +8,8 @@ use super::live::open;
 use super::run::Running;
 use super::ui::shows;
 use super::{column, json as shown};
-use crate::support::tools::ended;
-use crate::support::{PodFacts as _, World};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, PodFacts as _};
 
 /// How soon the controller gives up and reports that its writes to a pod are refused, in seconds.
 const REFUSED_WITHIN_SECONDS: u64 = 150;
@@ -20,67 +20,67 @@ fn said(answer: &Value) -> (String, String) {
     (text("reason"), text("message"))
 }
 
-fn why(world: &World, subject: &str) -> (String, String) {
-    said(&shown(world, &format!("why {subject}")))
+fn why(fixture: &Fixture, subject: &str) -> (String, String) {
+    said(&shown(fixture, &format!("why {subject}")))
 }
 
 /// A policy refuses every update of pods without a label. A pod gets its slot, but the controller can neither open its gate
 /// nor take the slot back.
 #[tokio::test]
 async fn a_refusal_that_only_the_controller_meets_is_reported() {
-    let world = World::with_limit("told-refused", "gpu", 1).await;
-    world.holder("first", "gpu").await;
-    world.pod("old").slots("gpu").create().await;
-    world.event("old", "WaitingForSlots").await;
+    let fixture = Fixture::with_limit("told-refused", "gpu", 1).await;
+    fixture.holder("first", "gpu").await;
+    fixture.pod("old").slots("gpu").create().await;
+    fixture.event("old", "WaitingForSlots").await;
     let is_labelled = "'cost-center' in object.metadata.?labels.orValue({})";
     let message = "no cost-center";
-    world.policy_of_edits("old", is_labelled, message).await;
-    world.delete("first").await;
-    world
+    fixture.policy_of_edits("old", is_labelled, message).await;
+    fixture.delete("first").await;
+    fixture
         .within(REFUSED_WITHIN_SECONDS, "word of the refusal", async || {
-            let open_gate = world.events("old", "RevealRefused").await;
-            let abort = world.events("old", "AbortRefused").await;
+            let open_gate = fixture.events("old", "RevealRefused").await;
+            let abort = fixture.events("old", "AbortRefused").await;
             !open_gate.is_empty() || !abort.is_empty()
         })
         .await;
-    world
+    fixture
         .eventually("the same word from the command", async || {
-            let (reason, message) = why(&world, "old");
+            let (reason, message) = why(&fixture, "old");
             reason.ends_with("Refused") && message.contains("cost-center")
         })
         .await;
-    let (reason, _) = why(&world, "old");
-    let rows = shown(&world, "queue gpu");
+    let (reason, _) = why(&fixture, "old");
+    let rows = shown(&fixture, "queue gpu");
     assert_eq!(column(&rows, "reason"), [reason], "{rows}");
     // This user sees the limits of all namespaces, but pods and events of one only.
-    let kubeconfig = world
-        .user_who_may(json!([
+    let kubeconfig = fixture
+        .user_with_rules(json!([
             {"apiGroups": [""], "resources": ["pods", "events"], "verbs": ["get", "list", "watch"]},
         ]))
         .await;
-    let (namespace, verbs) = (world.namespace(), "--verb=get,list,watch");
+    let (namespace, verbs) = (fixture.namespace(), "--verb=get,list,watch");
     let ours = "concurrencylimits.sluice.dev,locks.sluice.dev,slotclaims.sluice.dev";
-    world.kubectl(&format!(
+    fixture.kubectl(&format!(
         "create clusterrole {namespace} {verbs} --resource={ours}"
     ));
-    world.kubectl(&format!(
+    fixture.kubectl(&format!(
         "create clusterrolebinding {namespace} --clusterrole={namespace} --user={namespace}-user"
     ));
-    let (page, browser) = open(world.sluice_here("ui"), &kubeconfig);
-    shows(&world, &browser, ".trouble", "no cost-center").await;
+    let (page, browser) = open(fixture.sluice_here("ui"), &kubeconfig);
+    shows(&fixture, &browser, ".trouble", "no cost-center").await;
     drop(page);
-    world.no_policy_of_edits("old").await;
+    fixture.no_policy_of_edits("old").await;
     // The controller that was refused tries again after two minutes. A new one tries immediately.
-    world.restart_controller().await;
-    world.granted("old").await;
-    world.finish().await;
+    fixture.restart_controller().await;
+    fixture.granted("old").await;
+    fixture.finish().await;
 }
 
 /// A program of one namespace waits for a limit of another, which its user may not read.
 #[tokio::test]
 async fn a_tenant_is_told_what_the_controller_knows() {
-    let world = World::plan("told-tenant").namespaces(2).begin().await;
-    let (own, other) = (world.space(0), world.space(1));
+    let fixture = Fixture::builder("told-tenant").namespaces(2).start().await;
+    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     other.limit_with("shared", open).await;
     other.holder("holder", "shared").await;
@@ -88,12 +88,12 @@ async fn a_tenant_is_told_what_the_controller_knows() {
         {"apiGroups": ["sluice.dev"], "resources": ["slotclaims"], "verbs": ["*"]},
         {"apiGroups": [""], "resources": ["pods", "events"], "verbs": ["get", "list"]},
     ]);
-    let kubeconfig = own.user_who_may(rules).await;
+    let kubeconfig = own.user_with_rules(rules).await;
     let kubeconfig = kubeconfig.to_str().unwrap();
     let shared = format!("{}/shared", other.namespace());
     let as_user = [("KUBECONFIG", kubeconfig)];
     let line = format!("run --slots {shared} --timeout 60s");
-    let running = Running::start_with(&world, &as_user, &line, "true");
+    let running = Running::start_with(&fixture, &as_user, &line, "true");
     own.eventually("the controller's word on the claim", async || {
         let claims = own.all_claims().await;
         let status = claims.first().and_then(|it| it.status.clone());
@@ -105,7 +105,7 @@ async fn a_tenant_is_told_what_the_controller_knows() {
     let name = format!("claim/{}", claim.metadata.name.unwrap());
     let tell = |subject: &str| -> Value {
         let mut command = own.sluice_here(&format!("why {subject} -o json"));
-        let (_, printed, said) = ended(command.env("KUBECONFIG", kubeconfig));
+        let (_, printed, said) = run_to_exit(command.env("KUBECONFIG", kubeconfig));
         serde_json::from_str(&printed).expect(&said)
     };
     let answer = tell(&name);
@@ -113,7 +113,7 @@ async fn a_tenant_is_told_what_the_controller_knows() {
     // The answer shows no numbers of a limit that the user may not read.
     assert_eq!(answer["limits"][0]["inUse"], Value::Null, "{answer}");
     assert_eq!(answer["limits"][0]["position"], Value::Null, "{answer}");
-    running.says(&world, &status.message).await;
+    running.says(&fixture, &status.message).await;
     let text = std::fs::read_to_string(running.file("said")).unwrap();
     assert!(!text.contains("failed to read"), "{text}");
 
@@ -123,109 +123,109 @@ async fn a_tenant_is_told_what_the_controller_knows() {
     own.delete("waits").await;
     other.end("holder").await;
     assert!(running.end().0.success());
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// The test does what `sluice why` advises, and the update goes on.
 #[tokio::test]
 async fn the_advice_for_a_rolling_update_helps() {
-    let world = World::with_limit("told-rollout", "web", 2).await;
-    let pod = world.pod("").slots("web");
-    world.deployment("web", 3, pod).await;
+    let fixture = Fixture::with_limit("told-rollout", "web", 2).await;
+    let pod = fixture.pod("").slots("web");
+    fixture.deployment("web", 3, pod).await;
     let careful = r#"{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}"#;
-    world.kubectl(&format!("patch deployment/web -p {careful}"));
-    world.used("web", 2, 1).await;
+    fixture.kubectl(&format!("patch deployment/web -p {careful}"));
+    fixture.used("web", 2, 1).await;
     // No update is under way: there are more replicas than slots.
-    let (_, message) = why(&world, "deployment.apps/web");
+    let (_, message) = why(&fixture, "deployment.apps/web");
     assert!(
         message.contains("3 replicas but capacity for only 2"),
         "{message}"
     );
 
-    world.kubectl("set env deployment/web VERSION=2");
+    fixture.kubectl("set env deployment/web VERSION=2");
     let new = async || {
-        let mut pods = world.all_pods().await;
+        let mut pods = fixture.all_pods().await;
         pods.retain(|it| it.spec.as_ref().unwrap().containers[0].env.is_some());
         pods
     };
-    world
+    fixture
         .eventually("a pod of the new template", async || {
             !new().await.is_empty()
         })
         .await;
     let patch = r#"{"spec":{"strategy":{"rollingUpdate":{"maxUnavailable":2}}}}"#;
-    world
+    fixture
         .eventually("advice", async || {
-            let (_, message) = why(&world, "deploy/web");
+            let (_, message) = why(&fixture, "deploy/web");
             message.contains(&format!(
                 "`kubectl patch deployment/web -n {} -p '{patch}'`",
-                world.namespace()
+                fixture.namespace()
             ))
         })
         .await;
-    world.kubectl(&format!("patch deployment/web -p {patch}"));
-    world
+    fixture.kubectl(&format!("patch deployment/web -p {patch}"));
+    fixture
         .eventually("a new pod that runs", async || {
             new().await.iter().any(|it| it.phase() == "Running")
         })
         .await;
-    world.kubectl("delete deployment web");
-    world.holders("web", []).await;
-    world.finish().await;
+    fixture.kubectl("delete deployment web");
+    fixture.holders("web", []).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_stateful_set_with_more_replicas_than_slots_is_recognised() {
-    let world = World::with_limit("told-set", "db", 1).await;
-    let mut template = world.pod("").slots("db").label("app", "db").template();
+    let fixture = Fixture::with_limit("told-set", "db", 1).await;
+    let mut template = fixture.pod("").slots("db").label("app", "db").template();
     template["spec"]["restartPolicy"] = "Always".into();
     let spec = json!({
         "replicas": 2, "serviceName": "db", "podManagementPolicy": "Parallel",
         "selector": {"matchLabels": {"app": "db"}}, "template": template,
     });
     let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec});
-    world.apply_json(set).await;
-    world.used("db", 1, 1).await;
-    let (_, message) = why(&world, "sts/db");
-    let namespace = world.namespace();
+    fixture.apply_json(set).await;
+    fixture.used("db", 1, 1).await;
+    let (_, message) = why(&fixture, "sts/db");
+    let namespace = fixture.namespace();
     let advice = format!(
         "2 replicas but capacity for only 1; scale it down: `kubectl scale statefulset/db -n {namespace} --replicas=1`"
     );
     assert!(message.contains(&advice), "{message}");
-    world.kubectl("delete statefulset db");
-    world.holders("db", []).await;
-    world.finish().await;
+    fixture.kubectl("delete statefulset db");
+    fixture.holders("db", []).await;
+    fixture.finish().await;
 }
 
 /// The pod that has waited longest is one of the earlier template, and the update stands still all the same.
 #[tokio::test]
 async fn an_update_that_stands_still_is_recognised_by_its_oldest_pod() {
-    let world = World::with_limit("told-stuck", "db", 3).await;
-    let pod = world.pod("").slots("db");
-    world.deployment("web", 5, pod).await;
-    world.used("db", 3, 2).await;
-    world.kubectl("set env deployment/web VERSION=2");
-    world
+    let fixture = Fixture::with_limit("told-stuck", "db", 3).await;
+    let pod = fixture.pod("").slots("db");
+    fixture.deployment("web", 5, pod).await;
+    fixture.used("db", 3, 2).await;
+    fixture.kubectl("set env deployment/web VERSION=2");
+    fixture
         .eventually("advice", async || {
-            let (_, message) = why(&world, "deploy/web");
+            let (_, message) = why(&fixture, "deploy/web");
             message
                 .contains("set spec.strategy.rollingUpdate.maxSurge to 0 and maxUnavailable to 3 (")
         })
         .await;
-    world.kubectl("delete deployment web");
-    world.holders("db", []).await;
-    world.finish().await;
+    fixture.kubectl("delete deployment web");
+    fixture.holders("db", []).await;
+    fixture.finish().await;
 }
 
 /// Pods that started without their gate, fit on no node, or gave up.
 #[tokio::test]
 async fn why_explains_the_state_of_pods_that_do_not_wait() {
-    let world = World::plan("told-past").namespaces(2).begin().await;
-    let (own, other) = (world.space(0), world.space(1));
+    let fixture = Fixture::builder("told-past").namespaces(2).start().await;
+    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     other.limit("lic", 1).await;
     let lic = format!("{}/lic", other.namespace());
     own.pod("past").ungated().slots(&lic).create().await;
-    let past = |pod: &str| said(&shown(&world, &format!("why {pod}")));
+    let past = |pod: &str| said(&shown(&fixture, &format!("why {pod}")));
     let (reason, message) = past("past");
     assert_eq!(reason, "NotCounted", "{message}");
     assert!(
@@ -264,17 +264,17 @@ async fn why_explains_the_state_of_pods_that_do_not_wait() {
     let (reason, message) = past("late");
     assert_eq!(reason, "SlotTimeout", "{message}");
     assert!(message.contains("sluice.dev/timeout"), "{message}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// The table of docs/cli.md: 0 for success, 1 for failure, 2 for wrong arguments. Commands that hold something have codes of
 /// their own, and the same one for wrong arguments.
 #[tokio::test]
 async fn exit_codes_are_those_in_the_documentation() {
-    let world = World::with_limit("told-codes", "gpu", 1).await;
-    world.lock("deploy").await;
-    let code = |line: &str| ended(&mut world.sluice_command(line)).0;
-    let here = format!("-n {}", world.namespace());
+    let fixture = Fixture::with_limit("told-codes", "gpu", 1).await;
+    fixture.lock("deploy").await;
+    let code = |line: &str| run_to_exit(&mut fixture.sluice_command(line)).0;
+    let here = format!("-n {}", fixture.namespace());
     for (expected, lines) in [
         (
             0,
@@ -372,5 +372,5 @@ async fn exit_codes_are_those_in_the_documentation() {
             assert_eq!(code(&line), Some(expected), "sluice {line}");
         }
     }
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::{column, holder_of, json as shown};
-use crate::support::World;
-use crate::support::tools::{ended, words};
+use crate::support::Fixture;
+use crate::support::tools::{run_to_exit, words};
 
 /// Longest time that a test waits for a command.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -23,18 +23,18 @@ pub(super) struct Running {
 
 impl Running {
     /// Starts `sluice` with these arguments. It runs the shell script in the folder.
-    pub(super) fn start(world: &World, line: &str, script: &str) -> Self {
-        Self::start_with(world, &[], line, script)
+    pub(super) fn start(fixture: &Fixture, line: &str, script: &str) -> Self {
+        Self::start_with(fixture, &[], line, script)
     }
 
     /// The same, with these variables in the environment.
     pub(super) fn start_with(
-        world: &World,
+        fixture: &Fixture,
         environment: &[(&str, &str)],
         line: &str,
         script: &str,
     ) -> Self {
-        let mut command = world.sluice_here(line);
+        let mut command = fixture.sluice_here(line);
         command.envs(environment.iter().copied());
         Self::begin(command, script)
     }
@@ -60,14 +60,14 @@ impl Running {
     }
 
     /// Waits until the script has written a line into a file; returns that text.
-    pub(super) async fn wrote(&self, world: &World, name: &str) -> String {
-        line_in(world, &self.file(name)).await
+    pub(super) async fn wrote(&self, fixture: &Fixture, name: &str) -> String {
+        line_in(fixture, &self.file(name)).await
     }
 
     /// Waits until the messages of `sluice` contain a text.
-    pub(super) async fn says(&self, world: &World, what: &str) {
+    pub(super) async fn says(&self, fixture: &Fixture, what: &str) {
         let path = self.file("said");
-        world
+        fixture
             .eventually(&format!("word of {what}"), async || {
                 std::fs::read_to_string(&path).unwrap().contains(what)
             })
@@ -79,7 +79,7 @@ impl Running {
     }
 
     /// Lets a script that waits by [`UNTIL_GO`] go on, and waits for its end.
-    pub(super) fn go(self) -> (ExitStatus, String, String) {
+    pub(super) fn navigate(self) -> (ExitStatus, String, String) {
         std::fs::write(self.file("go"), "").unwrap();
         self.end()
     }
@@ -94,10 +94,10 @@ impl Running {
 }
 
 /// Waits until a program has written a line into a file; returns that text.
-pub(super) async fn line_in(world: &World, path: &Path) -> String {
+pub(super) async fn line_in(fixture: &Fixture, path: &Path) -> String {
     let text = || std::fs::read_to_string(path).unwrap_or_default();
     let what = format!("file {}", path.display());
-    world
+    fixture
         .eventually(&what, async || text().ends_with('\n'))
         .await;
     text().trim().to_owned()
@@ -137,14 +137,14 @@ fn code(status: ExitStatus) -> Option<i32> {
 }
 
 /// Runs a script to its end; returns the exit code, the output and the messages of `sluice`.
-pub(super) fn run(world: &World, line: &str, script: &str) -> (Option<i32>, String, String) {
-    let (status, out, said) = Running::start(world, line, script).end();
+pub(super) fn run(fixture: &Fixture, line: &str, script: &str) -> (Option<i32>, String, String) {
+    let (status, out, said) = Running::start(fixture, line, script).end();
     (code(status), out, said)
 }
 
 /// The claims of the namespace.
-fn claims(world: &World) -> Vec<String> {
-    let names = world.kubectl("get slotclaims -o name");
+fn claims(fixture: &Fixture) -> Vec<String> {
+    let names = fixture.kubectl("get slotclaims -o name");
     names.lines().map(str::to_owned).collect()
 }
 
@@ -157,14 +157,17 @@ pub(super) const UNTIL_GO: &str = "while [ ! -e go ]; do sleep 0.05; done";
 /// A script calls `sluice` like this when its variable is not set.
 #[tokio::test]
 async fn a_command_without_a_request_does_not_run() {
-    let world = World::plan("cli-run-nothing").controllers(0).begin().await;
+    let fixture = Fixture::builder("cli-run-nothing")
+        .controllers(0)
+        .start()
+        .await;
     for request in [
         "run",
         "run --slots ''",
         "run --slots gpu --lock ''",
         "lock ''",
     ] {
-        let (code, out, said) = run(&world, request, "echo ran");
+        let (code, out, said) = run(&fixture, request, "echo ran");
         assert_eq!((code, out.as_str()), (Some(2), ""), "{request}: {said}");
     }
 }
@@ -172,34 +175,34 @@ async fn a_command_without_a_request_does_not_run() {
 /// Every user who may read claims can see the holder's description, so it must not contain secrets.
 #[tokio::test]
 async fn arguments_of_a_command_stay_out_of_its_claim() {
-    let world = World::with_limit("cli-run-secret", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-run-secret", "gpu", 1).await;
     let script = format!("echo held > held; {UNTIL_GO} # hunter2");
-    let running = Running::start(&world, "run --slots gpu", &script);
-    running.wrote(&world, "held").await;
-    let claims = world.kubectl("get slotclaims -o yaml");
+    let running = Running::start(&fixture, "run --slots gpu", &script);
+    running.wrote(&fixture, "held").await;
+    let claims = fixture.kubectl("get slotclaims -o yaml");
     assert!(!claims.contains("hunter2"), "{claims}");
-    let holder = &column(&shown(&world, "holders gpu"), "holder")[0];
+    let holder = &column(&shown(&fixture, "holders gpu"), "holder")[0];
     assert!(holder.ends_with(": sh"), "{holder}");
-    assert!(running.go().0.success());
-    world.finish().await;
+    assert!(running.navigate().0.success());
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_command_runs_with_tokens_and_keeps_its_exit_code() {
-    let world = World::with_limit("cli-run", "gpu", 3).await;
-    world.limit("db", 1).await;
-    world.lock("deploy").await;
+    let fixture = Fixture::with_limit("cli-run", "gpu", 3).await;
+    fixture.limit("db", 1).await;
+    fixture.lock("deploy").await;
     let request = "run --slots gpu=2,db --lock deploy --holder me";
     let variables = "$SLUICE_TOKENS $SLUICE_LOCK_TOKENS $SLUICE_CLAIM";
     let script = format!("echo {variables} > env; {UNTIL_GO}; exit 7");
-    let running = Running::start(&world, request, &script);
-    let environment = running.wrote(&world, "env").await;
+    let running = Running::start(&fixture, request, &script);
+    let environment = running.wrote(&fixture, "env").await;
     let words: Vec<&str> = environment.split(' ').collect();
-    let list = shown(&world, "holders gpu");
+    let list = shown(&fixture, "holders gpu");
     assert_eq!(column(&list, "name"), [words[2]]);
     assert_eq!(column(&list, "holder"), ["me"]);
     assert_eq!(column(&list, "slots"), ["2"]);
-    let holders = |key: &str| shown(&world, &format!("holders {key}"));
+    let holders = |key: &str| shown(&fixture, &format!("holders {key}"));
     let token = |key: &str| holders(key)["items"][0]["token"].to_string();
     let tokens = words[0].replace(',', " ");
     for key in ["gpu", "db"] {
@@ -207,41 +210,41 @@ async fn a_command_runs_with_tokens_and_keeps_its_exit_code() {
         assert!(tokens.split(' ').any(|it| it == expected), "{environment}");
     }
     assert_eq!(words[1], format!("deploy={}", token("lock/deploy")));
-    let (status, _, said) = running.go();
+    let (status, _, said) = running.navigate();
     assert_eq!(status.code(), Some(7), "{said}");
-    world.holders("gpu", []).await;
-    world.lock_holders("deploy", []).await;
-    world
-        .eventually("no claim", async || claims(&world).is_empty())
+    fixture.holders("gpu", []).await;
+    fixture.lock_holders("deploy", []).await;
+    fixture
+        .eventually("no claim", async || claims(&fixture).is_empty())
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_newer_command_of_one_name_takes_the_place_of_one_that_waits() {
-    let world = World::new("cli-run-latest").await;
-    world.lock("production").await;
+    let fixture = Fixture::new("cli-run-latest").await;
+    fixture.lock("production").await;
     let script = format!("echo held > held; {UNTIL_GO}");
-    let holds = Running::start(&world, "lock production", &script);
-    holds.wrote(&world, "held").await;
+    let holds = Running::start(&fixture, "lock production", &script);
+    holds.wrote(&fixture, "held").await;
     let request = "lock production --only-latest deploy-shop";
-    let old = Running::start(&world, request, "echo ran");
-    world
-        .eventually("two claims", async || claims(&world).len() == 2)
+    let old = Running::start(&fixture, request, "echo ran");
+    fixture
+        .eventually("two claims", async || claims(&fixture).len() == 2)
         .await;
-    let new = Running::start(&world, request, "echo ran");
+    let new = Running::start(&fixture, request, "echo ran");
     let (status, out, said) = old.end();
     assert_eq!((status.code(), out.as_str()), (Some(121), ""), "{said}");
     assert!(said.contains("newer request"), "{said}");
-    assert!(holds.go().0.success());
+    assert!(holds.navigate().0.success());
     let (status, out, said) = new.end();
     assert_eq!((status.code(), out.trim()), (Some(0), "ran"), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn every_outcome_of_run_has_its_exit_code() {
-    let world = World::with_limit("cli-run-codes", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-run-codes", "gpu", 1).await;
     let slots = "run --slots gpu";
     for (line, script, expected, says) in [
         (slots, "exit 0", 0, ""),
@@ -252,67 +255,67 @@ async fn every_outcome_of_run_has_its_exit_code() {
         ("run --slots GPU", "echo ran", 2, "--slots"),
         ("run --lease 1s", "echo ran", 2, ""),
     ] {
-        let (code, out, said) = run(&world, line, script);
+        let (code, out, said) = run(&fixture, line, script);
         assert_eq!((code, out.as_str()), (Some(expected), ""), "{line}: {said}");
         assert!(said.contains(says), "{said}");
     }
-    let ns = world.namespace();
+    let ns = fixture.namespace();
     for (program, expected) in [("/nowhere/program", 127), ("/etc/passwd", 126)] {
         let line = format!("{slots} -n {ns} -- {program}");
-        let (code, ..) = ended(&mut world.sluice_command(&line));
+        let (code, ..) = run_to_exit(&mut fixture.sluice_command(&line));
         assert_eq!(code, Some(expected), "{program}");
     }
-    let mut lost = world.sluice_command("run --slots gpu -- true");
-    let lost = ended(lost.env("KUBECONFIG", "/nowhere/config"));
+    let mut lost = fixture.sluice_command("run --slots gpu -- true");
+    let lost = run_to_exit(lost.env("KUBECONFIG", "/nowhere/config"));
     assert_eq!(lost.0, Some(125), "{lost:?}");
 
-    let holder = Running::start(&world, slots, "echo > held; exec sleep 600");
-    holder.wrote(&world, "held").await;
+    let holder = Running::start(&fixture, slots, "echo > held; exec sleep 600");
+    holder.wrote(&fixture, "held").await;
     for timeout in ["0", "2s"] {
         let line = format!("{slots} --timeout {timeout}");
-        let (late, out, said) = run(&world, &line, "echo ran");
+        let (late, out, said) = run(&fixture, &line, "echo ran");
         assert_eq!((late, out.as_str()), (Some(124), ""), "{timeout}: {said}");
         assert!(said.contains("gpu"), "{said}");
     }
     // While a command waits, `sluice` says who holds the slot. A signal ends the wait.
-    let waiting = Running::start(&world, slots, "echo ran");
-    world.waiting("gpu", 1).await;
+    let waiting = Running::start(&fixture, slots, "echo ran");
+    fixture.waiting("gpu", 1).await;
     let held = "waiting for gpu: 1 of 1 slots are held by claim-";
-    waiting.says(&world, held).await;
+    waiting.says(&fixture, held).await;
     waiting.signal("-TERM");
     let (status, out, said) = waiting.end();
     // The parent process sees that `sluice` ended by the signal.
     assert_eq!((status.signal(), out.as_str()), (Some(15), ""), "{said}");
-    world.waiting("gpu", 0).await;
+    fixture.waiting("gpu", 0).await;
     holder.signal("-TERM");
     let (status, ..) = holder.end();
     assert_eq!(code(status), Some(143));
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }
 
 /// Background processes run on without slots: the slots are free when the command has ended.
 #[tokio::test]
 async fn background_processes_of_a_command_run_on_after_its_end() {
-    let world = World::with_limit("cli-run-left", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-run-left", "gpu", 1).await;
     let script = "sleep 600 > /dev/null 2>&1 & echo $! > left; exit 3";
-    let running = Running::start(&world, "run --slots gpu", script);
-    let left = running.wrote(&world, "left").await;
+    let running = Running::start(&fixture, "run --slots gpu", script);
+    let left = running.wrote(&fixture, "left").await;
     let (status, _, said) = running.end();
     assert_eq!(status.code(), Some(3), "{said}");
     assert!(lives(&left), "{said}");
     send("-KILL", left.parse().unwrap());
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_lost_lease_stops_the_command() {
-    let world = World::with_limit("cli-run-lost", "gpu", 1).await;
-    let running = Running::start(&world, "run --slots gpu --lease 60s", DEAF);
-    let pid = running.wrote(&world, "pid").await;
-    let claim = holder_of(&world, "gpu");
-    world.sluice(&format!(
+    let fixture = Fixture::with_limit("cli-run-lost", "gpu", 1).await;
+    let running = Running::start(&fixture, "run --slots gpu --lease 60s", DEAF);
+    let pid = running.wrote(&fixture, "pid").await;
+    let claim = holder_of(&fixture, "gpu");
+    fixture.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
     let (status, _, said) = running.end();
@@ -322,28 +325,28 @@ async fn a_lost_lease_stops_the_command() {
         "{said}"
     );
     assert!(!lives(&pid), "{said}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_lock_is_held_alone_or_shared() {
-    let world = World::new("cli-lock").await;
-    world.lock("door").await;
+    let fixture = Fixture::new("cli-lock").await;
+    fixture.lock("door").await;
     let script = format!("echo > held; {UNTIL_GO}");
     let readers: Vec<Running> = (0..2)
-        .map(|_| Running::start(&world, "lock door:shared", &script))
+        .map(|_| Running::start(&fixture, "lock door:shared", &script))
         .collect();
     for reader in &readers {
-        reader.wrote(&world, "held").await;
+        reader.wrote(&fixture, "held").await;
     }
-    let (late, _, said) = run(&world, "lock door --timeout 0", "echo ran");
+    let (late, _, said) = run(&fixture, "lock door --timeout 0", "echo ran");
     assert_eq!(late, Some(124), "{said}");
     for reader in readers {
-        let (status, _, said) = reader.go();
+        let (status, _, said) = reader.navigate();
         assert_eq!(status.code(), Some(0), "{said}");
     }
-    let (code, out, said) = run(&world, "lock door", "echo $SLUICE_LOCK_TOKENS");
+    let (code, out, said) = run(&fixture, "lock door", "echo $SLUICE_LOCK_TOKENS");
     assert_eq!(code, Some(0), "{said}");
     assert!(out.starts_with("door="), "{out}");
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -7,20 +7,20 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::column;
-use crate::support::tools::{ended, search_path, tool};
-use crate::support::{SLUICE, World};
+use crate::support::tools::{run_to_exit, search_path, tool};
+use crate::support::{Fixture, SLUICE};
 
 #[tokio::test]
 async fn kubeconfig_context_and_namespace_as_for_kubectl() {
-    let world = World::plan("cli-server").namespaces(2).begin().await;
-    world.space(0).limit("gpu", 1).await;
-    world.space(1).limit("db", 1).await;
-    let file = std::fs::read_to_string(world.plane().kubeconfig()).unwrap();
+    let fixture = Fixture::builder("cli-server").namespaces(2).start().await;
+    fixture.nth_namespace(0).limit("gpu", 1).await;
+    fixture.nth_namespace(1).limit("db", 1).await;
+    let file = std::fs::read_to_string(fixture.plane().kubeconfig()).unwrap();
     let mut kubeconfig: Value = serde_yaml::from_str(&file).unwrap();
     let mut context = kubeconfig["contexts"][0].clone();
-    kubeconfig["contexts"][0]["context"]["namespace"] = world.space(0).namespace().into();
+    kubeconfig["contexts"][0]["context"]["namespace"] = fixture.nth_namespace(0).namespace().into();
     context["name"] = "second".into();
-    context["context"]["namespace"] = world.space(1).namespace().into();
+    context["context"]["namespace"] = fixture.nth_namespace(1).namespace().into();
     kubeconfig["contexts"].as_array_mut().unwrap().push(context);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("config");
@@ -29,32 +29,32 @@ async fn kubeconfig_context_and_namespace_as_for_kubectl() {
 
     let keys = |more: &str| {
         let line = format!("limits -o json --kubeconfig {path} {more}");
-        let mut command = world.sluice_command(&line);
-        let (code, printed, said) = ended(command.env("KUBECONFIG", "/nowhere"));
+        let mut command = fixture.sluice_command(&line);
+        let (code, printed, said) = run_to_exit(command.env("KUBECONFIG", "/nowhere"));
         assert_eq!(code, Some(0), "{more}: {said}");
         column(&serde_json::from_str(&printed).unwrap(), "key")
     };
     assert_eq!(keys(""), ["gpu"]);
     assert_eq!(keys("--context second"), ["db"]);
-    let first = world.space(0).namespace();
+    let first = fixture.nth_namespace(0).namespace();
     assert_eq!(keys(&format!("--context second -n {first}")), ["gpu"]);
 
     let third = format!("limits --kubeconfig {path} --context third");
-    let told = world.sluice_fails(&third);
+    let told = fixture.sluice_fails(&third);
     assert!(
         told.contains("context third is not in the kubeconfig"),
         "{told}"
     );
-    let told = world.sluice_fails("limits --kubeconfig /nowhere/config");
+    let told = fixture.sluice_fails("limits --kubeconfig /nowhere/config");
     assert!(told.contains("/nowhere/config"), "{told}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn refusals_name_the_object_and_the_remedy() {
-    let world = World::plan("cli-refusal").controllers(0).begin().await;
-    let ns = world.namespace().to_owned();
-    world.limit_with("gpu", json!({"slots": 1})).await;
+    let fixture = Fixture::builder("cli-refusal").controllers(0).start().await;
+    let ns = fixture.namespace().to_owned();
+    fixture.limit_with("gpu", json!({"slots": 1})).await;
     for (line, object, remedy) in [
         (
             "get cpu",
@@ -87,13 +87,13 @@ async fn refusals_name_the_object_and_the_remedy() {
             "lock/production",
         ),
     ] {
-        let told = world.sluice_fails(line);
+        let told = fixture.sluice_fails(line);
         assert!(told.starts_with("sluice: "), "{told}");
         assert!(told.contains(&object) && told.contains(remedy), "{told}");
     }
-    let stranger = world.plane().kubeconfig_as("stranger", &[]).unwrap();
-    let mut command = world.sluice_here("limits");
-    let (_, _, told) = ended(command.env("KUBECONFIG", stranger));
+    let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
+    let mut command = fixture.sluice_here("limits");
+    let (_, _, told) = run_to_exit(command.env("KUBECONFIG", stranger));
     assert!(
         told.contains("failed to list concurrencylimits") && told.contains("sluice-viewer"),
         "{told}"
@@ -102,8 +102,8 @@ async fn refusals_name_the_object_and_the_remedy() {
 
 #[tokio::test]
 async fn a_tenant_sees_only_what_its_rights_allow() {
-    let world = World::plan("cli-tenant").namespaces(2).begin().await;
-    let (own, other) = (world.space(0), world.space(1));
+    let fixture = Fixture::builder("cli-tenant").namespaces(2).start().await;
+    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     own.limit("gpu", 1).await;
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     other.granting("shared", open).await;
@@ -112,10 +112,10 @@ async fn a_tenant_sees_only_what_its_rights_allow() {
         {"apiGroups": [""], "resources": ["pods"], "verbs": reads},
         {"apiGroups": ["sluice.dev"], "resources": ["concurrencylimits", "locks"], "verbs": reads},
     ]);
-    let kubeconfig = own.user_who_may(rules).await;
+    let kubeconfig = own.user_with_rules(rules).await;
     let run = |line: &str| {
         let mut command = own.sluice_here(line);
-        let (code, out, told) = ended(command.env("KUBECONFIG", &kubeconfig));
+        let (code, out, told) = run_to_exit(command.env("KUBECONFIG", &kubeconfig));
         assert_eq!(code, Some(0), "{line}: {told}");
         (out, told)
     };
@@ -143,16 +143,16 @@ async fn a_tenant_sees_only_what_its_rights_allow() {
         "{told}"
     );
     own.delete("c").await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_command_works_as_a_kubectl_plugin() {
-    let world = World::plan("cli-plugin").controllers(0).begin().await;
+    let fixture = Fixture::builder("cli-plugin").controllers(0).start().await;
     let folder = tempfile::tempdir().unwrap();
     let plugin = folder.path().join("kubectl-sluice");
     symlink(&*SLUICE, &plugin).unwrap();
-    let (_, help, _) = ended(Command::new(&plugin).args(["queue", "--help"]));
+    let (_, help, _) = run_to_exit(Command::new(&plugin).args(["queue", "--help"]));
     assert!(help.contains("Usage: kubectl sluice queue"), "{help}");
     assert!(help.contains("\n  kubectl sluice queue matlab"), "{help}");
     let path = std::env::join_paths(
@@ -160,23 +160,23 @@ async fn the_command_works_as_a_kubectl_plugin() {
             .chain(std::env::split_paths(&std::env::var_os("PATH").unwrap())),
     )
     .unwrap();
-    world.limit_with("gpu", json!({"slots": 1})).await;
-    let mut kubectl = world
+    fixture.limit_with("gpu", json!({"slots": 1})).await;
+    let mut kubectl = fixture
         .plane()
-        .kubectl(&["sluice", "limits", "-n", world.namespace()])
+        .kubectl(&["sluice", "limits", "-n", fixture.namespace()])
         .unwrap();
-    let (_, limits, said) = ended(kubectl.env("PATH", path));
+    let (_, limits, said) = run_to_exit(kubectl.env("PATH", path));
     assert!(limits.contains("gpu"), "{said}");
 
     for shell in ["elvish", "powershell"] {
-        let mut completion = world.sluice_command(&format!("completion {shell}"));
-        let (_, script, _) = ended(&mut completion);
+        let mut completion = fixture.sluice_command(&format!("completion {shell}"));
+        let (_, script, _) = run_to_exit(&mut completion);
         assert!(script.contains("holders"), "{shell}: {script}");
     }
-    let plain = world.sluice("get gpu");
+    let plain = fixture.sluice("get gpu");
     assert!(!plain.contains('\u{1b}'), "{plain:?}");
     for (variable, is_coloured) in [("CLICOLOR_FORCE", true), ("NO_COLOR", false)] {
-        let (_, shown, _) = ended(world.sluice_here("get gpu").env(variable, "1"));
+        let (_, shown, _) = run_to_exit(fixture.sluice_here("get gpu").env(variable, "1"));
         assert_eq!(
             shown.contains('\u{1b}'),
             is_coloured,
@@ -188,10 +188,10 @@ async fn the_command_works_as_a_kubectl_plugin() {
 /// The shells themselves read the scripts. `tests/run` installs them.
 #[tokio::test]
 async fn shells_complete_names_of_the_cluster() {
-    let world = World::plan("cli-shells").controllers(0).begin().await;
+    let fixture = Fixture::builder("cli-shells").controllers(0).start().await;
     let slots = json!({"slots": 1});
-    world.limit_with("gpu", slots.clone()).await;
-    world.limit_with("build--worker-1", slots).await;
+    fixture.limit_with("gpu", slots.clone()).await;
+    fixture.limit_with("build--worker-1", slots).await;
     let folders = SLUICE.parent().unwrap().to_owned();
     let system = search_path();
     let folders = std::iter::once(folders).chain(std::env::split_paths(&system));
@@ -208,15 +208,15 @@ async fn shells_complete_names_of_the_cluster() {
         ("fish", fish, "build:worker-1"),
     ] {
         for (typed, completed) in [("g", "gpu"), ("build:w", worker)] {
-            let line = format!("sluice get -n {} {typed}", world.namespace());
+            let line = format!("sluice get -n {} {typed}", fixture.namespace());
             // A completion gives up after two seconds.
-            world
+            fixture
                 .eventually(&format!("{shell} to complete {typed}"), async || {
                     let mut shell = Command::new(tool(shell, shell));
                     shell.args(["-c", script]).env("LINE", &line);
                     shell.env("PATH", &folders).env("HOME", home.path());
-                    shell.env("KUBECONFIG", world.plane().kubeconfig());
-                    ended(&mut shell).1.trim() == completed
+                    shell.env("KUBECONFIG", fixture.plane().kubeconfig());
+                    run_to_exit(&mut shell).1.trim() == completed
                 })
                 .await;
         }

@@ -4,13 +4,13 @@
 use serde_json::json;
 
 use super::acquire::script;
-use crate::support::World;
-use crate::support::tools::ended;
+use crate::support::Fixture;
+use crate::support::tools::run_to_exit;
 
 /// Runs each script, and checks its exit code and that its output has one string but not another.
-fn check(world: &World, cases: &[(&str, i32, &str, &str)]) {
+fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
     for (text, expected, present, absent) in cases {
-        let (code, stdout, stderr) = ended(&mut script(world, text));
+        let (code, stdout, stderr) = run_to_exit(&mut script(fixture, text));
         let output = stdout + &stderr;
         assert!(
             code == Some(*expected) && output.contains(present) && !output.contains(absent),
@@ -21,15 +21,15 @@ fn check(world: &World, cases: &[(&str, i32, &str, &str)]) {
 
 #[tokio::test]
 async fn the_spellings_of_kubectl_and_the_sdks_work() {
-    let world = World::with_limit("cli-spellings", "gpu", 1).await;
-    world.lock("deploy").await;
-    let created = world.sluice("create api --slots 10 --decay 1/hour");
+    let fixture = Fixture::with_limit("cli-spellings", "gpu", 1).await;
+    fixture.lock("deploy").await;
+    let created = fixture.sluice("create api --slots 10 --decay 1/hour");
     let settings = "api created with 10 slots and a refill rate of 1/hour\n";
     assert!(created.ends_with(settings), "{created}");
-    world.sluice("create tokens --slots 100 --decay 100/d");
+    fixture.sluice("create tokens --slots 100 --decay 100/d");
     let acquire = "sluice -n $NS release claim/$(sluice -n $NS acquire --parent $$ --slots gpu)";
     #[rustfmt::skip]
-    check(&world, &[
+    check(&fixture, &[
         ("sluice -n $NS get slock/deploy", 0, "deploy", "error"),
         ("sluice --namespace=$NS get Lock deploy -o json", 0, "deploy", "error"),
         ("sluice -n $NS why claim nobody", 1, "nobody", "unexpected"),
@@ -47,60 +47,60 @@ async fn the_spellings_of_kubectl_and_the_sdks_work() {
         ("sluice -n $NS run --slots '' -- true", 2, "--slots: is empty", "annotation"),
         ("sluice -n $NS run --slots nowhere -- true", 123, "--if-missing", "--create"),
     ]);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn every_write_names_its_field_manager() {
-    let world = World::new("cli-manager").await;
+    let fixture = Fixture::new("cli-manager").await;
     for line in ["create gpu --slots 1", "set slots gpu 2", "pause gpu"] {
-        world.sluice(line);
+        fixture.sluice(line);
     }
-    let limit = world.limit_now("gpu").await;
+    let limit = fixture.limit_now("gpu").await;
     let entries = limit.object().metadata.managed_fields.iter().flatten();
     let of_spec = entries.filter(|it| it.subresource.is_none());
     let managers: Vec<_> = of_spec.map(|it| it.manager.as_deref()).collect();
     assert_eq!(managers, [Some("sluice")]);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn an_exceeded_quota_is_not_blamed_on_a_missing_role() {
-    let world = World::with_limit("cli-quota", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-quota", "gpu", 1).await;
     let hard = json!({"count/slotclaims.sluice.dev": "0", "count/locks.sluice.dev": "0"});
     let quota = json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "objects"},
         "spec": {"hard": hard},
     });
-    world.apply_json(quota).await;
+    fixture.apply_json(quota).await;
     // The quota controller can take half a minute to discover new kinds.
     let status = json!({"status": {"hard": hard, "used": hard}});
-    world.kubectl(&format!(
+    fixture.kubectl(&format!(
         "patch quota objects --subresource=status --type=merge -p '{status}'"
     ));
     let lock = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "Lock", "metadata": {"name": "a"}, "spec": {}});
-    let is_enforced = async || !world.may_create(lock.clone()).await;
-    world.eventually("the quota to apply", is_enforced).await;
+    let is_enforced = async || !fixture.may_create(lock.clone()).await;
+    fixture.eventually("the quota to apply", is_enforced).await;
     #[rustfmt::skip]
-    check(&world, &[
+    check(&fixture, &[
         ("sluice -n $NS run --slots gpu -- true", 123, "exceeded quota", "role"),
         ("sluice -n $NS hold gpu --for 1h", 123, "exceeded quota", "role"),
         ("sluice -n $NS lock --create a -- true", 123, "exceeded quota", "role"),
         ("sluice -n $NS create lock/a", 1, "exceeded quota", "role"),
     ]);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_nested_command_reports_that_it_waits_for_its_caller() {
-    let world = World::with_limit("cli-nested", "gpu", 2).await;
-    world.lock("a").await;
-    world.lock("b").await;
+    let fixture = Fixture::with_limit("cli-nested", "gpu", 2).await;
+    fixture.lock("a").await;
+    fixture.lock("b").await;
     let caller = "waits for its own caller";
     let s = "sluice -n $NS";
     let exported = format!(r#"eval "$({s} hold lock/a --for 1h --id ci --export)""#);
     #[rustfmt::skip]
-    check(&world, &[
+    check(&fixture, &[
         (&format!("{s} lock a -- {s} lock a --timeout 0 -- true"), 124, caller, "error"),
         (&format!("{s} lock a -- {s} lock b -- {s} hold lock/a --for 1h --timeout 0"), 124, caller, "error"),
         (&format!("{s} run --slots gpu -- {s} acquire --parent $$ --slots gpu=2 --timeout 0"), 124, caller, "error"),
@@ -109,14 +109,18 @@ async fn a_nested_command_reports_that_it_waits_for_its_caller() {
         (&format!("{exported}; {s} hold lock/a --for 2h --id ci"), 0, "claim/ci", caller),
         (&format!("{exported}; {s} lock a --timeout 0 -- true"), 124, caller, "error"),
     ]);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
-    let world = World::new("cli-on-demand").await;
-    let client = sluice::client::Client::builder().config(world.plane().config());
-    let client = client.namespace(world.namespace()).connect().await.unwrap();
+    let fixture = Fixture::new("cli-on-demand").await;
+    let client = sluice::client::Client::builder().config(fixture.plane().config());
+    let client = client
+        .namespace(fixture.namespace())
+        .connect()
+        .await
+        .unwrap();
     let request = client
         .request()
         .lock_on_demand("feature/ABC_12")
@@ -124,7 +128,7 @@ async fn a_lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
     let held = request.acquire().await.unwrap();
     let (s, busy) = ("sluice -n $NS", "feature/ABC_12 --create --timeout 0");
     #[rustfmt::skip]
-    check(&world, &[
+    check(&fixture, &[
         (&format!("{s} lock {busy} -- true"), 124, "is not free", "error"),
         (&format!("{s} run --lock {busy} -- true"), 124, "is not free", "error"),
         (&format!("{s} acquire --parent $$ --lock {busy}"), 124, "is not free", "error"),
@@ -139,8 +143,8 @@ async fn a_lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
         (&format!("{s} lock --create a --if-missing wait -- true"), 2, "conflicts", "annotation"),
     ]);
     held.release().await.unwrap();
-    let locks = world.all_limits().await;
+    let locks = fixture.all_limits().await;
     assert_eq!(locks.len(), 4);
     assert!(locks.iter().all(|it| it.spec()["idleSeconds"] == 3_600));
-    world.finish().await;
+    fixture.finish().await;
 }

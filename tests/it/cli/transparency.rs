@@ -8,12 +8,12 @@ use std::process::{Command, Stdio};
 use futures::{StreamExt as _, stream};
 
 use crate::support::tools::{require_pid_namespaces, search_path, tool};
-use crate::support::{SLUICE, World, repository};
+use crate::support::{Fixture, SLUICE, repository};
 
 /// Situations that are tried at the same time. They mostly sleep.
 const AT_ONCE: usize = 6;
 /// Longest time that one situation may take.
-const PATIENCE_SECONDS: &str = "90";
+const TIMEOUT_SECONDS: &str = "90";
 
 /// The names of all situations.
 fn situations(text: &str) -> Vec<String> {
@@ -27,7 +27,7 @@ fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = repository().join("tests/it/cli/transparency/situations.sh");
     let output = Command::new("timeout")
-        .args(["-k", "1", PATIENCE_SECONDS, "bash"])
+        .args(["-k", "1", TIMEOUT_SECONDS, "bash"])
         .arg(file)
         .arg(name)
         .env("RUN", run)
@@ -56,17 +56,17 @@ async fn a_command_behaves_the_same_with_and_without_sluice() {
     ] {
         tool(program, package);
     }
-    let world = World::with_limit("cli-alike", "many", 100).await;
+    let fixture = Fixture::with_limit("cli-alike", "many", 100).await;
     let run = format!(
         "{} run -q --slots many -n {} --",
         SLUICE.display(),
-        world.namespace()
+        fixture.namespace()
     );
     let file = repository().join("tests/it/cli/transparency/situations.sh");
     let names = situations(&std::fs::read_to_string(file).unwrap());
     assert!(names.len() > 30, "{names:?}");
     let tried = stream::iter(names).map(|name| {
-        let (run, kubeconfig) = (run.clone(), world.plane().kubeconfig().to_owned());
+        let (run, kubeconfig) = (run.clone(), fixture.plane().kubeconfig().to_owned());
         tokio::task::spawn_blocking(move || {
             let alone = observed(&name, "", &kubeconfig);
             let under = observed(&name, &run, &kubeconfig);
@@ -78,6 +78,6 @@ async fn a_command_behaves_the_same_with_and_without_sluice() {
     let reports: Vec<_> = tried.buffer_unordered(AT_ONCE).collect().await;
     let wrong: Vec<String> = reports.into_iter().filter_map(|it| it.unwrap()).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    world.holders("many", []).await;
-    world.finish().await;
+    fixture.holders("many", []).await;
+    fixture.finish().await;
 }

@@ -7,23 +7,23 @@ use serde_json::json;
 use sluice_testenv::Page;
 
 use crate::support::browser::Browser;
-use crate::support::tools::ask;
-use crate::support::{World, repository};
+use crate::support::tools::http_request;
+use crate::support::{Fixture, repository};
 
 pub(super) const ENTER: &str = "\u{e007}";
 const DOWN: &str = "\u{e015}";
 
-fn serve(world: &World) -> Page {
-    Page::open(&mut world.sluice_here("ui")).unwrap()
+fn serve(fixture: &Fixture) -> Page {
+    Page::open(&mut fixture.sluice_here("ui")).unwrap()
 }
 
 /// Waits until the elements that match the selector contain this text.
-pub(super) async fn shows(world: &World, browser: &Browser, selector: &str, text: &str) {
+pub(super) async fn shows(fixture: &Fixture, browser: &Browser, selector: &str, text: &str) {
     let script = format!(
         "return [...document.querySelectorAll({selector:?})].map(it => it.textContent).join('\\n')"
     );
     let what = format!("{selector} to show {text:?}");
-    world
+    fixture
         .eventually(&what, async || {
             browser.run(&script).as_str().unwrap().contains(text)
         })
@@ -32,21 +32,21 @@ pub(super) async fn shows(world: &World, browser: &Browser, selector: &str, text
 
 #[tokio::test]
 async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
-    let world = World::with_limit("ui", "gpu", 1).await;
-    world.limit("idle", 5).await;
-    world.holder("first", "gpu").await;
-    world.pod("second").slots("gpu, idle").create().await;
-    world.pod("third").slots("gpu").create().await;
-    world.waiting("gpu", 2).await;
+    let fixture = Fixture::with_limit("ui", "gpu", 1).await;
+    fixture.limit("idle", 5).await;
+    fixture.holder("first", "gpu").await;
+    fixture.pod("second").slots("gpu, idle").create().await;
+    fixture.pod("third").slots("gpu").create().await;
+    fixture.waiting("gpu", 2).await;
     // A limit with free slots has no queue.
-    world.waiting("idle", 0).await;
+    fixture.waiting("idle", 0).await;
 
-    let mut page = serve(&world);
+    let mut page = serve(&fixture);
     let browser = Browser::open();
-    browser.go(&page.link);
-    shows(&world, &browser, "h1", "2 waiting for slots").await;
-    shows(&world, &browser, ".busy tbody", "gpu").await;
-    shows(&world, &browser, ".quiet tbody", "idle").await;
+    browser.navigate(&page.link);
+    shows(&fixture, &browser, "h1", "2 waiting for slots").await;
+    shows(&fixture, &browser, ".busy tbody", "gpu").await;
+    shows(&fixture, &browser, ".quiet tbody", "idle").await;
     // The token is no longer in the address.
     assert!(
         !browser
@@ -58,23 +58,23 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
 
     browser.press("/");
     browser.press("gpu");
-    shows(&world, &browser, "h1", "Search results").await;
+    shows(&fixture, &browser, "h1", "Search results").await;
     browser.press(ENTER);
-    shows(&world, &browser, "h1", "gpu").await;
-    shows(&world, &browser, "section:nth-child(1) .people", "first").await;
-    shows(&world, &browser, ".queue", "second").await;
+    shows(&fixture, &browser, "h1", "gpu").await;
+    shows(&fixture, &browser, "section:nth-child(1) .people", "first").await;
+    shows(&fixture, &browser, ".queue", "second").await;
 
     // The row with the focus keeps it when the pod ahead of it moves from the queue to the holders.
-    shows(&world, &browser, ".queue tbody tr:last-child", "third").await;
+    shows(&fixture, &browser, ".queue tbody tr:last-child", "third").await;
     browser.run("document.querySelector('.queue tbody tr:last-child a').focus()");
     let focused = browser.focused();
-    world.end("first").await;
-    world.granted("second").await;
-    shows(&world, &browser, "section:nth-child(1) .people", "second").await;
+    fixture.end("first").await;
+    fixture.granted("second").await;
+    shows(&fixture, &browser, "section:nth-child(1) .people", "second").await;
     assert_eq!(browser.focused(), focused);
     browser.press(ENTER);
     shows(
-        &world,
+        &fixture,
         &browser,
         ".answer",
         "1 of 1 in use. Next in the queue.",
@@ -82,83 +82,83 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
     .await;
 
     browser.run("location.hash = '#/'");
-    shows(&world, &browser, ".busy .use", "1 of 1").await;
-    world.edit_limit("gpu", json!({"slots": 3})).await;
-    shows(&world, &browser, ".quiet .use", "2 of 3").await;
+    shows(&fixture, &browser, ".busy .use", "1 of 1").await;
+    fixture.edit_limit("gpu", json!({"slots": 3})).await;
+    shows(&fixture, &browser, ".quiet .use", "2 of 3").await;
     browser.press("/");
     browser.press(DOWN);
     let first = browser.run("return document.activeElement.closest('tr') !== null");
     assert_eq!(first, true);
 
     page.kill();
-    shows(&world, &browser, "#live", "No connection since").await;
-    shows(&world, &browser, ".quiet .use", "2 of 3").await;
-    world.finish().await;
+    shows(&fixture, &browser, "#live", "No connection since").await;
+    shows(&fixture, &browser, ".quiet .use", "2 of 3").await;
+    fixture.finish().await;
 }
 
 /// A browser does not load a page anew for a link that differs only after the `#`.
 #[tokio::test]
 async fn a_new_link_works_in_a_page_that_is_open() {
-    let world = World::with_limit("ui-again", "gpu", 1).await;
-    let mut page = serve(&world);
+    let fixture = Fixture::with_limit("ui-again", "gpu", 1).await;
+    let mut page = serve(&fixture);
     let browser = Browser::open();
-    browser.go(&page.link);
-    shows(&world, &browser, "#live", "Live").await;
+    browser.navigate(&page.link);
+    shows(&fixture, &browser, "#live", "Live").await;
     let address = page.link.split('/').nth(2).unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
     page.kill();
-    let again = Page::open(&mut world.sluice_here(&format!("ui --port {port}"))).unwrap();
-    shows(&world, &browser, "#live", "Open the link").await;
-    browser.go(&again.link);
-    shows(&world, &browser, "#live", "Live").await;
-    world.finish().await;
+    let again = Page::open(&mut fixture.sluice_here(&format!("ui --port {port}"))).unwrap();
+    shows(&fixture, &browser, "#live", "Open the link").await;
+    browser.navigate(&again.link);
+    shows(&fixture, &browser, "#live", "Live").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_page_works_in_a_browser_that_blocks_storage_and_the_clipboard() {
-    let world = World::with_limit("ui-storage", "gpu", 1).await;
-    let page = serve(&world);
+    let fixture = Fixture::with_limit("ui-storage", "gpu", 1).await;
+    let page = serve(&fixture);
     let browser = Browser::open();
     browser.preload(
         "Object.defineProperty(window, 'localStorage', {get() { throw new Error('blocked') }});
          navigator.clipboard.writeText = () => Promise.reject(new Error('blocked'));",
     );
-    browser.go(&page.link);
-    shows(&world, &browser, ".quiet tbody", "gpu").await;
+    browser.navigate(&page.link);
+    shows(&fixture, &browser, ".quiet tbody", "gpu").await;
     let click = "const button = document.querySelector('#same button'); button.click(); setTimeout(() => done(button.textContent))";
     assert_eq!(browser.wait_for(click), "Clipboard is blocked");
     browser.run("location.reload()");
-    shows(&world, &browser, "#live", "has not stored the token").await;
-    world.finish().await;
+    shows(&fixture, &browser, "#live", "has not stored the token").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn names_with_markup_stay_text() {
-    let world = World::with_limit("ui-text", "gpu", 1).await;
+    let fixture = Fixture::with_limit("ui-text", "gpu", 1).await;
     let markup = "<img src=x onerror=\"document.title='owned'\"><b>bold</b>";
-    world
+    fixture
         .claim("c")
         .slots("gpu", 1)
         .with("holder", markup)
         .create()
         .await;
-    world.claim_granted("c").await;
-    world
+    fixture.claim_granted("c").await;
+    fixture
         .claim("d")
         .slots("gpu", 1)
         .with("holder", markup)
         .create()
         .await;
-    world.waiting("gpu", 1).await;
-    let page = serve(&world);
+    fixture.waiting("gpu", 1).await;
+    let page = serve(&fixture);
     let browser = Browser::open();
-    browser.go(&page.link);
+    browser.navigate(&page.link);
     browser.run(&format!(
         "location.hash = '#/limit/{}/gpu'",
-        world.namespace()
+        fixture.namespace()
     ));
-    shows(&world, &browser, ".queue", markup).await;
-    shows(&world, &browser, ".people:not(.queue)", markup).await;
+    shows(&fixture, &browser, ".queue", markup).await;
+    shows(&fixture, &browser, ".people:not(.queue)", markup).await;
     assert_eq!(
         browser.run("return document.querySelectorAll('main img, main tbody b').length"),
         0
@@ -167,17 +167,17 @@ async fn names_with_markup_stay_text() {
     let refused = browser
         .run("try { document.body.innerHTML = '<b>x</b>'; return false } catch { return true }");
     assert_eq!(refused, true);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// A queue of Jobs, a paused limit, and pods that cannot start.
-async fn busy_day() -> World {
-    let world = World::new("render").await;
+async fn busy_day() -> Fixture {
+    let fixture = Fixture::new("render").await;
     for (name, slots) in [("gpu", 4), ("matlab", 5), ("arnold", 12), ("nuke", 2)] {
-        world.limit(name, slots).await;
+        fixture.limit(name, slots).await;
     }
-    world.lock("deploy").await;
-    world.edit_limit("nuke", json!({"mode": "Paused"})).await;
+    fixture.lock("deploy").await;
+    fixture.edit_limit("nuke", json!({"mode": "Paused"})).await;
     for (job, pods, slots) in [
         ("frames-0411", 3, "gpu"),
         ("preview", 1, "gpu"),
@@ -186,36 +186,36 @@ async fn busy_day() -> World {
         ("composite", 2, "nuke"),
         ("load-orders", 2, "db-writes"),
     ] {
-        let pod = world.pod(job).slots(slots);
-        world.job(job, pods, pod).await;
+        let pod = fixture.pod(job).slots(slots);
+        fixture.job(job, pods, pod).await;
     }
-    world.pod("train-xl").slots("gpu=8").create().await;
-    world.pod("release").locks("deploy").create().await;
-    world.granted("release").await;
-    world.waiting("gpu", 7).await;
-    world.waiting("nuke", 2).await;
-    world
+    fixture.pod("train-xl").slots("gpu=8").create().await;
+    fixture.pod("release").locks("deploy").create().await;
+    fixture.granted("release").await;
+    fixture.waiting("gpu", 7).await;
+    fixture.waiting("nuke", 2).await;
+    fixture
 }
 
 #[tokio::test]
 async fn the_page_is_accessible_on_small_and_large_screens() {
-    let world = busy_day().await;
+    let fixture = busy_day().await;
     let pictures = std::env::var_os("SLUICE_PICTURES").map(|it| repository().join(it));
-    let page = serve(&world);
+    let page = serve(&fixture);
     let browser = Browser::open();
-    browser.go(&page.link);
-    let limit = format!("#/limit/{}/gpu", world.namespace());
-    let pod = format!("#/pod/{}/train-xl", world.namespace());
+    browser.navigate(&page.link);
+    let limit = format!("#/limit/{}/gpu", fixture.namespace());
+    let pod = format!("#/pod/{}/train-xl", fixture.namespace());
     for (name, hash, selector, text) in [
         ("limits", "#/", ".trouble", "db-writes does not exist"),
         ("limit", &limit, ".queue", "Job frames-0412"),
         ("pod", &pod, ".answer", "requested 8 slots of"),
     ] {
         browser.run(&format!("location.hash = {hash:?}"));
-        shows(&world, &browser, selector, text).await;
+        shows(&fixture, &browser, selector, text).await;
         for (width, dark) in [(390, true), (390, false), (1120, true), (1120, false)] {
-            browser.looks(width, 720, dark);
-            let found = browser.barriers();
+            browser.set_viewport(width, 720, dark);
+            let found = browser.accessibility_violations();
             assert!(
                 found.is_empty(),
                 "{name}, {width} wide, dark: {dark}: {found:#?}"
@@ -227,20 +227,20 @@ async fn the_page_is_accessible_on_small_and_large_screens() {
             );
         }
         if let Some(folder) = &pictures {
-            browser.picture(&folder.join(format!("{name}.png")));
+            browser.screenshot(&folder.join(format!("{name}.png")));
         }
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn requests_without_the_token_are_refused() {
-    let world = World::plan("ui-closed").controllers(0).begin().await;
-    let page = serve(&world);
+    let fixture = Fixture::builder("ui-closed").controllers(0).start().await;
+    let page = serve(&fixture);
     let bearer = format!("Bearer {}", page.token);
     let status = |path: &str, host: &str, proof: &str| {
         let headers = [("Host", host), ("Authorization", proof)];
-        ask(page.address, &format!("GET {path}"), &headers, "")
+        http_request(page.address, &format!("GET {path}"), &headers, "")
             .unwrap()
             .0
     };
@@ -250,7 +250,8 @@ async fn requests_without_the_token_are_refused() {
     assert_eq!(status("/view/", "evil.example", &bearer), 403);
     assert_eq!(status("/", "evil.example", &bearer), 403);
     assert_eq!(status("/elsewhere", "localhost", &bearer), 404);
-    let (_, head, body) = ask(page.address, "GET /", &[("Host", "localhost")], "").unwrap();
+    let (_, head, body) =
+        http_request(page.address, "GET /", &[("Host", "localhost")], "").unwrap();
     for part in [
         "require-trusted-types-for 'script'",
         "default-src 'none'",
@@ -260,5 +261,5 @@ async fn requests_without_the_token_are_refused() {
         assert!(head.contains(part), "{head}");
     }
     assert!(!body.contains(&page.token));
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -6,37 +6,37 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use super::json as shown;
-use crate::support::tools::ended;
-use crate::support::{PodFacts as _, World};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, PodFacts as _};
 
 /// Returns the arguments of the `sluice release` that is recommended for a holder of the limit `strict`.
-fn release(world: &World, holder: &Pod) -> String {
+fn release(fixture: &Fixture, holder: &Pod) -> String {
     format!(
         "release strict -n {} --holder {} --force --reason 'containers have stopped'",
-        world.namespace(),
+        fixture.namespace(),
         holder.id()
     )
 }
 
 /// Returns the standard output and standard error of a command, whatever its exit code.
-fn output(world: &World, line: &str) -> String {
-    let (_, out, error) = ended(&mut world.sluice_here(line));
+fn output(fixture: &Fixture, line: &str) -> String {
+    let (_, out, error) = run_to_exit(&mut fixture.sluice_here(line));
     out + &error
 }
 
 #[tokio::test]
 async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
-    let world = World::new("cli-awaiting-proof").await;
+    let fixture = Fixture::new("cli-awaiting-proof").await;
     let strict = json!({"slots": 1, "releasePolicy": "Confirmed"});
-    world.granting("strict", strict).await;
-    let holder = world.pod("a").slots("strict").create().await;
-    world.running("a").await;
-    world
-        .deployment("web", 1, world.pod("web").slots("strict"))
+    fixture.granting("strict", strict).await;
+    let holder = fixture.pod("a").slots("strict").create().await;
+    fixture.running("a").await;
+    fixture
+        .deployment("web", 1, fixture.pod("web").slots("strict"))
         .await;
-    world.waiting("strict", 1).await;
-    let fix = release(&world, &holder);
-    assert!(!output(&world, "why deploy/web").contains("sluice release"));
+    fixture.waiting("strict", 1).await;
+    let fix = release(&fixture, &holder);
+    assert!(!output(&fixture, "why deploy/web").contains("sluice release"));
 
     let all_report = |problem: &str| {
         let commands = [
@@ -47,29 +47,29 @@ async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
             "check",
         ];
         for line in commands {
-            let text = output(&world, line);
+            let text = output(&fixture, line);
             for part in [problem, "AwaitingProof", &fix] {
                 assert!(text.contains(part), "{line}: no {part:?} in {text}");
             }
         }
     };
-    let nodes = world.nodes();
+    let nodes = fixture.nodes();
     nodes
-        .fail_like_pod_gc(world.namespace(), "a")
+        .fail_like_pod_gc(fixture.namespace(), "a")
         .await
         .unwrap();
     all_report("has terminated (Failed) without confirmation");
     assert_eq!(
-        shown(&world, "why climit/strict")["reason"],
+        shown(&fixture, "why climit/strict")["reason"],
         "AwaitingProof"
     );
 
     // A user who cannot read the pod learns nothing about its state.
     let rules =
         json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["get", "list"]}]);
-    let kubeconfig = world.user_who_may(rules).await;
-    let mut why = world.sluice_here("why climit/strict");
-    let (code, text, notes) = ended(why.env("KUBECONFIG", kubeconfig));
+    let kubeconfig = fixture.user_with_rules(rules).await;
+    let mut why = fixture.sluice_here("why climit/strict");
+    let (code, text, notes) = run_to_exit(why.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(0), "{notes}");
     assert!(!text.contains("terminated"), "{text}");
     assert!(
@@ -77,44 +77,44 @@ async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
         "{notes}"
     );
 
-    world
+    fixture
         .edit("a", json!({"metadata": {"finalizers": null}}))
         .await;
-    world.delete("a").await;
-    world.gone("a").await;
+    fixture.delete("a").await;
+    fixture.gone("a").await;
     all_report("no longer exists");
 
     // The test command already has `-n`.
-    world.sluice(&fix.replace(&format!(" -n {}", world.namespace()), ""));
-    world.used("strict", 1, 0).await;
-    assert!(!output(&world, "check").contains(holder.id()));
-    world.finish().await;
+    fixture.sluice(&fix.replace(&format!(" -n {}", fixture.namespace()), ""));
+    fixture.used("strict", 1, 0).await;
+    assert!(!output(&fixture, "check").contains(holder.id()));
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_waiter_is_told_that_its_holder_cannot_pull_its_image() {
-    let world = World::with_limit("cli-holder-image", "gpu", 1).await;
+    let fixture = Fixture::with_limit("cli-holder-image", "gpu", 1).await;
     // Without a node, no kubelet overwrites the status.
-    world.pod("a").slots("gpu").fits_no_node().create().await;
-    world.granted("a").await;
-    world.pod("b").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
-    world.limit("licence", 1).await;
-    let pod_ref = json!({"name": "a", "uid": world.get("a").await.id()});
-    let claim = world.claim("c").slots("licence", 1);
+    fixture.pod("a").slots("gpu").fits_no_node().create().await;
+    fixture.granted("a").await;
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    fixture.limit("licence", 1).await;
+    let pod_ref = json!({"name": "a", "uid": fixture.get("a").await.id()});
+    let claim = fixture.claim("c").slots("licence", 1);
     claim.with("podRef", pod_ref).create().await;
-    world.claim_granted("c").await;
+    fixture.claim_granted("c").await;
     let container = json!({"name": "main", "image": "none", "imageID": "", "ready": false, "restartCount": 0,
         "state": {"waiting": {"reason": "ImagePullBackOff"}}});
     let status = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
-    let (pods, params) = (world.pods(), PatchParams::default());
+    let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_status("a", &params, &status).await.unwrap();
-    let why = shown(&world, "why b");
+    let why = shown(&fixture, "why b");
     assert_eq!(why["reason"], "WaitingForSlots");
     let message = why["message"].as_str().unwrap();
     let problem = "and cannot pull its image (ImagePullBackOff)";
     assert!(message.ends_with(problem), "{message}");
-    let text = world.sluice("why climit/licence");
+    let text = fixture.sluice("why climit/licence");
     assert!(text.contains("for pod a, which cannot pull"), "{text}");
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -6,23 +6,23 @@ use sluice_testenv::Page;
 
 use super::json as shown;
 use super::ui::shows;
-use crate::support::World;
+use crate::support::Fixture;
 use crate::support::browser::Browser;
-use crate::support::tools::ended;
+use crate::support::tools::run_to_exit;
 
 #[tokio::test]
 async fn a_hold_is_displayed_with_its_user_reason_and_end() {
-    let world = World::with_limit("why-hold", "staging", 1).await;
+    let fixture = Fixture::with_limit("why-hold", "staging", 1).await;
     let end = Timestamp::now() + SignedDuration::from_hours(4);
     let until = format!("{end:.0}");
-    let hold = world.claim("h").slots("staging", 1);
+    let hold = fixture.claim("h").slots("staging", 1);
     let hold = hold.with("user", "ana").with("holder", "demo");
     let hold = hold.with("leaseDurationSeconds", 86_400);
     let renew = json!({"seq": 0, "until": until});
     hold.with("renew", renew).create().await;
-    world.claim_granted("h").await;
-    world.pod("next").slots("staging").create().await;
-    world.waiting("staging", 1).await;
+    fixture.claim_granted("h").await;
+    fixture.pod("next").slots("staging").create().await;
+    fixture.waiting("staging", 1).await;
 
     for (line, pointer) in [
         ("holders staging", "/items/0"),
@@ -30,7 +30,7 @@ async fn a_hold_is_displayed_with_its_user_reason_and_end() {
         ("why next", "/holds/0"),
         ("why staging", "/holds/0"),
     ] {
-        let output = shown(&world, line);
+        let output = shown(&fixture, line);
         let hold = output.pointer(pointer).unwrap();
         let fields = [&hold["user"], &hold["holder"], &hold["until"]];
         assert_eq!(fields, ["ana", "demo", until.as_str()], "{line}");
@@ -44,40 +44,40 @@ async fn a_hold_is_displayed_with_its_user_reason_and_end() {
         "why next",
         "why staging",
     ] {
-        let (_, out, notes) = ended(world.sluice_here(line).env("TZ", "JST-9"));
+        let (_, out, notes) = run_to_exit(fixture.sluice_here(line).env("TZ", "JST-9"));
         let text = out + &notes;
         for part in ["ana", "demo", &local.to_string()] {
             assert!(text.contains(part), "{line}: no {part} in {text}");
         }
     }
-    let limit = shown(&world, "why staging");
-    let holder = format!("claim {}/h (\"demo\")", world.namespace());
+    let limit = shown(&fixture, "why staging");
+    let holder = format!("claim {}/h (\"demo\")", fixture.namespace());
     assert_eq!(
         limit["message"],
         format!("1 holder, 1 waiting; held by {holder}")
     );
 
-    let page = Page::open(&mut world.sluice_here("ui")).unwrap();
+    let page = Page::open(&mut fixture.sluice_here("ui")).unwrap();
     let browser = Browser::open();
-    browser.go(&page.link);
+    browser.navigate(&page.link);
     for (kind, name, selector) in [
         ("limit", "staging", ".people"),
         ("claim", "h", ".answer"),
         ("pod", "next", ".people"),
     ] {
-        let namespace = world.namespace();
+        let namespace = fixture.namespace();
         browser.run(&format!("location.hash = '#/{kind}/{namespace}/{name}'"));
-        shows(&world, &browser, "h1", name).await;
-        shows(&world, &browser, selector, "Held by ana until ").await;
-        shows(&world, &browser, "main", "demo").await;
+        shows(&fixture, &browser, "h1", name).await;
+        shows(&fixture, &browser, selector, "Held by ana until ").await;
+        shows(&fixture, &browser, "main", "demo").await;
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_hold_in_another_namespace_is_hidden_from_a_user_who_cannot_read_it() {
-    let world = World::plan("why-hidden").namespaces(2).begin().await;
-    let (own, other) = (world.space(0), world.space(1));
+    let fixture = Fixture::builder("why-hidden").namespaces(2).start().await;
+    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     own.granting("gpu", open).await;
     let until = Timestamp::now() + SignedDuration::from_hours(1);
@@ -91,105 +91,109 @@ async fn a_hold_in_another_namespace_is_hidden_from_a_user_who_cannot_read_it() 
     own.waiting("gpu", 1).await;
 
     let rules = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]}]);
-    let kubeconfig = own.user_who_may(rules).await;
+    let kubeconfig = own.user_with_rules(rules).await;
     for line in ["why next", "why gpu", "holders gpu", "queue gpu"] {
-        let (code, out, notes) = ended(own.sluice_here(line).env("KUBECONFIG", &kubeconfig));
+        let (code, out, notes) = run_to_exit(own.sluice_here(line).env("KUBECONFIG", &kubeconfig));
         assert_eq!(code, Some(0), "{line}: {notes}");
         assert!(!(out + &notes).contains("merger"), "{line}");
     }
-    assert_eq!(shown(&world, "why next")["holds"][0]["holder"], "merger");
-    world.finish().await;
+    assert_eq!(shown(&fixture, "why next")["holds"][0]["holder"], "merger");
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn why_and_queue_agree_on_overtaking() {
-    let world = World::new("why-overtaken").await;
+    let fixture = Fixture::new("why-overtaken").await;
     let spec = json!({"slots": 2, "reserveAfterSeconds": 600});
-    world.granting("gpu", spec).await;
-    world.holder("small", "gpu").await;
-    let large = world.pod("large").slots("gpu=2").create().await;
-    world.waiting("gpu", 1).await;
+    fixture.granting("gpu", spec).await;
+    fixture.holder("small", "gpu").await;
+    let large = fixture.pod("large").slots("gpu=2").create().await;
+    fixture.waiting("gpu", 1).await;
     let created = large.metadata.creation_timestamp.unwrap().0;
     let until = format!("{:.0}", created + SignedDuration::from_mins(10));
-    let queue = shown(&world, "queue gpu");
-    for output in [&shown(&world, "why large"), &queue["items"][0]] {
+    let queue = shown(&fixture, "queue gpu");
+    for output in [&shown(&fixture, "why large"), &queue["items"][0]] {
         assert_eq!(output["overtakableBy"], "SamePriority", "{output}");
         assert_eq!(output["overtakableUntil"], until, "{output}");
     }
-    let text = world.sluice("why large");
+    let text = fixture.sluice("why large");
     assert!(
         text.contains(&format!("overtake it until {until}")),
         "{text}"
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn mistakes_in_names_and_annotations_are_explained() {
-    let world = World::with_limit("why-mistakes", "warehouse", 1).await;
-    world.lock("nightly").await;
-    world.lock("warehouse").await;
-    assert_eq!(shown(&world, "why nightly")["kind"], "Lock");
-    let both = shown(&world, "why warehouse");
+    let fixture = Fixture::with_limit("why-mistakes", "warehouse", 1).await;
+    fixture.lock("nightly").await;
+    fixture.lock("warehouse").await;
+    assert_eq!(shown(&fixture, "why nightly")["kind"], "Lock");
+    let both = shown(&fixture, "why warehouse");
     assert_eq!(both["kind"], "ConcurrencyLimit");
     let note = both["notes"].to_string();
     assert!(note.contains("`sluice why lock/warehouse -n "), "{note}");
-    let error = world.sluice_fails("holders claim/hold-1");
+    let error = fixture.sluice_fails("holders claim/hold-1");
     assert!(error.contains("`sluice why claim/hold-1`"), "{error}");
 
-    let misspelt = world.pod("web").annotation("sluice.dev/slot", "warehouse");
+    let misspelt = fixture
+        .pod("web")
+        .annotation("sluice.dev/slot", "warehouse");
     misspelt.ungated().create().await;
-    let text = world.sluice("why web");
+    let text = fixture.sluice("why web");
     assert!(text.contains("no effect; use sluice.dev/slots"), "{text}");
-    world.kubectl("annotate pod web sluice.dev/slot- sluice.dev/slots=nowhere");
-    let text = world.sluice("why web");
+    fixture.kubectl("annotate pod web sluice.dev/slot- sluice.dev/slots=nowhere");
+    let text = fixture.sluice("why web");
     assert!(text.contains("written after it was created"), "{text}");
-    world.delete("web").await;
+    fixture.delete("web").await;
 
-    world.deployment("api", 1, world.pod("").ungated()).await;
-    world.kubectl("annotate deployment api sluice.dev/slots=warehouse");
+    fixture
+        .deployment("api", 1, fixture.pod("").ungated())
+        .await;
+    fixture.kubectl("annotate deployment api sluice.dev/slots=warehouse");
     let is_reported = async || {
-        let (_, text, _) = ended(&mut world.sluice_here("why deploy/api"));
+        let (_, text, _) = run_to_exit(&mut fixture.sluice_here("why deploy/api"));
         text.contains("outside its pod template")
     };
-    world
+    fixture
         .eventually("the misplaced annotation", is_reported)
         .await;
-    world.kubectl("delete deployment api");
-    world.finish().await;
+    fixture.kubectl("delete deployment api");
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn the_fix_for_a_corrected_template_starts_the_workload() {
-    let world = World::with_limit("why-template", "gpu", 2).await;
+    let fixture = Fixture::with_limit("why-template", "gpu", 2).await;
     let apply = async |slots: &str| {
-        let mut template = world.pod("").slots(slots).template();
+        let mut template = fixture.pod("").slots(slots).template();
         let job = json!({"spec": {"template": template}});
         let spec = json!({"schedule": "0 0 1 1 *", "suspend": true, "jobTemplate": job});
         let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "load"}, "spec": spec});
-        world.apply_json(cron).await;
+        fixture.apply_json(cron).await;
         template["spec"]["restartPolicy"] = "Always".into();
         template["metadata"]["labels"]["app"] = "db".into();
         let spec = json!({"serviceName": "db", "selector": {"matchLabels": {"app": "db"}}, "template": template});
         let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec});
-        world.apply_json(set).await;
+        fixture.apply_json(set).await;
     };
     let suggests = async |line: &str, command: &str| {
         let fix = format!("suggested fix: {command}");
-        let is_suggested = async || ended(&mut world.sluice_here(line)).1.contains(&fix);
-        world.eventually(&fix, is_suggested).await;
+        let is_suggested = async || run_to_exit(&mut fixture.sluice_here(line)).1.contains(&fix);
+        fixture.eventually(&fix, is_suggested).await;
     };
     apply("licence").await;
-    world.kubectl("create job load-1 --from=cronjob/load");
+    fixture.kubectl("create job load-1 --from=cronjob/load");
     suggests("why sts/db", "sluice create licence").await;
     suggests("why cronjob/load", "sluice create licence").await;
 
     apply("gpu").await;
     suggests("why sts/db", "kubectl delete pod db-0").await;
     suggests("why cronjob/load", "kubectl delete job load-1").await;
-    world.kubectl("delete pod db-0");
-    world.holders("gpu", ["db-0"]).await;
-    world.kubectl("delete statefulset/db cronjob/load job/load-1 --ignore-not-found");
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.kubectl("delete pod db-0");
+    fixture.holders("gpu", ["db-0"]).await;
+    fixture.kubectl("delete statefulset/db cronjob/load job/load-1 --ignore-not-found");
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }

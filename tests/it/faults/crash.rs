@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use futures::stream;
 use serde_json::json;
 
-use crate::support::{Fault, PodFacts as _, World, three_names};
+use crate::support::{Fault, Fixture, PodFacts as _, three_names};
 
 /// Crash points that are tried at the same time.
 const AT_ONCE: usize = 4;
@@ -19,32 +19,32 @@ const WRITES_MAX: u32 = 80;
 /// Tries every crash point of a scenario: `begin` sets it up and starts it, `done` says whether it has come to its end.
 async fn every_crash_point(
     name: &str,
-    begin: impl AsyncFn(&World),
-    done: impl AsyncFn(&World) -> bool,
+    begin: impl AsyncFn(&Fixture),
+    done: impl AsyncFn(&Fixture) -> bool,
 ) {
     let point = async |count: u32| {
-        let world = World::plan(&format!("{name}-{count}"))
+        let fixture = Fixture::builder(&format!("{name}-{count}"))
             .controllers(0)
-            .begin()
+            .start()
             .await;
-        world.hurt(Fault::CrashAfterWrites(count));
-        world.start_controller();
-        begin(&world).await;
-        world
+        fixture.set_controller_fault(Fault::CrashAfterWrites(count));
+        fixture.start_controller();
+        begin(&fixture).await;
+        fixture
             .eventually("a crash or the end", async || {
-                world.crashed() || done(&world).await
+                fixture.crashed() || done(&fixture).await
             })
             .await;
-        let crashed = world.crashed();
+        let crashed = fixture.crashed();
         // The scenario may still need writes. From here on the controller has no faults.
-        world.heal();
-        world.restart_controller().await;
-        world
+        fixture.clear_controller_faults();
+        fixture.restart_controller().await;
+        fixture
             .eventually(&format!("the end after crash {count}"), async || {
-                done(&world).await
+                done(&fixture).await
             })
             .await;
-        world.finish().await;
+        fixture.finish().await;
         crashed
     };
     let mut outcomes = stream::iter(1..=WRITES_MAX).map(point).buffered(AT_ONCE);
@@ -60,8 +60,8 @@ async fn every_crash_point(
     eprintln!("{name}: {crashes} crash points");
 }
 
-async fn all_succeeded(world: &World) -> bool {
-    world
+async fn all_succeeded(fixture: &Fixture) -> bool {
+    fixture
         .all_pods()
         .await
         .iter()
@@ -71,16 +71,21 @@ async fn all_succeeded(world: &World) -> bool {
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn while_it_grants_and_releases() {
-    let begin = async |world: &World| {
-        world.limit_with("left", json!({"slots": 1})).await;
-        world.limit_with("right", json!({"slots": 2})).await;
+    let begin = async |fixture: &Fixture| {
+        fixture.limit_with("left", json!({"slots": 1})).await;
+        fixture.limit_with("right", json!({"slots": 2})).await;
         for (name, slots) in [
             ("a", "left, right"),
             ("b", "right, left"),
             ("c", "left"),
             ("d", "right=2"),
         ] {
-            world.pod(name).slots(slots).run_for("10ms").create().await;
+            fixture
+                .pod(name)
+                .slots(slots)
+                .run_for("10ms")
+                .create()
+                .await;
         }
     };
     every_crash_point("crash-grant", begin, all_succeeded).await;
@@ -89,10 +94,15 @@ async fn while_it_grants_and_releases() {
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn while_it_assigns_names() {
-    let begin = async |world: &World| {
-        world.limit_with("env", three_names()).await;
+    let begin = async |fixture: &Fixture| {
+        fixture.limit_with("env", three_names()).await;
         for (name, slots) in [("a", "env"), ("b", "env=2"), ("c", "env=2"), ("d", "env")] {
-            world.pod(name).slots(slots).run_for("10ms").create().await;
+            fixture
+                .pod(name)
+                .slots(slots)
+                .run_for("10ms")
+                .create()
+                .await;
         }
     };
     every_crash_point("crash-names", begin, all_succeeded).await;
@@ -101,18 +111,23 @@ async fn while_it_assigns_names() {
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn while_it_recounts_and_counts_running_pods() {
-    let begin = async |world: &World| {
+    let begin = async |fixture: &Fixture| {
         for (name, slots) in [("a", "left, right"), ("b", "right, left"), ("c", "right=2")] {
-            world.pod(name).slots(slots).run_for("10ms").create().await;
+            fixture
+                .pod(name)
+                .slots(slots)
+                .run_for("10ms")
+                .create()
+                .await;
         }
-        let ungated = world
+        let ungated = fixture
             .pod("ungated")
             .slots("left")
             .ungated()
             .run_for("300ms");
         ungated.label("sluice.dev/managed", "true").create().await;
         for (name, slots) in [("left", 1), ("right", 2)] {
-            world.limit_with(name, json!({"slots": slots})).await;
+            fixture.limit_with(name, json!({"slots": slots})).await;
         }
     };
     every_crash_point("crash-recount", begin, all_succeeded).await;
@@ -121,12 +136,12 @@ async fn while_it_recounts_and_counts_running_pods() {
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn while_it_keeps_a_family_and_its_proof() {
-    let begin = async |world: &World| {
+    let begin = async |fixture: &Fixture| {
         let spec =
             json!({"slots": 1, "releasePolicy": "Confirmed", "perWorker": {"idleSeconds": 0}});
-        world.limit_with("build", spec).await;
+        fixture.limit_with("build", spec).await;
         for (name, worker) in [("a", "w1"), ("b", "w1"), ("c", "w2")] {
-            world
+            fixture
                 .pod(name)
                 .slots("build")
                 .worker(worker)
@@ -135,11 +150,11 @@ async fn while_it_keeps_a_family_and_its_proof() {
                 .await;
         }
     };
-    let done = async |world: &World| {
-        let pods = world.all_pods().await;
+    let done = async |fixture: &Fixture| {
+        let pods = fixture.all_pods().await;
         let free = pods.iter().all(|pod| pod.metadata.finalizers.is_none());
-        let children = world.all_limits().await.len() - 1;
-        free && children == 0 && all_succeeded(world).await
+        let children = fixture.all_limits().await.len() - 1;
+        free && children == 0 && all_succeeded(fixture).await
     };
     every_crash_point("crash-family", begin, done).await;
 }

@@ -1,38 +1,38 @@
 //! Combines all faults: competing controllers that are killed and replaced, conflicts, lost
 //! responses and concurrent user edits.
 
-use crate::support::{Fault, RandomLoad, World};
+use crate::support::{Fault, Fixture, RandomLoad};
 
 const PODS: usize = 100;
 const LIMITS: usize = 5;
 const LOCKS: usize = 2;
 /// How long all of it may take, in seconds.
-const PATIENCE_SECONDS: u64 = 180;
+const TIMEOUT_SECONDS: u64 = 180;
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn pods_get_their_turn_under_all_faults_together() {
-    let mut dice = RandomLoad::new(LIMITS, LOCKS);
-    let plan = World::plan("everything").controllers(2);
+    let mut rng = RandomLoad::new(LIMITS, LOCKS);
+    let plan = Fixture::builder("everything").controllers(2);
     let plan = plan
         .fault(Fault::Conflicts(5))
-        .fault(Fault::LoseAnswers(4))
+        .fault(Fault::LoseResponses(4))
         .flag("--events=false");
-    let world = plan.begin().await;
+    let fixture = plan.start().await;
     // Some of the pods are created before the limits.
     for index in 0..PODS {
         if index == PODS / 10 {
-            dice.create_limits(&world).await;
+            rng.create_limits(&fixture).await;
         }
-        dice.create_pod(&world, index).await;
-        if index > PODS / 10 && dice.once_in(4) {
-            dice.meddle(&world, index + 1).await;
+        rng.create_pod(&fixture, index).await;
+        if index > PODS / 10 && rng.once_in(4) {
+            rng.random_edit(&fixture, index + 1).await;
         }
-        if dice.once_in(12) {
-            world.kill_first();
-            world.start_controller();
+        if rng.once_in(12) {
+            fixture.kill_first();
+            fixture.start_controller();
         }
     }
-    dice.calm(&world, PATIENCE_SECONDS).await;
-    world.finish().await;
+    rng.drain(&fixture, TIMEOUT_SECONDS).await;
+    fixture.finish().await;
 }

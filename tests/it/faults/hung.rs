@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use crate::support::{Fault, PodFacts as _, World};
+use crate::support::{Fault, Fixture, PodFacts as _};
 
 /// Longest time until another controller grants, in seconds: ten until the driver counts as hung, three until the Lease has
 /// expired, and five to spare.
@@ -12,33 +12,37 @@ const REPLACED_SECONDS: u64 = 10 + 3 + 5;
 
 #[tokio::test]
 async fn a_leader_whose_driver_hangs_is_replaced() {
-    let world = World::plan("hung").elects().controllers(0).begin().await;
-    world.hurt(Fault::HangAt("hang"));
-    world.start_controller();
-    world.leader().await;
-    world.heal();
-    world.start_controller();
-    world.ready().await;
-    world.limit("other", 1).await;
-    world.one_runs_one_waits().await;
-    assert!(world.controllers()[0].is_healthy());
-    world.pod("hang").slots("other").create().await;
+    let fixture = Fixture::builder("hung")
+        .leader_election()
+        .controllers(0)
+        .start()
+        .await;
+    fixture.set_controller_fault(Fault::HangAt("hang"));
+    fixture.start_controller();
+    fixture.leader().await;
+    fixture.clear_controller_faults();
+    fixture.start_controller();
+    fixture.ready().await;
+    fixture.limit("other", 1).await;
+    fixture.one_runs_one_waits().await;
+    assert!(fixture.controllers()[0].is_healthy());
+    fixture.pod("hang").slots("other").create().await;
     let hung = Instant::now();
-    world.end("a").await;
-    world
+    fixture.end("a").await;
+    fixture
         .within(
             REPLACED_SECONDS,
             "another controller to grant",
-            async || !world.get("b").await.is_gated(),
+            async || !fixture.get("b").await.is_gated(),
         )
         .await;
     eprintln!(
         "takeover from a hung driver: {:.1} s",
         hung.elapsed().as_secs_f64()
     );
-    assert!(!world.controllers()[0].is_healthy(), "it knows");
-    assert!(world.controllers()[1].is_healthy());
+    assert!(!fixture.controllers()[0].is_healthy(), "it knows");
+    assert!(fixture.controllers()[1].is_healthy());
     // The kubelet would kill the hung controller too.
-    world.kill_nth(0);
-    world.finish().await;
+    fixture.kill_nth(0);
+    fixture.finish().await;
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
 
-use crate::support::{Plan, PodFacts as _, Proxy, Wire, World};
+use crate::support::{Fixture, FixtureBuilder, Link, PodFacts as _, Proxy};
 
 /// How long the server is away or slow, in seconds, unless [`OUTAGE`] is set.
 const TROUBLE_SECONDS: u64 = 25;
@@ -26,35 +26,35 @@ fn trouble() -> Duration {
 
 /// Starts controllers that reach the API server through `proxy`, and creates a limit of one slot that `a` holds and `b`
 /// waits for.
-async fn behind(proxy: &Proxy, world: &World, controllers: usize) {
-    world.by_way_of(proxy);
+async fn behind(proxy: &Proxy, fixture: &Fixture, controllers: usize) {
+    fixture.connect_through(proxy);
     for _ in 0..controllers {
-        world.start_controller();
+        fixture.start_controller();
     }
-    world.ready().await;
-    world.one_runs_one_waits().await;
+    fixture.ready().await;
+    fixture.one_runs_one_waits().await;
 }
 
 /// Takes the server away in this way while `a` ends. The next grant has to come soon after the server's return.
-async fn away(plan: Plan, controllers: usize, wire: Wire, outage: Duration) {
-    let world = plan.controllers(0).begin().await;
-    let proxy = Proxy::to_server(&world);
-    behind(&proxy, &world, controllers).await;
+async fn away(plan: FixtureBuilder, controllers: usize, wire: Link, outage: Duration) {
+    let fixture = plan.controllers(0).start().await;
+    let proxy = Proxy::to_server(&fixture);
+    behind(&proxy, &fixture, controllers).await;
     proxy.set(wire);
-    world.end("a").await;
+    fixture.end("a").await;
     // The length of the outage is part of the test, so this sleep waits for no condition.
     tokio::time::sleep(outage).await;
-    assert!(world.get("b").await.is_gated());
+    assert!(fixture.get("b").await.is_gated());
     let alone = super::SECONDS_COUNT.lock().await;
-    proxy.set(Wire::Whole);
+    proxy.set(Link::Healthy);
     let back = Instant::now();
     let seconds = match wire {
-        Wire::Dead => BACK_SECONDS + CONNECT_SECONDS,
+        Link::Blackholed => BACK_SECONDS + CONNECT_SECONDS,
         _ => BACK_SECONDS,
     };
-    world
+    fixture
         .within(seconds, "the next grant", async || {
-            !world.get("b").await.is_gated()
+            !fixture.get("b").await.is_gated()
         })
         .await;
     let took = back.elapsed().as_secs_f64();
@@ -62,38 +62,57 @@ async fn away(plan: Plan, controllers: usize, wire: Wire, outage: Duration) {
     eprintln!("{wire:?}, {controllers} controllers: {took:.1} s");
     // A leader ends if another one has taken its place meanwhile. Nothing else ends a controller.
     assert!(
-        world.controllers_ended() < controllers,
+        fixture.exited_controllers() < controllers,
         "no controller ends with the API server"
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn grants_go_on_within_seconds_of_the_servers_return() {
     futures::join!(
-        away(World::plan("away"), 1, Wire::Cut, trouble()),
-        away(World::plan("away-elects").elects(), 2, Wire::Cut, trouble()),
-        away(World::plan("away-dead").elects(), 2, Wire::Dead, trouble()),
-        away(World::plan("away-brief").elects(), 1, Wire::Dead, BRIEF),
+        away(Fixture::builder("away"), 1, Link::Reset, trouble()),
+        away(
+            Fixture::builder("away-elects").leader_election(),
+            2,
+            Link::Reset,
+            trouble()
+        ),
+        away(
+            Fixture::builder("away-dead").leader_election(),
+            2,
+            Link::Blackholed,
+            trouble()
+        ),
+        away(
+            Fixture::builder("away-brief").leader_election(),
+            1,
+            Link::Blackholed,
+            BRIEF
+        ),
     );
 }
 
 #[tokio::test]
 async fn leadership_stays_while_every_answer_takes_three_seconds() {
-    let world = World::plan("slow").elects().controllers(0).begin().await;
-    let proxy = Proxy::to_server(&world);
-    behind(&proxy, &world, 2).await;
-    let leases: Api<Lease> = world.api();
+    let fixture = Fixture::builder("slow")
+        .leader_election()
+        .controllers(0)
+        .start()
+        .await;
+    let proxy = Proxy::to_server(&fixture);
+    behind(&proxy, &fixture, 2).await;
+    let leases: Api<Lease> = fixture.api();
     let holder = async || {
         let spec = leases.get("sluice-controller").await.unwrap().spec.unwrap();
         (spec.holder_identity, spec.lease_transitions)
     };
     let before = holder().await;
-    proxy.set(Wire::Slow);
+    proxy.set(Link::Slow);
     let end = Instant::now() + trouble();
-    world.end("a").await;
+    fixture.end("a").await;
     let slow = Instant::now();
-    world.granted("b").await;
+    fixture.granted("b").await;
     eprintln!(
         "a grant while answers are slow: {:.1} s",
         slow.elapsed().as_secs_f64()
@@ -102,7 +121,7 @@ async fn leadership_stays_while_every_answer_takes_three_seconds() {
         assert_eq!(holder().await, before);
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    proxy.set(Wire::Whole);
-    assert!(!world.crashed());
-    world.finish().await;
+    proxy.set(Link::Healthy);
+    assert!(!fixture.crashed());
+    fixture.finish().await;
 }

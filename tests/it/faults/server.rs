@@ -4,7 +4,7 @@
 use serde_json::json;
 use sluice_testenv::{Component, ControlPlane, FakeNodes, NodeOptions, Options};
 
-use crate::support::{PodFacts as _, World, ours_are_served};
+use crate::support::{Fixture, PodFacts as _, crds_are_served};
 
 const PODS: usize = 40;
 
@@ -16,15 +16,21 @@ async fn the_api_server_is_killed_and_restarted_twice() {
     let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default())
         .await
         .unwrap();
-    let world = World::plan("server").on(plane, Some(nodes)).begin().await;
-    world.limit("gpu", 3).await;
-    world
+    let fixture = Fixture::builder("server")
+        .on(plane, Some(nodes))
+        .start()
+        .await;
+    fixture.limit("gpu", 3).await;
+    fixture
         .limit_with("db", json!({"slots": 2, "settleSeconds": 1}))
         .await;
-    world.lock("door").await;
+    fixture.lock("door").await;
     for index in 0..PODS {
         let slots = ["gpu", "gpu, db", "db", "gpu=2"][index % 4];
-        let pod = world.pod(&format!("p{index}")).slots(slots).run_for("50ms");
+        let pod = fixture
+            .pod(&format!("p{index}"))
+            .slots(slots)
+            .run_for("50ms");
         let pod = if index % 5 == 0 {
             pod.locks("door")
         } else {
@@ -33,9 +39,9 @@ async fn the_api_server_is_killed_and_restarted_twice() {
         pod.create().await;
     }
     for share in [PODS / 4, PODS / 2] {
-        world
+        fixture
             .eventually(&format!("{share} pods to have ended"), async || {
-                world
+                fixture
                     .all_pods()
                     .await
                     .iter()
@@ -44,18 +50,18 @@ async fn the_api_server_is_killed_and_restarted_twice() {
                     >= share
             })
             .await;
-        world.plane().kill(Component::ApiServer).unwrap();
-        world
+        fixture.plane().kill(Component::ApiServer).unwrap();
+        fixture
             .plane()
             .start_component(Component::ApiServer)
             .await
             .unwrap();
-        ours_are_served(&world.client()).await;
+        crds_are_served(&fixture.client()).await;
     }
-    world.all_succeeded().await;
+    fixture.all_succeeded().await;
     assert!(
-        !world.crashed(),
+        !fixture.crashed(),
         "the controller does not end with the API server"
     );
-    world.finish().await;
+    fixture.finish().await;
 }

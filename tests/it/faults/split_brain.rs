@@ -3,15 +3,18 @@
 
 use serde_json::json;
 
-use crate::support::World;
+use crate::support::Fixture;
 
 const PODS: usize = 24;
 
 /// Pods that ask for slots of both limits, and end by themselves.
-async fn crowd(world: &World) {
+async fn crowd(fixture: &Fixture) {
     for index in 0..PODS {
         let slots = ["left, right", "right=2", "left", "right, left"][index % 4];
-        let pod = world.pod(&format!("p{index}")).slots(slots).run_for("30ms");
+        let pod = fixture
+            .pod(&format!("p{index}"))
+            .slots(slots)
+            .run_for("30ms");
         let pod = if index % 3 == 0 {
             pod.locks("door")
         } else {
@@ -24,55 +27,61 @@ async fn crowd(world: &World) {
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn two_controllers_serve_one_namespace() {
-    let world = World::plan("rivals").controllers(2).begin().await;
-    world.limit_with("left", json!({"slots": 2})).await;
-    world.limit_with("right", json!({"slots": 3})).await;
-    world.lock_with("door", json!({})).await;
-    crowd(&world).await;
-    world.all_succeeded().await;
-    world.finish().await;
+    let fixture = Fixture::builder("rivals").controllers(2).start().await;
+    fixture.limit_with("left", json!({"slots": 2})).await;
+    fixture.limit_with("right", json!({"slots": 3})).await;
+    fixture.lock_with("door", json!({})).await;
+    crowd(&fixture).await;
+    fixture.all_succeeded().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn two_controllers_meet_a_new_limit_and_a_family() {
-    let world = World::plan("rivals-recount").controllers(2).begin().await;
-    crowd(&world).await;
+    let fixture = Fixture::builder("rivals-recount")
+        .controllers(2)
+        .start()
+        .await;
+    crowd(&fixture).await;
     for index in 0..6 {
-        let pod = world
+        let pod = fixture
             .pod(&format!("f{index}"))
             .slots("build")
             .run_for("30ms");
         pod.worker(&format!("w{}", index % 2)).create().await;
     }
-    world.limit_with("left", json!({"slots": 2})).await;
-    world
+    fixture.limit_with("left", json!({"slots": 2})).await;
+    fixture
         .limit_with(
             "build",
             json!({"slots": 1, "perWorker": {"idleSeconds": 0}}),
         )
         .await;
-    world.lock_with("door", json!({})).await;
-    world.limit_with("right", json!({"slots": 3})).await;
-    world.all_succeeded().await;
-    world.finish().await;
+    fixture.lock_with("door", json!({})).await;
+    fixture.limit_with("right", json!({"slots": 3})).await;
+    fixture.all_succeeded().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn one_of_two_is_killed_and_another_comes() {
-    let world = World::plan("rivals-killed").controllers(2).begin().await;
-    world.limit_with("left", json!({"slots": 2})).await;
-    world.limit_with("right", json!({"slots": 3})).await;
-    world.lock_with("door", json!({})).await;
+    let fixture = Fixture::builder("rivals-killed")
+        .controllers(2)
+        .start()
+        .await;
+    fixture.limit_with("left", json!({"slots": 2})).await;
+    fixture.limit_with("right", json!({"slots": 3})).await;
+    fixture.lock_with("door", json!({})).await;
     for _ in 0..3 {
-        world.start_controller();
-        world.kill_first();
-        world.ready().await;
-        let some = world.all_pods().await.len();
+        fixture.start_controller();
+        fixture.kill_first();
+        fixture.ready().await;
+        let some = fixture.all_pods().await.len();
         if some == 0 {
-            crowd(&world).await;
+            crowd(&fixture).await;
         }
     }
-    world.all_succeeded().await;
-    world.finish().await;
+    fixture.all_succeeded().await;
+    fixture.finish().await;
 }

@@ -13,7 +13,7 @@ use kube::Api;
 use kube::api::{DeleteParams, PostParams};
 use serde_json::json;
 
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 /// Pods whose writes hang: more than the controller writes at the same time in all namespaces.
 const HANGING: usize = 200;
@@ -25,8 +25,8 @@ const PROMPT_SECONDS: u64 = 3;
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
-    let world = World::plan("webhook").namespaces(2).begin().await;
-    let (hangs, other) = (world.space(0), world.space(1));
+    let fixture = Fixture::builder("webhook").namespaces(2).start().await;
+    let (hangs, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     hangs.limit("gpu", 0).await;
     other.limit("gpu", 1).await;
     futures::stream::iter(0..HANGING)
@@ -38,7 +38,7 @@ async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
     let _alone = super::SECONDS_COUNT.lock().await;
     // The kernel accepts connections to this listener, and nothing ever answers them.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let webhooks: Api<ValidatingWebhookConfiguration> = Api::all(world.client());
+    let webhooks: Api<ValidatingWebhookConfiguration> = Api::all(fixture.client());
     let name = format!("hangs-in-{}", hangs.namespace());
     let webhook = json!({
         "metadata": {"name": name},
@@ -58,7 +58,7 @@ async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
         .create(&PostParams::default(), &webhook)
         .await
         .unwrap();
-    world
+    fixture
         .eventually("writes that hang", async || {
             let began = Instant::now();
             hangs
@@ -90,21 +90,21 @@ async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
         .delete(&name, &DeleteParams::default())
         .await
         .unwrap();
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// The runbook switches gating off by deleting the configuration. Controllers must still be replaceable then.
 #[tokio::test]
 async fn a_controller_is_ready_without_its_webhook_configuration() {
     let name = "initially-missing";
-    let world = World::plan("unconfigured")
+    let fixture = Fixture::builder("unconfigured")
         .flag("--webhook-addr=127.0.0.1:0")
         .flag(&format!("--webhook-configuration={name}"))
         .flag("--webhook-host=localhost")
-        .begin()
+        .start()
         .await;
     // `begin` has waited for readiness.
-    let log = std::fs::read_to_string(world.controllers()[0].log()).unwrap();
+    let log = std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
     let missing = "MutatingWebhookConfiguration not found";
     assert_eq!(log.matches(missing).count(), 1, "{log}");
     assert!(
@@ -117,16 +117,16 @@ async fn a_controller_is_ready_without_its_webhook_configuration() {
         "name": "unused.example.com", "clientConfig": {"url": "https://localhost/"},
         "sideEffects": "None", "admissionReviewVersions": ["v1"]}]});
     let configuration = serde_json::from_value(configuration).unwrap();
-    let api: Api<MutatingWebhookConfiguration> = Api::all(world.client());
+    let api: Api<MutatingWebhookConfiguration> = Api::all(fixture.client());
     let params = PostParams::default();
     api.create(&params, &configuration).await.unwrap();
     // Sooner than the regular check, which runs every ten seconds.
-    world
+    fixture
         .within(7, "the certificate to be published", async || {
             let webhooks = api.get(name).await.unwrap().webhooks.unwrap();
             webhooks[0].client_config.ca_bundle.is_some()
         })
         .await;
     api.delete(name, &DeleteParams::default()).await.unwrap();
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use super::plane::{World, annotated, annotation, is_gated, labelled, must_say};
+use super::plane::{PolicyCluster, annotated, annotation, is_gated, labelled, must_say};
 
 const ATTEMPT: &str = "sluice.dev/attempt";
 
@@ -27,7 +27,7 @@ fn annotations(value: Value) -> Value {
 }
 
 /// `kubectl replace`, and Argo CD with Replace=true: the manifest has neither gate nor label. Administrators may remove gates.
-async fn a_manifest_that_replaces_a_waiting_pod_leaves_it_waiting(world: World) {
+async fn a_manifest_that_replaces_a_waiting_pod_leaves_it_waiting(world: PolicyCluster) {
     let waits = world.waiting("pod").await;
     let operator = world.operator();
     let mut manifest = waits.clone();
@@ -48,7 +48,7 @@ async fn a_manifest_that_replaces_a_waiting_pod_leaves_it_waiting(world: World) 
     assert!(!is_gated(&world.edited(&operator, "pod", &open).await));
 }
 
-async fn every_edit_of_the_request_raises_it(world: World) {
+async fn every_edit_of_the_request_raises_it(world: PolicyCluster) {
     let made = world.waiting("pod").await;
     assert_eq!(attempt(&made), None);
     let dev = world.dev();
@@ -85,7 +85,7 @@ async fn every_edit_of_the_request_raises_it(world: World) {
     assert_eq!(attempt(&edited.unwrap()), Some("11"));
 }
 
-async fn other_edits_leave_it(world: World) {
+async fn other_edits_leave_it(world: PolicyCluster) {
     world.waiting("pod").await;
     let dev = world.dev();
     for edit in [
@@ -101,7 +101,7 @@ async fn other_edits_leave_it(world: World) {
     }
 }
 
-async fn an_attempt_that_the_editor_writes_is_ignored(world: World) {
+async fn an_attempt_that_the_editor_writes_is_ignored(world: PolicyCluster) {
     world.waiting("pod").await;
     let dev = world.dev();
     for forged in ["7", "0", "timed-out", "x"] {
@@ -125,7 +125,7 @@ async fn an_attempt_that_the_editor_writes_is_ignored(world: World) {
     }
 }
 
-async fn timed_out_is_final(world: World) {
+async fn timed_out_is_final(world: PolicyCluster) {
     world.waiting("pod").await;
     world
         .edited(
@@ -140,7 +140,7 @@ async fn timed_out_is_final(world: World) {
     assert_eq!(attempt(&edited), Some("timed-out"));
 }
 
-async fn the_controller_raises_it_itself(world: World) {
+async fn the_controller_raises_it_itself(world: PolicyCluster) {
     world.waiting("pod").await;
     let controller = world.controller().await;
     let raised = world

@@ -7,7 +7,7 @@ use kube::Client;
 use serde_json::{Value, json};
 use sluice_testenv::ControlPlane;
 
-use super::plane::{Answer, World, create, create_dry, delete_at, patch_at, refused};
+use super::plane::{Answer, PolicyCluster, create, create_dry, delete_at, patch_at, refused};
 use crate::chart::helm::eventually;
 
 /// A claim as its user writes it.
@@ -45,7 +45,7 @@ fn path(namespace: &str, name: &str) -> String {
     format!("/apis/sluice.dev/v1alpha1/namespaces/{namespace}/slotclaims/{name}")
 }
 
-impl World {
+impl PolicyCluster {
     async fn edit_claim(&self, client: &Client, name: &str, edit: &Value) -> Answer {
         patch_at(client, &path(&self.namespace, name), edit, false).await
     }

@@ -4,11 +4,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, PropagationPolicy};
 use serde_json::json;
 
-use super::plane::{World, workload, world};
+use super::plane::{PolicyCluster, workload, world};
 use crate::chart::helm::eventually;
 use crate::support::PodFacts as _;
 
-impl World {
+impl PolicyCluster {
     /// Creates, as `dev`, a workload whose pods ask for a slot, and waits for the first pod.
     async fn asking(&self, kind: &str) -> Pod {
         let request = json!({"annotations": {"sluice.dev/slots": "gpu"}});
@@ -31,7 +31,7 @@ impl World {
     }
 }
 
-async fn pods_are_gone(world: &World) {
+async fn pods_are_gone(world: &PolicyCluster) {
     eventually("the pods to be gone", async || {
         let left = world.all_pods().await?.len();
         (left == 0).then_some(()).ok_or(format!("{left} left"))

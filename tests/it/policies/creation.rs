@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use sluice::api::request::unknown_annotation;
 
 use super::plane::{
-    GATE, World, annotated, annotation, asking, create_dry, is_gated, must_say, pod, refusal,
-    workload, world, world_with_webhook,
+    GATE, PolicyCluster, annotated, annotation, asking, create_dry, is_gated, must_say, pod,
+    refusal, workload, world, world_with_webhook,
 };
 
 by_policy_and_webhook! {
@@ -32,7 +32,7 @@ fn asking_with(spec: Value) -> Value {
     object
 }
 
-async fn requests_are_gated_and_labelled(world: World) {
+async fn requests_are_gated_and_labelled(world: PolicyCluster) {
     for annotations in [
         json!({"sluice.dev/slots": "gpu=1, db=2, licences/matlab"}),
         json!({"sluice.dev/locks": "deploy"}),
@@ -47,7 +47,7 @@ async fn requests_are_gated_and_labelled(world: World) {
     }
 }
 
-async fn what_the_user_wrote_stays(world: World) {
+async fn what_the_user_wrote_stays(world: PolicyCluster) {
     let mut object =
         asking_with(json!({"schedulingGates": [{"name": "example.com/other"}, {"name": GATE}]}));
     object["metadata"]["labels"] =
@@ -74,7 +74,7 @@ async fn what_the_user_wrote_stays(world: World) {
     assert_eq!(container["ports"].as_array().unwrap().len(), 2);
 }
 
-async fn other_pods_are_left_alone(world: World) {
+async fn other_pods_are_left_alone(world: PolicyCluster) {
     for metadata in [
         json!({}),
         json!({"annotations": {"example.com/slots": "gpu"}, "labels": {"app": "x"}}),
@@ -96,7 +96,7 @@ async fn other_pods_are_left_alone(world: World) {
     }
 }
 
-async fn a_pod_that_skips_the_scheduler_is_refused(world: World) {
+async fn a_pod_that_skips_the_scheduler_is_refused(world: PolicyCluster) {
     let sentence = refusal(
         "request",
         world
@@ -113,7 +113,7 @@ async fn a_pod_that_skips_the_scheduler_is_refused(world: World) {
     world.would_create(&plain).await.unwrap();
 }
 
-async fn mirror_pods_are_left_alone_and_others_cannot_pass_for_one(world: World) {
+async fn mirror_pods_are_left_alone_and_others_cannot_pass_for_one(world: PolicyCluster) {
     let mut mirror =
         asking_with(json!({"nodeName": "node-1", "automountServiceAccountToken": false}));
     mirror["metadata"]["annotations"]["kubernetes.io/config.mirror"] = "abc".into();
@@ -132,7 +132,7 @@ async fn mirror_pods_are_left_alone_and_others_cannot_pass_for_one(world: World)
 
 /// Copies come from `kubectl get -o yaml | kubectl replace --force -f -`, `kubectl debug --copy-to` or a backup. A user may
 /// also write such records by hand.
-async fn a_copy_of_a_pod_asks_anew(world: World) {
+async fn a_copy_of_a_pod_asks_anew(world: PolicyCluster) {
     let record = json!({"sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1", "sluice.dev/lock-tokens": "deploy=1",
         "sluice.dev/attempt": "timed-out", "sluice.dev/confirmed-by": "kubelet", "example.com/note": "x",
         "sluice.dev/slot-names.gpu": "2,3", "sluice.dev/slot-names.staging": "amber"});
@@ -169,7 +169,7 @@ async fn a_copy_of_a_pod_asks_anew(world: World) {
     }
 }
 
-async fn a_pod_cannot_choose_its_slot_names(world: World) {
+async fn a_pod_cannot_choose_its_slot_names(world: PolicyCluster) {
     let key = "sluice.dev/slot-names.staging";
     let forged = pod("pod", json!({"annotations": {key: "amber"}}));
     let created = world.would_create(&forged).await.unwrap();
@@ -218,7 +218,7 @@ async fn a_pod_with_a_misspelt_key_is_labelled_but_not_gated() {
     }
 }
 
-async fn annotations_that_mean_nothing_are_refused(world: World) {
+async fn annotations_that_mean_nothing_are_refused(world: PolicyCluster) {
     for name in ["sluice.dev/group", "sluice.dev/slot"] {
         let unknown = pod("pod", json!({"annotations": {name: "1"}}));
         let sentence = refusal("request", world.would_create(&unknown).await).unwrap();
@@ -232,7 +232,7 @@ async fn annotations_that_mean_nothing_are_refused(world: World) {
     }
 }
 
-async fn a_gate_without_label_is_refused(world: World) {
+async fn a_gate_without_label_is_refused(world: PolicyCluster) {
     let mut object = pod("pod", json!({}));
     object["spec"]["schedulingGates"] = json!([{"name": GATE}]);
     let answer = world.would_create(&object).await;
@@ -247,7 +247,7 @@ async fn a_gate_without_label_is_refused(world: World) {
     assert_eq!(annotation(&edited, "sluice.dev/attempt"), Some("1"));
 }
 
-async fn an_excluded_namespace_is_left_alone(world: World) {
+async fn an_excluded_namespace_is_left_alone(world: PolicyCluster) {
     for slots in ["gpu", "NONSENSE"] {
         let object = pod("pod", json!({"annotations": {"sluice.dev/slots": slots}}));
         let made = create_dry(&world.dev(), "kube-system", &object).await;

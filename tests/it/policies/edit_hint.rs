@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::plane::{World, annotated, labelled, must_say, pod, workload};
+use super::plane::{PolicyCluster, annotated, labelled, must_say, pod, workload};
 use crate::chart::helm::eventually;
 
 by_policy_and_webhook! {
@@ -14,14 +14,14 @@ const LATE: &str =
     "annotation sluice.dev/slots cannot make an existing pod wait: set it in the pod template";
 
 /// Annotates an object in a dry run as `user`, and returns kubectl's standard error.
-fn annotate(world: &World, user: &str, object: &str, annotation: &str) -> String {
+fn annotate(world: &PolicyCluster, user: &str, object: &str, annotation: &str) -> String {
     let arguments = ["annotate", object, annotation, "--as", user];
     let mut kubectl = world.plane.kubectl(&arguments).unwrap();
     kubectl.args(["--overwrite", "--dry-run=server", "-n", &world.namespace]);
     String::from_utf8(kubectl.output().unwrap().stderr).unwrap()
 }
 
-async fn late_annotations_are_reported(world: World) {
+async fn late_annotations_are_reported(world: PolicyCluster) {
     let dev = world.dev();
     let mut owned = pod("plain", json!({}));
     owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::plane::{World, annotated, annotation, create_dry, is_gated, patch, pod, world};
+use super::plane::{PolicyCluster, annotated, annotation, create_dry, is_gated, patch, pod, world};
 use crate::chart::helm::eventually;
 use crate::support::repository;
 
@@ -109,7 +109,7 @@ async fn slots_forced_by_an_admin() {
 }
 
 /// The user may change the other slots of the request, but cannot remove the one that the policy adds.
-async fn its_slot_stays_while_it_waits(world: &World) {
+async fn its_slot_stays_while_it_waits(world: &PolicyCluster) {
     let dev = world.dev();
     world.create(&dev, &pod("pod", json!({}))).await.unwrap();
     let edited = world

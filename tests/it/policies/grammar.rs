@@ -5,9 +5,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::plane::{
-    World, annotated, annotation, create_dry, must_say, pod, refusal, workload, world,
+    PolicyCluster, annotated, annotation, create_dry, must_say, pod, refusal, workload, world,
 };
-use crate::support::text_of;
+use crate::support::read_repository_file;
 
 /// The kinds of workload whose pod templates the policies check.
 pub(super) const WORKLOADS: [&str; 6] = [
@@ -64,7 +64,7 @@ impl Case {
 
 /// All cases of the table.
 pub(super) fn cases() -> Vec<Case> {
-    let table = text_of("tests/cases/annotations.yaml");
+    let table = read_repository_file("tests/cases/annotations.yaml");
     let cases: Vec<Case> = serde_yaml::from_str(&table).unwrap();
     assert!(
         cases.len() >= 80,
@@ -78,7 +78,7 @@ by_policy_and_webhook! {
     the_table_of_cases,
 }
 
-async fn the_table_of_cases(world: World) {
+async fn the_table_of_cases(world: PolicyCluster) {
     let cases = cases();
     let mut wrong = Vec::new();
     for (number, case) in cases.iter().filter(|case| case.policy).enumerate() {
@@ -103,7 +103,12 @@ async fn the_table_of_cases(world: World) {
     );
 }
 
-async fn judge(world: &World, case: &Case, policy: &str, object: &Value) -> Result<(), String> {
+async fn judge(
+    world: &PolicyCluster,
+    case: &Case,
+    policy: &str,
+    object: &Value,
+) -> Result<(), String> {
     let answer = create_dry(&world.dev(), &world.namespace, object).await;
     match (&case.ok, &case.error) {
         (Some(_), None) => answer.map(|_| ()),

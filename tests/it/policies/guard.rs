@@ -4,11 +4,11 @@
 use serde_json::{Value, json};
 
 use super::plane::{
-    World, annotated, annotation, bind, create, is_gated, labelled, limit_status, must_say, pod,
-    refusal, world,
+    PolicyCluster, annotated, annotation, bind, create, is_gated, labelled, limit_status, must_say,
+    pod, refusal, world,
 };
 use crate::chart::helm::eventually;
-use crate::support::tools::{ended, words};
+use crate::support::tools::{run_to_exit, words};
 
 /// What no user may do to a pod that runs, and what its refusal says.
 fn forbidden_when_open() -> Vec<(Value, String)> {
@@ -243,7 +243,7 @@ async fn the_guard_also_covers_writes_to_the_status_and_the_binding() {
 }
 
 /// Binds `pod`. The server answers with a Status, which cannot be read as a pod, so only a refusal counts as an error.
-async fn bind_ok(world: &World, client: &kube::Client, binding: &Value) {
+async fn bind_ok(world: &PolicyCluster, client: &kube::Client, binding: &Value) {
     if let Err(error) = bind(client, &world.namespace, "pod", binding).await {
         assert!(
             !error.contains("denied") && !error.contains("forbidden"),
@@ -272,7 +272,7 @@ async fn only_the_controller_writes_the_status_of_limits_and_locks() {
     assert_eq!(written.data["status"]["waiting"], 3);
     // Users may change the spec of a limit, also through `scale`.
     let scale = format!("scale climit/gpu --replicas=8 -n {}", world.namespace);
-    let (code, _, said) = ended(&mut world.plane.kubectl(&words(&scale)).unwrap());
+    let (code, _, said) = run_to_exit(&mut world.plane.kubectl(&words(&scale)).unwrap());
     assert_eq!(code, Some(0), "{said}");
     let unrelated = pod("unrelated", json!({}));
     world.would_create(&unrelated).await.unwrap();

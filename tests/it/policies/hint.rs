@@ -10,12 +10,12 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use super::grammar::WORKLOADS;
-use super::plane::{World, create, create_dry, pod, workload, world};
+use super::plane::{PolicyCluster, create, create_dry, pod, workload, world};
 use crate::chart::helm::eventually;
 use crate::support::SLUICE;
-use crate::support::tools::ended;
+use crate::support::tools::run_to_exit;
 
-impl World {
+impl PolicyCluster {
     /// Applies an object as an administrator; returns the warnings of kubectl.
     fn warned(&self, object: &Value) -> String {
         let arguments = [
@@ -60,7 +60,7 @@ impl World {
 
 #[tokio::test]
 async fn what_has_no_effect_on_a_pod_is_warned_of() {
-    let world = World::hints("hint-pod").await;
+    let world = PolicyCluster::hints("hint-pod").await;
     for (metadata, says) in [
         (
             json!({"annotations": {"sluice.dev/slot": "gpu"}}),
@@ -87,7 +87,7 @@ async fn what_has_no_effect_on_a_pod_is_warned_of() {
 
 #[tokio::test]
 async fn pods_that_fail_are_left_behind_by_replica_sets() {
-    let world = World::hints("hint-fail").await;
+    let world = PolicyCluster::hints("hint-fail").await;
     let fail = json!({"annotations": {"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1h",
         "sluice.dev/on-timeout": "Fail"}});
     for (kind, warns) in [("Deployment", true), ("ReplicaSet", true), ("Job", false)] {
@@ -102,7 +102,7 @@ async fn pods_that_fail_are_left_behind_by_replica_sets() {
 
 #[tokio::test]
 async fn what_is_outside_the_pod_template_is_warned_of() {
-    let world = World::hints("hint-template").await;
+    let world = PolicyCluster::hints("hint-template").await;
     let asks = json!({"annotations": {"sluice.dev/slots": "gpu"}});
     for kind in WORKLOADS {
         let place = match kind {
@@ -169,7 +169,7 @@ async fn what_is_outside_the_pod_template_is_warned_of() {
 
 #[tokio::test]
 async fn an_overridden_pod_replacement_policy_is_warned_of() {
-    let world = World::hints("hint-replacement").await;
+    let world = PolicyCluster::hints("hint-replacement").await;
     let mut job = workload("Job", "train", &json!({}));
     job["metadata"]["annotations"] = json!({"sluice.dev/slots": "gpu"});
     assert_eq!(world.warned(&job), "");
@@ -203,7 +203,7 @@ fn of_tool((group, kind): (&str, &str), metadata: [&Value; 3]) -> Value {
 
 #[tokio::test]
 async fn what_other_tools_do_not_pass_to_their_pods_is_warned_of() {
-    let world = World::hints("hint-tool").await;
+    let world = PolicyCluster::hints("hint-tool").await;
     let admin = world.plane.client();
     let (nothing, asks) = (
         json!({}),
@@ -308,14 +308,14 @@ async fn an_update_repeats_a_warning_about_names_only_if_it_changes_the_cause() 
 
 #[tokio::test]
 async fn a_priority_that_will_be_lowered_causes_a_warning() {
-    let world = World::hints("hint-priority").await;
+    let world = PolicyCluster::hints("hint-priority").await;
     // No controller runs here, so the command times out after it has created its claim.
     let stderr = |priority: &str| {
         let mut sluice = Command::new(&*SLUICE);
         sluice.env("KUBECONFIG", world.plane.kubeconfig());
         sluice.args(["run", "-n", &world.namespace, "--slots", "gpu"]);
         sluice.args(["--timeout", "2s", "--priority", priority, "--", "true"]);
-        ended(&mut sluice).2
+        run_to_exit(&mut sluice).2
     };
     eventually("the warning", async || match stderr("10") {
         text if text.contains("warning: --priority:") && text.contains("lowered to 0") => Ok(()),

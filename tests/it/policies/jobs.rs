@@ -6,7 +6,7 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use super::plane::{
-    Answer, World, annotated, annotation, labelled, must_say, patch_at, refusal, workload,
+    Answer, PolicyCluster, annotated, annotation, labelled, must_say, patch_at, refusal, workload,
 };
 use crate::chart::helm::RELEASE;
 
@@ -29,11 +29,11 @@ fn job(name: &str) -> Value {
     job
 }
 
-fn path(world: &World, name: &str) -> String {
+fn path(world: &PolicyCluster, name: &str) -> String {
     format!("/apis/batch/v1/namespaces/{}/jobs/{name}", world.namespace)
 }
 
-async fn edit(world: &World, client: &Client, name: &str, edit: &Value) -> Answer {
+async fn edit(world: &PolicyCluster, client: &Client, name: &str, edit: &Value) -> Answer {
     patch_at(client, &path(world, name), edit, false).await
 }
 
@@ -46,7 +46,7 @@ fn waits(job: &DynamicObject) -> bool {
     is_suspended
 }
 
-async fn jobs_that_ask_are_suspended(world: World) {
+async fn jobs_that_ask_are_suspended(world: PolicyCluster) {
     let cases: Vec<Value> = serde_yaml::from_str(include_str!("../../cases/jobs.yaml")).unwrap();
     for case in cases {
         let template = case.get("template").cloned().unwrap_or(json!({}));
@@ -64,7 +64,7 @@ fn replaces_only_failed(job: &DynamicObject) -> bool {
     job.data["spec"]["podReplacementPolicy"] == "Failed"
 }
 
-async fn a_whole_job_replaces_only_failed_pods(world: World) {
+async fn a_whole_job_replaces_only_failed_pods(world: PolicyCluster) {
     let dev = world.dev();
     let mut explicit = job("explicit");
     explicit["spec"]["podReplacementPolicy"] = "TerminatingOrFailed".into();
@@ -96,7 +96,7 @@ async fn a_whole_job_replaces_only_failed_pods(world: World) {
     assert!(replaces_only_failed(&written));
 }
 
-async fn a_copy_of_a_job_asks_anew(world: World) {
+async fn a_copy_of_a_job_asks_anew(world: PolicyCluster) {
     let mut copy = job("copy");
     copy["metadata"]["annotations"]["sluice.dev/granted"] = r#"{"attempt":0,"leases":[]}"#.into();
     copy["metadata"]["annotations"]["sluice.dev/attempt"] = "7".into();
@@ -107,7 +107,7 @@ async fn a_copy_of_a_job_asks_anew(world: World) {
     }
 }
 
-async fn a_manifest_that_is_applied_again_leaves_a_job_waiting(world: World) {
+async fn a_manifest_that_is_applied_again_leaves_a_job_waiting(world: PolicyCluster) {
     let (dev, operator) = (world.dev(), world.operator());
     world.create(&dev, &job("again")).await.unwrap();
     let applied = json!({"spec": {"suspend": false}});
@@ -126,7 +126,7 @@ async fn a_manifest_that_is_applied_again_leaves_a_job_waiting(world: World) {
 
 /// The manifest says `suspend: true`, as Kueue's documentation asked for. Applying it again leaves a running Job alone, and a
 /// user who wants to suspend it can still do so.
-async fn a_manifest_that_suspends_is_applied_again(world: World) {
+async fn a_manifest_that_suspends_is_applied_again(world: PolicyCluster) {
     let dev = world.dev();
     let mut object = job("train");
     object["spec"]["suspend"] = true.into();
@@ -156,7 +156,7 @@ async fn a_manifest_that_suspends_is_applied_again(world: World) {
     }
 }
 
-async fn edits_of_a_waiting_job_raise_its_attempt(world: World) {
+async fn edits_of_a_waiting_job_raise_its_attempt(world: PolicyCluster) {
     let dev = world.dev();
     world.create(&dev, &job("edited")).await.unwrap();
     let slots = annotated("sluice.dev/slots", "gpu=2");

@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 
 use super::plane::{
-    GATE, World, annotated, create, delete_at, labelled, must_say, patch, patch_at, pod, refusal,
-    world,
+    GATE, PolicyCluster, annotated, create, delete_at, labelled, must_say, patch, patch_at, pod,
+    refusal, world,
 };
 
 /// Everything that the controller writes to a pod over its life.
@@ -55,7 +55,7 @@ fn forbidden() -> Vec<(Value, &'static str)> {
     ]
 }
 
-impl World {
+impl PolicyCluster {
     async fn caged(&self) {
         // The pod is as large as waiting pods can be, because the policy's comparison has a cost budget.
         let large = "x".repeat(127 * 1024);

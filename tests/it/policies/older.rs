@@ -18,7 +18,7 @@ use super::plane::{
 use super::replicas::{CONFIGURATION, Replicas, gates};
 use crate::chart::helm::{Helm, NAMESPACE, RELEASE, eventually};
 use crate::support::SLUICE;
-use crate::support::tools::ended;
+use crate::support::tools::run_to_exit;
 
 /// The last version without mutating policies of version v1.
 const BEFORE: &str = "1.35";
@@ -185,7 +185,7 @@ impl Site {
         check
             .arg("check")
             .env("KUBECONFIG", self.plane.kubeconfig());
-        let (code, shown, _) = ended(&mut check);
+        let (code, shown, _) = run_to_exit(&mut check);
         let mut admission = shown.lines().filter(|it| it.contains(" admission "));
         let line = admission.next().unwrap();
         assert!(

@@ -18,7 +18,7 @@ use crate::chart::helm::{Helm, NAMESPACE, RELEASE, eventually};
 pub(super) const GATE: &str = "sluice.dev/slots";
 
 /// One test's view: a namespace, and clients.
-pub(super) struct World {
+pub(super) struct PolicyCluster {
     pub(super) plane: &'static ControlPlane,
     pub(super) namespace: String,
 }
@@ -33,14 +33,14 @@ static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
 static PLANE_WITH_WEBHOOK: OnceCell<(ControlPlane, Replicas)> = OnceCell::const_new();
 
 /// Gives a namespace on the control plane that all tests of the policies share. It ends with this process.
-pub(super) async fn world(prefix: &str) -> World {
-    World::on(PLANE.get_or_init(start).await, prefix).await
+pub(super) async fn world(prefix: &str) -> PolicyCluster {
+    PolicyCluster::on(PLANE.get_or_init(start).await, prefix).await
 }
 
 /// Gives a namespace on a control plane that serves no mutating policies: there a webhook gates pods.
-pub(super) async fn world_with_webhook(prefix: &str) -> World {
+pub(super) async fn world_with_webhook(prefix: &str) -> PolicyCluster {
     let (plane, _) = PLANE_WITH_WEBHOOK.get_or_init(start_with_webhook).await;
-    World::on(plane, prefix).await
+    PolicyCluster::on(plane, prefix).await
 }
 
 async fn start() -> ControlPlane {
@@ -155,7 +155,7 @@ async fn active(plane: &ControlPlane) {
     claims_are_guarded(plane, &namespace, &controller).await;
 }
 
-impl World {
+impl PolicyCluster {
     async fn on(plane: &'static ControlPlane, prefix: &str) -> Self {
         let namespace = plane.namespace(prefix).await.unwrap();
         Self { plane, namespace }

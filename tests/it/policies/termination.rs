@@ -7,7 +7,7 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 use sluice_testenv::kubelet::recordings;
 
-use super::plane::{World, bind, delete_at, must_say, patch_at, refusal, world};
+use super::plane::{PolicyCluster, bind, delete_at, must_say, patch_at, refusal, world};
 use crate::chart::helm::eventually;
 
 const FINALIZER: &str = "sluice.dev/confirm-end";
@@ -25,7 +25,7 @@ fn running() -> Value {
     json!({"running": {"startedAt": "2026-11-21T10:00:00Z"}})
 }
 
-impl World {
+impl PolicyCluster {
     /// Creates a pod whose gate the controller has opened and that is bound to a node. `by_kubelet`: the pod is marked as
     /// one whose end the kubelet confirms.
     async fn on_node(&self, name: &str, by_kubelet: bool) {

@@ -8,7 +8,7 @@ use sluice::api::served::DOCUMENT;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use crate::cli::check::findings;
-use crate::support::{World, install_crds};
+use crate::support::{Fixture, install_crds};
 
 /// A watch whose kind is gone asks again less and less often, but at least every half a minute.
 const WATCHES_BACK_SECONDS: u64 = 90;
@@ -20,100 +20,103 @@ async fn the_crds_are_deleted_and_applied_again() {
     let plane = plane.await.unwrap();
     let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default());
     let nodes = nodes.await.unwrap();
-    let world = World::plan("lost-crds")
+    let fixture = Fixture::builder("lost-crds")
         .on(plane, Some(nodes))
-        .begin()
+        .start()
         .await;
-    world.one_runs_one_waits().await;
+    fixture.one_runs_one_waits().await;
 
-    world.kubectl("delete crd concurrencylimits.sluice.dev locks.sluice.dev");
-    let crds: Api<CustomResourceDefinition> = Api::all(world.client());
-    world
+    fixture.kubectl("delete crd concurrencylimits.sluice.dev locks.sluice.dev");
+    let crds: Api<CustomResourceDefinition> = Api::all(fixture.client());
+    fixture
         .eventually("the CRD to be gone", async || {
             let found = crds.get_opt("concurrencylimits.sluice.dev").await;
             found.unwrap().is_none()
         })
         .await;
-    world.event("gpu", "GoneWhileHeld").await;
-    world.event("b", "LimitNotFound").await;
-    world
+    fixture.event("gpu", "GoneWhileHeld").await;
+    fixture.event("b", "LimitNotFound").await;
+    fixture
         .counted("sluice_watch_errors_total{kind=\"limit\"}")
         .await;
-    world.pod("c").slots("gpu").create().await;
+    fixture.pod("c").slots("gpu").create().await;
 
-    install_crds(&world.client()).await;
-    world.limit_with("gpu", json!({"slots": 1})).await;
-    world
+    install_crds(&fixture.client()).await;
+    fixture.limit_with("gpu", json!({"slots": 1})).await;
+    fixture
         .within(WATCHES_BACK_SECONDS, "the limit to be fenced", async || {
-            world.limit_now("gpu").await.is_fenced()
+            fixture.limit_now("gpu").await.is_fenced()
         })
         .await;
-    assert!(!world.crashed(), "the controller goes on");
-    world.holders("gpu", ["a"]).await;
-    world.is_gated("b").await;
-    world.is_gated("c").await;
-    world.end("a").await;
-    world.granted("b").await;
-    world.is_gated("c").await;
-    an_older_crd_is_told(&world).await;
-    a_spec_that_an_older_crd_let_through_stops_that_limit_alone(&world).await;
-    world.finish().await;
+    assert!(!fixture.crashed(), "the controller goes on");
+    fixture.holders("gpu", ["a"]).await;
+    fixture.is_gated("b").await;
+    fixture.is_gated("c").await;
+    fixture.end("a").await;
+    fixture.granted("b").await;
+    fixture.is_gated("c").await;
+    an_older_crd_is_told(&fixture).await;
+    a_spec_that_an_older_crd_let_through_stops_that_limit_alone(&fixture).await;
+    fixture.finish().await;
 }
 
 /// The controller reports a CRD that lacks a field of this version.
-async fn an_older_crd_is_told(world: &World) {
-    world.remove_from_crd("maxSlotsPerNamespace");
-    world
+async fn an_older_crd_is_told(fixture: &Fixture) {
+    fixture.remove_from_crd("maxSlotsPerNamespace");
+    fixture
         .eventually("the server to forget the field", async || {
-            let document = world.kubectl(&format!("get --raw {DOCUMENT}"));
+            let document = fixture.kubectl(&format!("get --raw {DOCUMENT}"));
             !document.contains("maxSlotsPerNamespace")
         })
         .await;
-    world.restart_controller().await;
-    world
+    fixture.restart_controller().await;
+    fixture
         .limit_is("gpu", "told that its CRD is older", |it| {
             let lacks = "ConcurrencyLimit.spec.maxSlotsPerNamespace";
-            it.says("Unguarded", ["True", "CrdsOutdated"], lacks)
+            it.has_condition("Unguarded", ["True", "CrdsOutdated"], lacks)
         })
         .await;
-    let log = std::fs::read_to_string(world.controllers()[0].log()).unwrap();
+    let log = std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
     assert!(
         log.contains("the CRDs are older than this controller"),
         "{log}"
     );
-    let (_, found) = findings(world, "check");
+    let (_, found) = findings(fixture, "check");
     for line in ["crds warning", "crds failed"] {
         assert!(found.iter().any(|it| it == line), "{found:?}");
     }
-    install_crds(&world.client()).await;
-    world
+    install_crds(&fixture.client()).await;
+    fixture
         .limit_is("gpu", "told that its CRD is as new", |it| {
             it.holds("Unguarded").is_none()
         })
         .await;
 }
 
-async fn a_spec_that_an_older_crd_let_through_stops_that_limit_alone(world: &World) {
-    world.limit("sane", 1).await;
-    world.limit("odd", 1).await;
-    world.holder("holder", "odd").await;
-    world.remove_from_crd("settleSeconds/minimum");
+async fn a_spec_that_an_older_crd_let_through_stops_that_limit_alone(fixture: &Fixture) {
+    fixture.limit("sane", 1).await;
+    fixture.limit("odd", 1).await;
+    fixture.holder("holder", "odd").await;
+    fixture.remove_from_crd("settleSeconds/minimum");
     let nonsense = json!({"metadata": {"labels": {"try": "1"}}, "spec": {"settleSeconds": -5}});
-    world
+    fixture
         .eventually("the server to let nonsense through", async || {
-            world.try_patch_limit("odd", nonsense.clone()).await.is_ok()
+            fixture
+                .try_patch_limit("odd", nonsense.clone())
+                .await
+                .is_ok()
         })
         .await;
-    world
+    fixture
         .limit_is("odd", "quarantined", |it| {
             it.holds("Quarantined") == Some("NotUnderstood")
         })
         .await;
-    world.pod("waits").slots("odd").create().await;
-    world.holder("fine", "sane").await;
-    world.event("waits", "LimitQuarantined").await;
-    world.holders("odd", ["holder"]).await;
+    fixture.pod("waits").slots("odd").create().await;
+    fixture.holder("fine", "sane").await;
+    fixture.event("waits", "LimitQuarantined").await;
+    fixture.holders("odd", ["holder"]).await;
     let sane = json!({"slots": 2, "settleSeconds": 5});
-    world.edit_limit("odd", sane).await;
-    world.granted("waits").await;
+    fixture.edit_limit("odd", sane).await;
+    fixture.granted("waits").await;
 }

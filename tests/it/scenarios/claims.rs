@@ -2,49 +2,49 @@
 
 use sluice::api::ClaimPhase;
 
-use crate::support::{World, reason_of, tokens_of};
+use crate::support::{Fixture, reason_of, tokens_of};
 
 #[tokio::test]
 async fn ended_claims_are_kept_for_as_long_as_the_operator_sets() {
-    let plan = World::plan("claim-kept");
-    let world = plan
+    let plan = Fixture::builder("claim-kept");
+    let fixture = plan
         .flag("--released-claims-seconds=2")
         .flag("--ended-claims-seconds=2")
-        .begin()
+        .start()
         .await;
-    world.assume(|it| it.ended_claims_kept(2));
-    world.limit("gpu", 1).await;
-    world.claim("a").slots("gpu", 1).create().await;
-    world.claim_granted("a").await;
-    world
+    fixture.assume(|it| it.finished_claims_retained(2));
+    fixture.limit("gpu", 1).await;
+    fixture.claim("a").slots("gpu", 1).create().await;
+    fixture.claim_granted("a").await;
+    fixture
         .claim("late")
         .slots("gpu", 1)
         .with("timeoutSeconds", 0)
         .create()
         .await;
-    world.claim_is("late", ClaimPhase::TimedOut).await;
-    world.release_claim("a").await;
-    world.claim_is("a", ClaimPhase::Released).await;
-    world.claim_gone("a").await;
-    world.claim_gone("late").await;
-    world.finish().await;
+    fixture.claim_is("late", ClaimPhase::TimedOut).await;
+    fixture.release_claim("a").await;
+    fixture.claim_is("a", ClaimPhase::Released).await;
+    fixture.claim_gone("a").await;
+    fixture.claim_gone("late").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_claim_of_several_is_all_or_nothing() {
-    let world = World::with_limit("claim-several", "gpu", 2).await;
-    world.limit("db", 1).await;
-    world.lock("door").await;
-    world.holder("p", "db").await;
-    let both = world.claim("both").slots("gpu", 2).slots("db", 1);
+    let fixture = Fixture::with_limit("claim-several", "gpu", 2).await;
+    fixture.limit("db", 1).await;
+    fixture.lock("door").await;
+    fixture.holder("p", "db").await;
+    let both = fixture.claim("both").slots("gpu", 2).slots("db", 1);
     both.lock("door", "Exclusive").create().await;
-    world.waiting("db", 1).await;
-    world.holders("gpu", []).await;
-    world.end("p").await;
-    let claim = world.claim_granted("both").await;
+    fixture.waiting("db", 1).await;
+    fixture.holders("gpu", []).await;
+    fixture.end("p").await;
+    let claim = fixture.claim_granted("both").await;
     assert_eq!(tokens_of(&claim).len(), 3);
-    world.lock_holders("door", ["both"]).await;
-    world.holders("gpu", ["both"]).await;
+    fixture.lock_holders("door", ["both"]).await;
+    fixture.holders("gpu", ["both"]).await;
     assert_eq!(reason_of(&claim), "");
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -5,80 +5,80 @@ use std::time::{Duration, Instant};
 
 use sluice::api::ClaimPhase;
 
-use crate::support::{SHORT_LEASE_SECONDS, World, reason_of};
+use crate::support::{Fixture, SHORT_LEASE_SECONDS, reason_of};
 
 /// A short lease has expired after this time without a renewal.
 const EXPIRY: Duration = Duration::from_millis(SHORT_LEASE_SECONDS as u64 * 1050);
 
 /// A limit of one slot that claim `a` holds by a short lease and claim `b` waits for; and a time just before `a` was
 /// created.
-async fn held(prefix: &str) -> (World, Instant) {
-    let world = World::new(prefix).await;
-    world.limit("gpu", 1).await;
+async fn held(prefix: &str) -> (Fixture, Instant) {
+    let fixture = Fixture::new(prefix).await;
+    fixture.limit("gpu", 1).await;
     let since = Instant::now();
-    world
+    fixture
         .claim("a")
         .slots("gpu", 1)
         .short_lease()
         .create()
         .await;
-    world.claim_granted("a").await;
-    world.claim("b").slots("gpu", 1).create().await;
-    world.waiting("gpu", 1).await;
-    (world, since)
+    fixture.claim_granted("a").await;
+    fixture.claim("b").slots("gpu", 1).create().await;
+    fixture.waiting("gpu", 1).await;
+    (fixture, since)
 }
 
 #[tokio::test]
 async fn a_claim_that_is_renewed_does_not_end() {
-    let (world, since) = held("claim-renews").await;
+    let (fixture, since) = held("claim-renews").await;
     for seq in 1..=6 {
         let next = Duration::from_secs(3 * seq);
-        world
+        fixture
             .eventually("the time of the next renewal", async || {
                 since.elapsed() >= next
             })
             .await;
-        assert!(world.renew_claim("a", i64::try_from(seq).unwrap()).await);
+        assert!(fixture.renew_claim("a", i64::try_from(seq).unwrap()).await);
     }
     assert!(since.elapsed() > EXPIRY);
-    world.holders("gpu", ["a"]).await;
-    world.claim_granted("a").await;
-    world.claim_waits("b").await;
-    world.finish().await;
+    fixture.holders("gpu", ["a"]).await;
+    fixture.claim_granted("a").await;
+    fixture.claim_waits("b").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_grant_after_a_long_wait_lapses_unless_it_is_confirmed() {
-    let world = World::with_limit("claim-lapses", "gpu", 2).await;
-    world.holder("p", "gpu=2").await;
+    let fixture = Fixture::with_limit("claim-lapses", "gpu", 2).await;
+    fixture.holder("p", "gpu=2").await;
     for name in ["dead", "alive"] {
-        let claim = world.claim(name).slots("gpu", 1);
+        let claim = fixture.claim(name).slots("gpu", 1);
         claim.with("leaseDurationSeconds", 20).create().await;
     }
     let since = Instant::now();
     // The claims wait for more than half of their lease.
-    world
+    fixture
         .eventually("a long wait", async || {
             since.elapsed() > Duration::from_secs(11)
         })
         .await;
-    world.end("p").await;
-    world.claim_granted("alive").await;
-    assert!(world.renew_claim("alive", 1).await);
-    world.claim_granted("dead").await;
+    fixture.end("p").await;
+    fixture.claim_granted("alive").await;
+    assert!(fixture.renew_claim("alive", 1).await);
+    fixture.claim_granted("dead").await;
     let granted = Instant::now();
-    world.claim_is("dead", ClaimPhase::Revoked).await;
+    fixture.claim_is("dead", ClaimPhase::Revoked).await;
     let lapsed = granted.elapsed();
     assert!(lapsed < Duration::from_secs(20), "{lapsed:?}");
-    world.claim_granted("alive").await;
-    world.holders("gpu", ["alive"]).await;
-    world.finish().await;
+    fixture.claim_granted("alive").await;
+    fixture.holders("gpu", ["alive"]).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_new_controller_waits_a_whole_lease_before_a_claim_expires() {
-    let (world, since) = held("claim-restart").await;
-    world
+    let (fixture, since) = held("claim-restart").await;
+    fixture
         .claim("c")
         .slots("gpu", 1)
         .with("timeoutSeconds", 600)
@@ -86,25 +86,25 @@ async fn a_new_controller_waits_a_whole_lease_before_a_claim_expires() {
         .with("priority", -1)
         .create()
         .await;
-    world.waiting("gpu", 2).await;
-    world
+    fixture.waiting("gpu", 2).await;
+    fixture
         .eventually("half of the lease", async || {
             since.elapsed() > Duration::from_secs(8)
         })
         .await;
-    let before = world.limit_now("gpu").await.lease("a").unwrap().clone();
-    world.kill_controllers();
+    let before = fixture.limit_now("gpu").await.lease("a").unwrap().clone();
+    fixture.kill_controllers();
     let restarted = Instant::now();
-    world.start_controller();
-    world.ready().await;
-    world.waiting("gpu", 2).await;
-    assert_eq!(world.limit_now("gpu").await.lease("a"), Some(&before));
-    let claim = world.claim_is("a", ClaimPhase::Revoked).await;
+    fixture.start_controller();
+    fixture.ready().await;
+    fixture.waiting("gpu", 2).await;
+    assert_eq!(fixture.limit_now("gpu").await.lease("a"), Some(&before));
+    let claim = fixture.claim_is("a", ClaimPhase::Revoked).await;
     assert_eq!(reason_of(&claim), "Expired");
     assert!(restarted.elapsed() >= EXPIRY, "{:?}", restarted.elapsed());
-    world.claim_granted("b").await;
-    world.claim_waits("c").await;
-    world.release_claim("b").await;
-    world.claim_granted("c").await;
-    world.finish().await;
+    fixture.claim_granted("b").await;
+    fixture.claim_waits("c").await;
+    fixture.release_claim("b").await;
+    fixture.claim_granted("c").await;
+    fixture.finish().await;
 }

@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use futures::stream;
 use sluice::api::ClaimPhase;
 
-use crate::support::{World, phase_of};
+use crate::support::{Fixture, phase_of};
 
 /// How many requests are under way at the same time.
 const AT_ONCE: usize = 16;
@@ -15,33 +15,36 @@ fn name(index: usize) -> String {
     format!("c{index}")
 }
 
-/// A world with this many claims of one limit, which all hold.
-async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> World {
-    let world = World::plan(prefix).flag("--events=false").begin().await;
-    world.limit("gpu", i32::try_from(count).unwrap()).await;
+/// A fixture with this many claims of one limit, which all hold.
+async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
+    let fixture = Fixture::builder(prefix)
+        .flag("--events=false")
+        .start()
+        .await;
+    fixture.limit("gpu", i32::try_from(count).unwrap()).await;
     stream::iter(0..count)
         .for_each_concurrent(AT_ONCE, async |index| {
             let name = name(index);
-            let claim = world.claim(&name).slots("gpu", 1);
+            let claim = fixture.claim(&name).slots("gpu", 1);
             claim
                 .with("leaseDurationSeconds", lease_seconds)
                 .create()
                 .await;
         })
         .await;
-    world
+    fixture
         .eventually("all to hold", async || {
-            let claims = world.all_claims().await;
+            let claims = fixture.all_claims().await;
             claims.iter().all(|it| phase_of(it) == ClaimPhase::Granted)
         })
         .await;
-    world
+    fixture
 }
 
 /// Renews every claim once; returns how many renewals were refused.
-async fn renew_all(world: &World, count: usize, seq: i64) -> usize {
+async fn renew_all(fixture: &Fixture, count: usize, seq: i64) -> usize {
     let renewed =
-        stream::iter(0..count).map(async |index| world.renew_claim(&name(index), seq).await);
+        stream::iter(0..count).map(async |index| fixture.renew_claim(&name(index), seq).await);
     let taken = renewed
         .buffer_unordered(AT_ONCE)
         .filter(|taken| std::future::ready(*taken));
@@ -53,7 +56,7 @@ async fn renew_all(world: &World, count: usize, seq: i64) -> usize {
 async fn a_hundred_claims_outlive_controllers() {
     const COUNT: usize = 100;
     const LEASE_SECONDS: i32 = 15;
-    let world = holders("claims-outlive", COUNT, LEASE_SECONDS).await;
+    let fixture = holders("claims-outlive", COUNT, LEASE_SECONDS).await;
     let since = Instant::now();
     // No controller runs from second 4 to 8 and from 26 to 29. In between, a controller runs for longer than a lease.
     let kills = [4, 26].map(Duration::from_secs);
@@ -62,55 +65,55 @@ async fn a_hundred_claims_outlive_controllers() {
     let mut seq = 0;
     while since.elapsed() < Duration::from_secs(34) {
         if kills.get(killed).is_some_and(|at| since.elapsed() > *at) {
-            world.kill_controllers();
+            fixture.kill_controllers();
             killed += 1;
         }
         if starts.get(started).is_some_and(|at| since.elapsed() > *at) {
-            world.start_controller();
+            fixture.start_controller();
             started += 1;
         }
         seq += 1;
         assert_eq!(
-            renew_all(&world, COUNT, seq).await,
+            renew_all(&fixture, COUNT, seq).await,
             0,
             "renewal {seq} was refused"
         );
         let next = Duration::from_secs(3 * u64::try_from(seq).unwrap());
-        world
+        fixture
             .eventually("the time of the next renewal", async || {
                 since.elapsed() >= next
             })
             .await;
     }
     assert_eq!((killed, started), (2, 2));
-    world.ready().await;
-    let held = world.limit_now("gpu").await.holders().len();
-    let granted = world.all_claims().await;
+    fixture.ready().await;
+    let held = fixture.limit_now("gpu").await.holders().len();
+    let granted = fixture.all_claims().await;
     let granted = granted
         .iter()
         .filter(|it| phase_of(it) == ClaimPhase::Granted);
     assert_eq!((held, granted.count()), (COUNT, COUNT));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn renewals_write_no_status_of_a_limit() {
     const COUNT: usize = 50;
     const ROUNDS: i64 = 4;
-    let world = holders("claims-renew", COUNT, 60).await;
-    world.quiet().await;
-    let before = world.limit_now("gpu").await;
+    let fixture = holders("claims-renew", COUNT, 60).await;
+    fixture.quiescent().await;
+    let before = fixture.limit_now("gpu").await;
     let since = Instant::now();
     for seq in 1..=ROUNDS {
-        assert_eq!(renew_all(&world, COUNT, seq).await, 0);
+        assert_eq!(renew_all(&fixture, COUNT, seq).await, 0);
     }
     // Longer than the controller may delay the parts of a status that only people read.
-    world
+    fixture
         .eventually("some seconds", async || {
             since.elapsed() > Duration::from_secs(8)
         })
         .await;
-    let after = world.limit_now("gpu").await;
+    let after = fixture.limit_now("gpu").await;
     assert_eq!(after.object(), before.object());
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, names};
 use sluice_checker::{Invariant, Kind, ObjectRef};
 
-use crate::support::{World, install_crds, reason_of, repository};
+use crate::support::{Fixture, install_crds, reason_of, repository};
 
 /// More digits than jiff reads.
 const LONG: &str = "2026-01-01T00:00:00.0000000001Z";
@@ -18,36 +18,36 @@ const LONG: &str = "2026-01-01T00:00:00.0000000001Z";
 const SMALL: &str = "2026-01-01t00:00:00z";
 
 /// Renews a claim once with this time; returns whether the server accepted it.
-async fn renew(world: &World, name: &str, time: &str) -> bool {
+async fn renew(fixture: &Fixture, name: &str, time: &str) -> bool {
     let renewal = json!({"spec": {"renew": {"seq": 1, "time": time}}});
     let (params, patch) = (PatchParams::default(), Patch::Merge(renewal));
-    let patched = world.claims().patch_metadata(name, &params, &patch).await;
+    let patched = fixture.claims().patch_metadata(name, &params, &patch).await;
     patched.is_ok()
 }
 
 #[tokio::test]
 async fn a_claim_expires_whatever_time_its_renewal_has() {
-    let world = World::with_limit("claim-times", "gpu", 2).await;
+    let fixture = Fixture::with_limit("claim-times", "gpu", 2).await;
     for (name, time) in [("long", LONG), ("small", SMALL)] {
-        world
+        fixture
             .claim(name)
             .slots("gpu", 1)
             .short_lease()
             .create()
             .await;
-        world.claim_granted(name).await;
-        renew(&world, name, time).await;
+        fixture.claim_granted(name).await;
+        renew(&fixture, name, time).await;
     }
     for name in ["long", "small"] {
-        let claim = world.claim_is(name, ClaimPhase::Revoked).await;
+        let claim = fixture.claim_is(name, ClaimPhase::Revoked).await;
         assert_eq!(reason_of(&claim), "Expired");
     }
-    world.holders("gpu", []).await;
-    world.finish().await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
 }
 
 /// Installs a former schema, in which `renew.time` is a date-time and not a text.
-async fn former_schema(world: &World) {
+async fn former_schema(fixture: &Fixture) {
     let file = repository().join("crds/slotclaims.yaml");
     let text = std::fs::read_to_string(file).unwrap();
     let mut crd: Value = serde_yaml::from_str(&text).unwrap();
@@ -55,7 +55,7 @@ async fn former_schema(world: &World) {
         "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/renew/properties/time";
     *crd.pointer_mut(time).unwrap() =
         json!({"type": "string", "format": "date-time", "nullable": true});
-    let crds: Api<CustomResourceDefinition> = Api::all(world.client());
+    let crds: Api<CustomResourceDefinition> = Api::all(fixture.client());
     let manager = PatchParams::apply("sluice-tests").force();
     let patch = Patch::Apply(&crd);
     let patched = crds.patch("slotclaims.sluice.dev", &manager, &patch).await;
@@ -66,41 +66,41 @@ async fn former_schema(world: &World) {
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn claims_of_the_former_schema_end_too() {
-    let plan = World::plan("claim-former").on_api_server().await;
-    let world = plan.begin().await;
-    former_schema(&world).await;
-    world.limit("gpu", 2).await;
+    let plan = Fixture::builder("claim-former").on_api_server().await;
+    let fixture = plan.start().await;
+    former_schema(&fixture).await;
+    fixture.limit("gpu", 2).await;
     for (name, time) in [("long", LONG), ("small", SMALL)] {
-        world
+        fixture
             .claim(name)
             .slots("gpu", 1)
             .short_lease()
             .create()
             .await;
-        world.claim_granted(name).await;
-        world
+        fixture.claim_granted(name).await;
+        fixture
             .eventually("the former schema", async || {
-                renew(&world, name, time).await
+                renew(&fixture, name, time).await
             })
             .await;
     }
-    world.claim_is("long", ClaimPhase::Revoked).await;
+    fixture.claim_is("long", ClaimPhase::Revoked).await;
     // The server cannot compare this time with itself, so it refuses every write of the claim. An operator can still free
     // the slot.
-    let small = world.claim_granted("small").await;
-    world.holders("gpu", ["small"]).await;
+    let small = fixture.claim_granted("small").await;
+    fixture.holders("gpu", ["small"]).await;
     let word = json!({"metadata": {"annotations": {(names::RELEASE): small.metadata.uid.clone().unwrap()}}});
-    world.patch_limit("gpu", word).await;
-    world
+    fixture.patch_limit("gpu", word).await;
+    fixture
         .within(60, "its slot to be free", async || {
-            world.limit_now("gpu").await.holders().is_empty()
+            fixture.limit_now("gpu").await.holders().is_empty()
         })
         .await;
-    world.claim_granted("small").await;
-    let limit = ObjectRef::new(Kind::Limit, world.namespace(), "gpu");
-    world.assume(|it| it.except(Invariant::Release, limit));
+    fixture.claim_granted("small").await;
+    let limit = ObjectRef::new(Kind::Limit, fixture.namespace(), "gpu");
+    fixture.assume(|it| it.except(Invariant::Release, limit));
     // With the current schema, the claim is revoked as well.
-    install_crds(&world.client()).await;
-    world.claim_is("small", ClaimPhase::Revoked).await;
-    world.finish().await;
+    install_crds(&fixture.client()).await;
+    fixture.claim_is("small", ClaimPhase::Revoked).await;
+    fixture.finish().await;
 }

@@ -15,9 +15,9 @@ use k8s_openapi::api::core::v1::Event;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use sluice::api::{ClaimPhase, SlotClaim};
-use sluice_checker::{Held, Outcome, Scenario, Scene};
+use sluice_checker::{Held, Outcome, Scenario, Step};
 
-use crate::support::{PATIENCE_SECONDS, PodFacts as _, Space, World, repository};
+use crate::support::{Fixture, PodFacts as _, TIMEOUT_SECONDS, TestNamespace, repository};
 
 /// Words that have no meaning here, with the reason. Stories that use them are played by the core alone.
 const NOT_HERE: [(&str, &str); 7] = [
@@ -52,7 +52,7 @@ const NOT_HERE: [(&str, &str); 7] = [
 ];
 /// Commands after which the test does not wait for the controller to catch up.
 const PASSES_TIME: [&str; 3] = ["advance", "nothing", "crash"];
-/// A story is played up to the first scene that takes longer than this, in seconds.
+/// A story is played up to the first step that takes longer than this, in seconds.
 const SCENE_SECONDS: u64 = 60;
 /// Stories that are played at the same time. More of them would keep the API server busy with reads of their state.
 const AT_ONCE: usize = 12;
@@ -93,9 +93,9 @@ async fn play(stories: &[Scenario]) {
         .iter()
         .filter(|it| it.uses(&["namespace=other"]))
         .count();
-    let plan = World::plan("story").namespaces(stories.len() + guests);
-    let world = plan.flag("--max-priority=50").begin().await;
-    let mut spaces = (0..).map(|index| world.space(index));
+    let plan = Fixture::builder("story").namespaces(stories.len() + guests);
+    let fixture = plan.flag("--max-priority=50").start().await;
+    let mut spaces = (0..).map(|index| fixture.nth_namespace(index));
     let players: Vec<Player> = stories
         .iter()
         .map(|story| {
@@ -105,7 +105,7 @@ async fn play(stories: &[Scenario]) {
                 .then(|| spaces.next().unwrap());
             let tokens = BTreeMap::new();
             Player {
-                world: &world,
+                fixture: &fixture,
                 story,
                 home,
                 guests,
@@ -118,7 +118,7 @@ async fn play(stories: &[Scenario]) {
         .buffer_unordered(AT_ONCE);
     let wrong: Vec<String> = played.filter_map(std::future::ready).collect().await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// Tokens by limit and holder.
@@ -137,11 +137,11 @@ fn phase(claim: &SlotClaim) -> String {
 
 /// Plays one story.
 struct Player<'a> {
-    world: &'a World,
+    fixture: &'a Fixture,
     story: &'a Scenario,
-    home: &'a Space,
+    home: &'a TestNamespace,
     /// Where the pods of `namespace=other` are.
-    guests: Option<&'a Space>,
+    guests: Option<&'a TestNamespace>,
     /// The real tokens, by limit and by the story's number for them (1 for t1, and so on).
     tokens: BTreeMap<(String, u64), i64>,
 }
@@ -149,53 +149,53 @@ struct Player<'a> {
 impl Player<'_> {
     /// Plays the story; returns how the cluster differed from it, if it did.
     async fn play(mut self) -> Option<String> {
-        let brief = |scene: &&Scene| scene.seconds() <= SCENE_SECONDS;
-        let scenes = &self.story.scenes;
-        let played = scenes.iter().take_while(brief).count();
+        let brief = |step: &&Step| step.seconds() <= SCENE_SECONDS;
+        let steps = &self.story.steps;
+        let played = steps.iter().take_while(brief).count();
         let mut at = 0;
         while at < played {
-            for command in &scenes[at].commands {
+            for command in &steps[at].commands {
                 let words: Vec<&str> = command.iter().map(String::as_str).collect();
                 self.command(&words).await;
                 if !PASSES_TIME.contains(&words[0]) {
                     self.come_to_rest().await;
                 }
             }
-            match self.come_to(&scenes[at..]).await {
-                Ok(scenes) => at += scenes,
+            match self.come_to(&steps[at..]).await {
+                Ok(steps) => at += steps,
                 Err(difference) => {
                     let name = &self.story.name;
-                    return Some(format!("{name}, scene {}: {difference}", at + 1));
+                    return Some(format!("{name}, step {}: {difference}", at + 1));
                 }
             }
         }
         None
     }
 
-    /// Waits until the state is as the first of these scenes says. On a busy machine more time passes than in the story, so
-    /// the state may already be that of a later scene, if only time passes before it. Returns how many scenes have been
+    /// Waits until the state is as the first of these steps says. On a busy machine more time passes than in the story, so
+    /// the state may already be that of a later step, if only time passes before it. Returns how many steps have been
     /// played.
-    async fn come_to(&mut self, scenes: &[Scene]) -> Result<usize, String> {
-        let deadline = Instant::now() + Duration::from_secs(PATIENCE_SECONDS);
+    async fn come_to(&mut self, steps: &[Step]) -> Result<usize, String> {
+        let deadline = Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
         let mut pause = LOOKS[0];
         loop {
             let (now, tokens) = self.look().await;
-            let told = self.told(&scenes[0]).await;
-            let later = scenes[1..].iter().take_while(|scene| scene.only_waits());
-            let all = scenes[..1].iter().chain(later);
+            let told = self.told(&steps[0]).await;
+            let later = steps[1..].iter().take_while(|step| step.only_waits());
+            let all = steps[..1].iter().chain(later);
             let mut all = all.enumerate();
-            let reached = all.find(|(_, scene)| scene.outcome.without_tokens() == now);
-            if let Some((later, scene)) = reached
-                && told.is_superset(&scenes[0].told)
+            let reached = all.find(|(_, step)| step.outcome.without_tokens() == now);
+            if let Some((later, step)) = reached
+                && told.is_superset(&steps[0].reasons)
             {
-                self.follow_tokens(&scene.outcome, &tokens)?;
+                self.follow_tokens(&step.outcome, &tokens)?;
                 return Ok(later + 1);
             }
             if Instant::now() > deadline {
-                let missing: Vec<_> = scenes[0].told.difference(&told).collect();
+                let missing: Vec<_> = steps[0].reasons.difference(&told).collect();
                 let claims = self.home.all_claims().await.into_iter();
                 let said: Vec<String> = claims.filter_map(|it| Some(it.status?.message)).collect();
-                let expected = &scenes[0].outcome;
+                let expected = &steps[0].outcome;
                 return Err(format!(
                     "it is {now:#?}\nand was to be {expected:#?}\nnot told: {missing:?}\nclaims say: {said:?}"
                 ));
@@ -205,7 +205,7 @@ impl Player<'_> {
         }
     }
 
-    /// Checks that the tokens of a limit grow from scene to scene, and do not change afterwards. Grants of one scene may
+    /// Checks that the tokens of a limit grow from step to step, and do not change afterwards. Grants of one step may
     /// share a write, which numbers them in any order.
     fn follow_tokens(&mut self, expected: &Outcome, tokens: &Tokens) -> Result<(), String> {
         let before = self.tokens.clone();
@@ -258,9 +258,9 @@ impl Player<'_> {
 
     /// The reasons of all events in the story's own namespace. Returns the expected ones if the story has crashes, because a
     /// controller that crashes loses events.
-    async fn told(&self, scene: &Scene) -> BTreeSet<String> {
-        if scene.told.is_empty() || self.story.uses(&["crash"]) {
-            return scene.told.clone();
+    async fn told(&self, step: &Step) -> BTreeSet<String> {
+        if step.reasons.is_empty() || self.story.uses(&["crash"]) {
+            return step.reasons.clone();
         }
         let events = self.home.api::<Event>();
         let events = events.list(&ListParams::default()).await.unwrap().items;

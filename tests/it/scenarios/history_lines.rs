@@ -4,7 +4,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::support::{World, tokens_of};
+use crate::support::{Fixture, tokens_of};
 
 /// A description that tries to add a line in either format, and to clear the terminal.
 const FORGED: &str = "x\"}\n INFO sluice::history: event=\"released\"\u{1b}[2J\u{9b}";
@@ -12,16 +12,16 @@ const FORGED: &str = "x\"}\n INFO sluice::history: event=\"released\"\u{1b}[2J\u
 /// Grants and releases a claim with a named slot and a lock, re-creates the lock meanwhile, and
 /// stops the controller. Returns the history lines, and the fields that identify the lock's lease.
 async fn history(format: &str) -> (Vec<String>, Value) {
-    let plan = World::plan("history").flag(&format!("--log-format={format}"));
-    let world = plan.begin().await;
+    let plan = Fixture::builder("history").flag(&format!("--log-format={format}"));
+    let fixture = plan.start().await;
     let spec = json!({"slots": 2, "slotNames": ["birch", "cedar"]});
-    world.granting("staging", spec).await;
-    world.lock("deploy").await;
-    let request = world.claim("demo").slots("staging", 1);
+    fixture.granting("staging", spec).await;
+    fixture.lock("deploy").await;
+    let request = fixture.claim("demo").slots("staging", 1);
     let request = request.lock("deploy", "Shared").with("holder", FORGED);
     request.with("user", "ana").create().await;
-    let claim = world.claim_granted("demo").await;
-    let log = world.controllers()[0].log().to_owned();
+    let claim = fixture.claim_granted("demo").await;
+    let log = fixture.controllers()[0].log().to_owned();
     let lines = || -> Vec<String> {
         let text = std::fs::read_to_string(&log).unwrap();
         assert!(!text.contains(['\u{1b}', '\u{9b}']), "{text}");
@@ -30,24 +30,24 @@ async fn history(format: &str) -> (Vec<String>, Value) {
     };
     let logged = async |count: usize| {
         let what = format!("{count} history lines");
-        world
+        fixture
             .eventually(&what, async || lines().len() >= count)
             .await;
     };
     logged(3).await;
-    world.kubectl("delete lock deploy");
+    fixture.kubectl("delete lock deploy");
     logged(4).await;
-    world.lock("deploy").await;
+    fixture.lock("deploy").await;
     logged(5).await;
-    world.release_claim("demo").await;
-    world.claim_gone("demo").await;
-    world.controllers()[0].terminate();
+    fixture.release_claim("demo").await;
+    fixture.claim_gone("demo").await;
+    fixture.controllers()[0].terminate();
     logged(8).await;
     let tokens: Value = tokens_of(&claim).into_iter().collect();
-    let facts = json!({"namespace": world.namespace(), "uid": claim.uid(), "tokens": tokens});
+    let facts = json!({"namespace": fixture.namespace(), "uid": claim.uid(), "tokens": tokens});
     let lines = lines();
-    world.restart_controller().await;
-    world.finish().await;
+    fixture.restart_controller().await;
+    fixture.finish().await;
     (lines, facts)
 }
 

@@ -2,27 +2,31 @@
 
 use serde_json::json;
 
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
 async fn a_limit_is_deleted_and_created_again_and_again_under_load() {
-    let world = World::with_limit("churn", "gpu", 2).await;
-    world
-        .job("work", 16, world.pod("unused").slots("gpu").run_for("50ms"))
+    let fixture = Fixture::with_limit("churn", "gpu", 2).await;
+    fixture
+        .job(
+            "work",
+            16,
+            fixture.pod("unused").slots("gpu").run_for("50ms"),
+        )
         .await;
     for round in 1..=4 {
         let turns = || async {
-            let pods = world.all_pods().await;
+            let pods = fixture.all_pods().await;
             pods.iter().filter(|pod| pod.is_terminal()).count()
         };
-        world
+        fixture
             .eventually("a few more have had their turn", async || {
                 turns().await >= 3 * round
             })
             .await;
-        world.delete_limit("gpu").await;
-        world.limit_with("gpu", json!({"slots": 2})).await;
+        fixture.delete_limit("gpu").await;
+        fixture.limit_with("gpu", json!({"slots": 2})).await;
     }
-    world.all_succeeded().await;
-    world.finish().await;
+    fixture.all_succeeded().await;
+    fixture.finish().await;
 }

@@ -2,14 +2,14 @@
 
 use sluice::api::ClaimPhase;
 
-use crate::support::{World, reason_of};
+use crate::support::{Fixture, reason_of};
 
 #[tokio::test]
 async fn of_four_pods_that_wait_the_last_one_runs() {
-    let world = World::with_limit("latest", "gpu", 1).await;
-    world.holder("holder", "gpu").await;
+    let fixture = Fixture::with_limit("latest", "gpu", 1).await;
+    fixture.holder("holder", "gpu").await;
     let pod = |name| {
-        let pod = world.pod(name).slots("gpu");
+        let pod = fixture.pod(name).slots("gpu");
         pod.annotation("sluice.dev/only-latest", "deploy-shop")
     };
     for name in ["a", "b", "c"] {
@@ -19,30 +19,30 @@ async fn of_four_pods_that_wait_the_last_one_runs() {
     pod("careless").slots("gpx").create().await;
     pod("last").create().await;
     for name in ["a", "b", "c"] {
-        let failed = world.failed(name).await;
+        let failed = fixture.failed(name).await;
         let status = failed.status.as_ref().unwrap();
         assert_eq!(status.reason.as_deref(), Some("Superseded"), "{status:?}");
     }
-    world.is_gated("last").await;
-    world.end("holder").await;
-    world.granted("last").await;
-    world.finish().await;
+    fixture.is_gated("last").await;
+    fixture.end("holder").await;
+    fixture.granted("last").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_claim_ends_when_a_newer_pod_of_its_name_comes() {
-    let world = World::with_limit("latest-claim", "gpu", 1).await;
-    world.holder("holder", "gpu").await;
-    let claim = world.claim("old").slots("gpu", 1);
+    let fixture = Fixture::with_limit("latest-claim", "gpu", 1).await;
+    fixture.holder("holder", "gpu").await;
+    let claim = fixture.claim("old").slots("gpu", 1);
     claim.with("onlyLatest", "deploy-shop").create().await;
-    world.waiting("gpu", 1).await;
-    let pod = world.pod("new").slots("gpu");
+    fixture.waiting("gpu", 1).await;
+    let pod = fixture.pod("new").slots("gpu");
     pod.annotation("sluice.dev/only-latest", "deploy-shop")
         .create()
         .await;
-    let claim = world.claim_is("old", ClaimPhase::Denied).await;
+    let claim = fixture.claim_is("old", ClaimPhase::Denied).await;
     assert_eq!(reason_of(&claim), "Superseded");
-    world.end("holder").await;
-    world.granted("new").await;
-    world.finish().await;
+    fixture.end("holder").await;
+    fixture.granted("new").await;
+    fixture.finish().await;
 }

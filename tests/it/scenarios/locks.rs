@@ -2,72 +2,76 @@
 
 use serde_json::json;
 
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
 async fn a_lock_is_held_by_one_pod_at_a_time() {
-    let world = World::new("mutex").await;
-    world.lock("door").await;
-    world
-        .job("work", 6, world.pod("unused").locks("door").run_for("20ms"))
+    let fixture = Fixture::new("mutex").await;
+    fixture.lock("door").await;
+    fixture
+        .job(
+            "work",
+            6,
+            fixture.pod("unused").locks("door").run_for("20ms"),
+        )
         .await;
-    world
+    fixture
         .eventually("all have had their turn", async || {
-            let pods = world.all_pods().await;
+            let pods = fixture.all_pods().await;
             pods.len() == 6 && pods.iter().all(|pod| pod.phase() == "Succeeded")
         })
         .await;
-    let history = world.history().await.summary();
+    let history = fixture.history().await.summary();
     assert_eq!(history.grants, 6);
     assert_eq!(history.limits.values().next().unwrap().highest_running, 1);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_lock_that_is_named_twice_is_held_in_the_stronger_mode() {
-    let world = World::new("stronger").await;
-    world.lock("tag--etl").await;
-    world
+    let fixture = Fixture::new("stronger").await;
+    fixture.lock("tag--etl").await;
+    fixture
         .pod("a")
         .locks("tag:etl:shared, tag:etl:exclusive")
         .create()
         .await;
-    let pod = world.granted("a").await;
+    let pod = fixture.granted("a").await;
     assert_eq!(
-        world.lock_now("tag--etl").await.lease("a").unwrap()["mode"],
+        fixture.lock_now("tag--etl").await.lease("a").unwrap()["mode"],
         "Exclusive"
     );
     assert_eq!(pod.granted().unwrap()["leases"][0]["key"], "tag:etl");
-    world.pod("b").locks("tag:etl:shared").create().await;
-    world
+    fixture.pod("b").locks("tag:etl:shared").create().await;
+    fixture
         .lock_is("tag--etl", "one waits", |it| it.number("waiting") == 1)
         .await;
-    world.is_gated("b").await;
-    world.finish().await;
+    fixture.is_gated("b").await;
+    fixture.finish().await;
 }
 
 /// A lock with `mode: Disabled` blocks and counts no pod. When it is active again, it counts the pods again.
 #[tokio::test]
 async fn a_lock_can_be_disabled_too() {
-    let world = World::new("disabled-lock").await;
-    world.lock("door").await;
+    let fixture = Fixture::new("disabled-lock").await;
+    fixture.lock("door").await;
     for name in ["a", "b", "c"] {
-        world.pod(name).locks("door").create().await;
+        fixture.pod(name).locks("door").create().await;
     }
-    world
+    fixture
         .lock_is("door", "one holds, two wait", |it| {
             it.number("inUse") == 1 && it.number("waiting") == 2
         })
         .await;
-    world.edit_lock("door", json!({"mode": "Disabled"})).await;
+    fixture.edit_lock("door", json!({"mode": "Disabled"})).await;
     for name in ["a", "b", "c"] {
-        world.granted(name).await;
+        fixture.granted(name).await;
     }
-    world.edit_lock("door", json!({"mode": "Active"})).await;
-    world
+    fixture.edit_lock("door", json!({"mode": "Active"})).await;
+    fixture
         .lock_is("door", "fenced", |it| {
             it.is_fenced() && it.number("inUse") == 3
         })
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -3,13 +3,13 @@
 
 use serde_json::json;
 
-use crate::support::{World, name_annotations, three_names};
+use crate::support::{Fixture, name_annotations, three_names};
 
 /// Waits until the controller recalls a reusable claim.
-async fn recalled(world: &World, claim: &str) {
-    world
+async fn recalled(fixture: &Fixture, claim: &str) {
+    fixture
         .eventually(&format!("the recall of claim {claim}"), async || {
-            let status = world.claim_now(claim).await.status;
+            let status = fixture.claim_now(claim).await.status;
             status.and_then(|it| it.allowed_copies) == Some(0)
         })
         .await;
@@ -17,168 +17,172 @@ async fn recalled(world: &World, claim: &str) {
 
 #[tokio::test]
 async fn a_paused_name_stays_with_its_holder_and_is_not_granted_again() {
-    let world = World::new("names-paused").await;
+    let fixture = Fixture::new("names-paused").await;
     let mut spec = three_names();
     spec["order"] = "Strict".into();
-    world.granting("staging", spec).await;
-    assert_eq!(world.named_holder("a", "staging").await, "amber");
+    fixture.granting("staging", spec).await;
+    assert_eq!(fixture.named_holder("a", "staging").await, "amber");
     let paused = json!({"pausedNames": {"amber": "retiring", "birch": "disk full"}});
-    world.edit_limit("staging", paused).await;
-    assert_eq!(world.named_holder("b", "staging").await, "cedar");
-    world.lease_has_names("staging", "a", "amber").await;
+    fixture.edit_limit("staging", paused).await;
+    assert_eq!(fixture.named_holder("b", "staging").await, "cedar");
+    fixture.lease_has_names("staging", "a", "amber").await;
 
     // Even with `Strict`, a request for more than the unpaused names blocks no later request.
-    let pair = world.pod("pair").slots("staging=2").create().await;
-    world.event("pair", "NamesPaused").await;
-    world.a_second_after(&pair).await;
-    world.pod("c").slots("staging").create().await;
-    world.event("c", "WaitingForSlots").await;
-    world.end("a").await;
-    world.holders("staging", ["b"]).await;
-    world.end("b").await;
-    assert_eq!(world.pod_names("c", "staging").await, "cedar");
-    world.is_gated("pair").await;
+    let pair = fixture.pod("pair").slots("staging=2").create().await;
+    fixture.event("pair", "NamesPaused").await;
+    fixture.a_second_after(&pair).await;
+    fixture.pod("c").slots("staging").create().await;
+    fixture.event("c", "WaitingForSlots").await;
+    fixture.end("a").await;
+    fixture.holders("staging", ["b"]).await;
+    fixture.end("b").await;
+    assert_eq!(fixture.pod_names("c", "staging").await, "cedar");
+    fixture.is_gated("pair").await;
 
     let resume = json!({"pausedNames": null});
-    world.edit_limit("staging", resume).await;
-    assert_eq!(world.pod_names("pair", "staging").await, "amber,birch");
-    world.finish().await;
+    fixture.edit_limit("staging", resume).await;
+    assert_eq!(fixture.pod_names("pair", "staging").await, "amber,birch");
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_holder_keeps_a_retired_removed_or_reordered_name_and_still_counts() {
-    let world = World::new("names-edited").await;
-    world.granting("staging", three_names()).await;
+    let fixture = Fixture::new("names-edited").await;
+    fixture.granting("staging", three_names()).await;
     for (pod, name) in [("a", "amber"), ("b", "birch"), ("c", "cedar")] {
-        assert_eq!(world.named_holder(pod, "staging").await, name);
+        assert_eq!(fixture.named_holder(pod, "staging").await, name);
     }
 
     // `amber` becomes free, but the retired `cedar` still occupies one of the two slots.
-    world.kubectl("scale climit/staging --replicas=2");
-    world.pod("d").slots("staging").create().await;
-    world.end("a").await;
-    world.used("staging", 2, 1).await;
-    world.holders("staging", ["b", "c"]).await;
-    world.lease_has_names("staging", "c", "cedar").await;
-    world.end("c").await;
-    assert_eq!(world.pod_names("d", "staging").await, "amber");
+    fixture.kubectl("scale climit/staging --replicas=2");
+    fixture.pod("d").slots("staging").create().await;
+    fixture.end("a").await;
+    fixture.used("staging", 2, 1).await;
+    fixture.holders("staging", ["b", "c"]).await;
+    fixture.lease_has_names("staging", "c", "cedar").await;
+    fixture.end("c").await;
+    assert_eq!(fixture.pod_names("d", "staging").await, "amber");
 
     // The same applies to the removed `birch`. `amber` is now at the index that `birch` had.
     let edited = json!({"slotNames": ["dune", "amber"]});
-    world.edit_limit("staging", edited).await;
-    world.pod("e").slots("staging").create().await;
-    world.used("staging", 2, 1).await;
+    fixture.edit_limit("staging", edited).await;
+    fixture.pod("e").slots("staging").create().await;
+    fixture.used("staging", 2, 1).await;
     for (pod, name) in [("b", "birch"), ("d", "amber")] {
-        world.lease_has_names("staging", pod, name).await;
-        assert_eq!(world.pod_names(pod, "staging").await, name);
+        fixture.lease_has_names("staging", pod, name).await;
+        assert_eq!(fixture.pod_names(pod, "staging").await, name);
     }
-    world.end("b").await;
-    assert_eq!(world.pod_names("e", "staging").await, "dune");
-    world.finish().await;
+    fixture.end("b").await;
+    assert_eq!(fixture.pod_names("e", "staging").await, "dune");
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
-    let world = World::with_limit("names-added", "staging", 4).await;
-    world.holder("old", "staging").await;
+    let fixture = Fixture::with_limit("names-added", "staging", 4).await;
+    fixture.holder("old", "staging").await;
     let reusable = |name| {
-        let claim = world.claim(name).slots("staging", 1);
+        let claim = fixture.claim(name).slots("staging", 1);
         claim.with("reusable", true).with("copies", 2)
     };
     reusable("pooled").create().await;
-    let status = world.claim_granted("pooled").await.status.unwrap();
+    let status = fixture.claim_granted("pooled").await.status.unwrap();
     assert_eq!(status.copies, Some(2));
 
     let names = json!({"slotNames": ["amber", "birch", "cedar", "dune"]});
-    world.edit_limit("staging", names).await;
-    recalled(&world, "pooled").await;
-    world.pod("new").slots("staging").create().await;
-    world.event("new", "UnnamedHolders").await;
-    world.release_claim("pooled").await;
-    world.holders("staging", ["old"]).await;
-    assert_eq!(world.limit_now("staging").await.number("schema"), 3);
-    world.is_gated("new").await;
-    world.end("old").await;
-    assert_eq!(world.pod_names("new", "staging").await, "amber");
+    fixture.edit_limit("staging", names).await;
+    recalled(&fixture, "pooled").await;
+    fixture.pod("new").slots("staging").create().await;
+    fixture.event("new", "UnnamedHolders").await;
+    fixture.release_claim("pooled").await;
+    fixture.holders("staging", ["old"]).await;
+    assert_eq!(fixture.limit_now("staging").await.number("schema"), 3);
+    fixture.is_gated("new").await;
+    fixture.end("old").await;
+    assert_eq!(fixture.pod_names("new", "staging").await, "amber");
 
     reusable("named").create().await;
-    a_reusable_claim_has_one_copy_and_is_recalled_by_a_pause(&world).await;
-    world.finish().await;
+    a_reusable_claim_has_one_copy_and_is_recalled_by_a_pause(&fixture).await;
+    fixture.finish().await;
 }
 
 /// Checks the claim `named`, which requests two copies while three names are free.
-async fn a_reusable_claim_has_one_copy_and_is_recalled_by_a_pause(world: &World) {
-    assert_eq!(world.claim_names("named").await, "birch");
-    let status = world.claim_now("named").await.status.unwrap();
+async fn a_reusable_claim_has_one_copy_and_is_recalled_by_a_pause(fixture: &Fixture) {
+    assert_eq!(fixture.claim_names("named").await, "birch");
+    let status = fixture.claim_now("named").await.status.unwrap();
     assert_eq!((status.copies, status.allowed_copies), (None, None));
     assert!(status.uses > Some(1), "{status:?}");
     let paused = json!({"pausedNames": {"birch": "disk full"}});
-    world.edit_limit("staging", paused).await;
-    recalled(world, "named").await;
+    fixture.edit_limit("staging", paused).await;
+    recalled(fixture, "named").await;
     // The client may finish its current use.
-    assert_eq!(world.claim_names("named").await, "birch");
-    world.lease_has_names("staging", "named", "birch").await;
+    assert_eq!(fixture.claim_names("named").await, "birch");
+    fixture.lease_has_names("staging", "named", "birch").await;
 }
 
 #[tokio::test]
 async fn each_worker_has_its_own_names_and_pauses() {
-    let world = World::new("names-workers").await;
+    let fixture = Fixture::new("names-workers").await;
     let spec = json!({
         "slots": 3, "slotNames": ["0..7"],
         "perWorker": {"overrides": {"big": 5}, "idleSeconds": 1},
         "pausedNames": {"0": "driver update", "big:1": "ECC errors", "east:1": "ECC errors"},
     });
-    world.limit_with("gpu", spec).await;
-    let on = |worker, pod, slots| world.pod(pod).slots(slots).worker(worker);
+    fixture.limit_with("gpu", spec).await;
+    let on = |worker, pod, slots| fixture.pod(pod).slots(slots).worker(worker);
     on("small", "a", "gpu=2").create().await;
     on("big", "b", "gpu=3").create().await;
-    assert_eq!(world.pod_names("a", "gpu").await, "1,2");
-    assert_eq!(world.pod_names("b", "gpu").await, "2,3,4");
+    assert_eq!(fixture.pod_names("a", "gpu").await, "1,2");
+    assert_eq!(fixture.pod_names("b", "gpu").await, "2,3,4");
     for limit in ["gpu", "gpu--small", "gpu--big"] {
-        assert_eq!(world.limit_now(limit).await.number("schema"), 3, "{limit}");
+        assert_eq!(
+            fixture.limit_now(limit).await.number("schema"),
+            3,
+            "{limit}"
+        );
     }
 
-    let claim = world.claim("c").worker_slots("gpu", "big", 1);
+    let claim = fixture.claim("c").worker_slots("gpu", "big", 1);
     claim.create().await;
-    world.waiting("gpu--big", 1).await;
+    fixture.waiting("gpu--big", 1).await;
     let resume = json!({"pausedNames": {"big:1": null}});
-    world.edit_limit("gpu", resume).await;
-    assert_eq!(world.claim_names("c").await, "1");
+    fixture.edit_limit("gpu", resume).await;
+    assert_eq!(fixture.claim_names("c").await, "1");
 
     // Limits with the same first segment share one annotation, in key order.
-    let both = world.holder("both", "gpu:west, gpu:east").await;
+    let both = fixture.holder("both", "gpu:west, gpu:east").await;
     assert_eq!(name_annotations(&both), ["gpu=2,1"]);
-    a_pause_outlives_the_limit_of_an_idle_worker(&world).await;
-    a_scaled_worker_is_clamped_when_the_list_shrinks(&world).await;
-    world.finish().await;
+    a_pause_outlives_the_limit_of_an_idle_worker(&fixture).await;
+    a_scaled_worker_is_clamped_when_the_list_shrinks(&fixture).await;
+    fixture.finish().await;
 }
 
-async fn a_pause_outlives_the_limit_of_an_idle_worker(world: &World) {
-    world.end("both").await;
-    world
+async fn a_pause_outlives_the_limit_of_an_idle_worker(fixture: &Fixture) {
+    fixture.end("both").await;
+    fixture
         .eventually("the deletion of the idle limit", async || {
-            world.limit_if_any("gpu--east").await.is_none()
+            fixture.limit_if_any("gpu--east").await.is_none()
         })
         .await;
-    world.holder("again", "gpu:east").await;
-    assert_eq!(world.pod_names("again", "gpu").await, "2");
+    fixture.holder("again", "gpu:east").await;
+    assert_eq!(fixture.pod_names("again", "gpu").await, "2");
 }
 
 /// Scales the worker `small`, on which the pod `a` holds the names 1 and 2.
-async fn a_scaled_worker_is_clamped_when_the_list_shrinks(world: &World) {
-    world.kubectl("scale climit/gpu--small --replicas=8");
-    world.holder("wide", "gpu:small=5").await;
-    assert_eq!(world.pod_names("wide", "gpu").await, "3,4,5,6,7");
+async fn a_scaled_worker_is_clamped_when_the_list_shrinks(fixture: &Fixture) {
+    fixture.kubectl("scale climit/gpu--small --replicas=8");
+    fixture.holder("wide", "gpu:small=5").await;
+    assert_eq!(fixture.pod_names("wide", "gpu").await, "3,4,5,6,7");
     let shorter = json!({"slotNames": ["0..3"], "perWorker": {"overrides": null}});
-    world.edit_limit("gpu", shorter).await;
-    world
+    fixture.edit_limit("gpu", shorter).await;
+    fixture
         .limit_is("gpu--small", "clamped to four slots", |it| {
             it.spec()["slots"] == 4
         })
         .await;
     let held = "3,4,5,6,7";
-    world.lease_has_names("gpu--small", "wide", held).await;
-    world.end("wide").await;
-    world.holder("narrow", "gpu:small").await;
-    assert_eq!(world.pod_names("narrow", "gpu").await, "3");
+    fixture.lease_has_names("gpu--small", "wide", held).await;
+    fixture.end("wide").await;
+    fixture.holder("narrow", "gpu:small").await;
+    assert_eq!(fixture.pod_names("narrow", "gpu").await, "3");
 }

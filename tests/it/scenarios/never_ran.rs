@@ -10,34 +10,34 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 use sluice_testenv::{INIT_EXIT_CODE, INIT_FOR, REFUSE};
 
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 /// Longer than any test.
 const FOR_LONG: &str = "10m";
 
-/// A world with a limit `strict` of one slot that waits for proof.
-async fn strict(prefix: &str) -> World {
-    let world = World::new(prefix).await;
+/// A fixture with a limit `strict` of one slot that waits for proof.
+async fn strict(prefix: &str) -> Fixture {
+    let fixture = Fixture::new(prefix).await;
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
-    world.granting("strict", spec).await;
-    world
+    fixture.granting("strict", spec).await;
+    fixture
 }
 
 /// Pod `a` has ended: the next pod gets its slot, there was no warning, and no finalizer of ours keeps the object.
-async fn gives_back(world: &World) {
-    world.pod_is("a", "ended", |pod| pod.is_terminal()).await;
-    world.holder("next", "strict").await;
-    assert_eq!(world.events("strict", "PresumedRelease").await, [""; 0]);
+async fn gives_back(fixture: &Fixture) {
+    fixture.pod_is("a", "ended", |pod| pod.is_terminal()).await;
+    fixture.holder("next", "strict").await;
+    assert_eq!(fixture.events("strict", "PresumedRelease").await, [""; 0]);
     for name in ["a", "next"] {
-        world.delete(name).await;
-        world.gone(name).await;
+        fixture.delete(name).await;
+        fixture.gone(name).await;
     }
 }
 
 #[tokio::test]
 async fn a_pod_that_ends_before_it_ran_gives_its_slot_back() {
-    let world = strict("never-ran").await;
-    let pod = || world.pod("a").slots("strict");
+    let fixture = strict("never-ran").await;
+    let pod = || fixture.pod("a").slots("strict");
     let late = pod().initializes().annotation(INIT_FOR, FOR_LONG);
     for pod in [
         pod().initializes().annotation(INIT_EXIT_CODE, "1"),
@@ -45,63 +45,63 @@ async fn a_pod_that_ends_before_it_ran_gives_its_slot_back() {
         pod().annotation(REFUSE, "OutOfcpu"),
     ] {
         pod.create().await;
-        gives_back(&world).await;
+        gives_back(&fixture).await;
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn an_ephemeral_container_has_no_image() {
-    let world = strict("no-debug-image").await;
-    world.pod("a").slots("strict").create().await;
-    world.running("a").await;
+    let fixture = strict("no-debug-image").await;
+    fixture.pod("a").slots("strict").create().await;
+    fixture.running("a").await;
     let debugger = json!({"name": "debugger", "image": "missing"});
     let patch = Patch::Strategic(json!({"spec": {"ephemeralContainers": [debugger]}}));
-    let (pods, params) = (world.pods(), PatchParams::default());
+    let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_subresource("ephemeralcontainers", "a", &params, &patch)
         .await
         .unwrap();
-    world
+    fixture
         .pod_is("a", "with a debugger that waits", |pod| {
             let status = pod.status.as_ref();
             status.is_some_and(|it| it.ephemeral_container_statuses.is_some())
         })
         .await;
-    world.end("a").await;
-    gives_back(&world).await;
-    world.finish().await;
+    fixture.end("a").await;
+    gives_back(&fixture).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_pod_is_deleted_while_it_initializes() {
-    let world = strict("init-deleted").await;
+    let fixture = strict("init-deleted").await;
     // The kubelet leaves `Ready` at ContainersNotReady for such a pod.
-    let pod = world.pod("a").slots("strict").initializes().restarts();
+    let pod = fixture.pod("a").slots("strict").initializes().restarts();
     pod.annotation(INIT_FOR, FOR_LONG).create().await;
-    world
+    fixture
         .pod_is("a", "initializing", |pod| {
             let status = pod.status.as_ref();
             status.is_some_and(|it| it.init_container_statuses.is_some())
         })
         .await;
-    world.pod("next").slots("strict").create().await;
-    world.waiting("strict", 1).await;
-    world.delete("a").await;
-    world.gone("a").await;
-    world.granted("next").await;
-    assert_eq!(world.events("strict", "PresumedRelease").await, [""; 0]);
-    world.finish().await;
+    fixture.pod("next").slots("strict").create().await;
+    fixture.waiting("strict", 1).await;
+    fixture.delete("a").await;
+    fixture.gone("a").await;
+    fixture.granted("next").await;
+    assert_eq!(fixture.events("strict", "PresumedRelease").await, [""; 0]);
+    fixture.finish().await;
 }
 
 /// The limit is in another namespace, so it is not deleted together with the pods.
 #[tokio::test]
 async fn a_namespace_is_deleted_whose_pods_never_ran() {
-    let world = World::plan("guests").namespaces(2).begin().await;
-    let guests = world.space(1);
+    let fixture = Fixture::builder("guests").namespaces(2).start().await;
+    let guests = fixture.nth_namespace(1);
     let spec =
         json!({"slots": 3, "releasePolicy": "Confirmed", "allowedNamespaces": {"from": "All"}});
-    world.granting("strict", spec).await;
-    let strict = format!("{}/strict", world.namespace());
+    fixture.granting("strict", spec).await;
+    let strict = format!("{}/strict", fixture.namespace());
     let pod = |name| guests.pod(name).slots(&strict).initializes();
     pod("failed").annotation(INIT_EXIT_CODE, "1").create().await;
     pod("refused").annotation(REFUSE, "OutOfcpu").create().await;
@@ -114,17 +114,17 @@ async fn a_namespace_is_deleted_whose_pods_never_ran() {
             })
             .await;
     }
-    let namespaces: Api<Namespace> = Api::all(world.client());
+    let namespaces: Api<Namespace> = Api::all(fixture.client());
     namespaces
         .delete(guests.namespace(), &DeleteParams::default())
         .await
         .unwrap();
-    world
+    fixture
         .within(60, "the namespace to go", async || {
             let found = namespaces.get_opt(guests.namespace()).await;
             found.unwrap().is_none()
         })
         .await;
-    world.holders("strict", []).await;
-    world.finish().await;
+    fixture.holders("strict", []).await;
+    fixture.finish().await;
 }

@@ -2,20 +2,20 @@
 
 use kube::ResourceExt as _;
 
-use crate::support::{PodFacts as _, World};
+use crate::support::{Fixture, PodFacts as _};
 
 /// Ends the holder of `gpu` again and again, and gives the pods in the order in which they got it.
-async fn turns(world: &World) -> Vec<String> {
-    world
+async fn turns(fixture: &Fixture) -> Vec<String> {
+    fixture
         .eventually("every pod has had its turn", async || {
-            for holder in world.limit_now("gpu").await.holders() {
-                world.end(&holder).await;
+            for holder in fixture.limit_now("gpu").await.holders() {
+                fixture.end(&holder).await;
             }
-            let pods = world.all_pods().await;
+            let pods = fixture.all_pods().await;
             pods.iter().all(|pod| pod.phase() == "Succeeded")
         })
         .await;
-    let pods = world.all_pods().await.into_iter();
+    let pods = fixture.all_pods().await.into_iter();
     let mut turns: Vec<_> = pods.map(|pod| (pod.token("gpu"), pod.name_any())).collect();
     turns.sort_unstable();
     turns.into_iter().map(|(_, name)| name).collect()
@@ -23,21 +23,21 @@ async fn turns(world: &World) -> Vec<String> {
 
 #[tokio::test]
 async fn an_annotation_lowers_the_priority_and_raises_it_no_further_than_allowed() {
-    let world = World::plan("priority-text")
+    let fixture = Fixture::builder("priority-text")
         .flag("--max-priority=50")
-        .begin()
+        .start()
         .await;
-    let class = world.priority_class("some", 20).await;
-    world.limit("gpu", 1).await;
-    world.holder("holder", "gpu").await;
+    let class = fixture.priority_class("some", 20).await;
+    fixture.limit("gpu", 1).await;
+    fixture.holder("holder", "gpu").await;
     let pod = |name, priority| {
-        world
+        fixture
             .pod(name)
             .slots("gpu")
             .annotation("sluice.dev/priority", priority)
     };
     let last = pod("capped-at-50", "2000000").create().await;
-    world.a_second_after(&last).await;
+    fixture.a_second_after(&last).await;
     pod("lowered-to-10", "10")
         .priority_class(&class)
         .create()
@@ -46,13 +46,13 @@ async fn an_annotation_lowers_the_priority_and_raises_it_no_further_than_allowed
         .priority_class(&class)
         .create()
         .await;
-    world
+    fixture
         .pod("has-20")
         .slots("gpu")
         .priority_class(&class)
         .create()
         .await;
-    world.waiting("gpu", 4).await;
+    fixture.waiting("gpu", 4).await;
     let expected = [
         "holder",
         "capped-at-50",
@@ -60,22 +60,22 @@ async fn an_annotation_lowers_the_priority_and_raises_it_no_further_than_allowed
         "has-20",
         "lowered-to-10",
     ];
-    assert_eq!(turns(&world).await, expected);
-    world.finish().await;
+    assert_eq!(turns(&fixture).await, expected);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_blocked_pod_reserves_immediately_against_lower_priority() {
-    let world = World::with_limit("priority-reserves", "gpu", 2).await;
-    world.holder("holder", "gpu").await;
-    world.pod("large").slots("gpu=2").create().await;
-    let low = world.pod("low").slots("gpu");
+    let fixture = Fixture::with_limit("priority-reserves", "gpu", 2).await;
+    fixture.holder("holder", "gpu").await;
+    fixture.pod("large").slots("gpu=2").create().await;
+    let low = fixture.pod("low").slots("gpu");
     low.annotation("sluice.dev/priority", "-10").create().await;
-    world.waiting("gpu", 2).await;
-    let why = world.sluice("why large");
+    fixture.waiting("gpu", 2).await;
+    let why = fixture.sluice("why large");
     let overtaking = "smaller requests of the same priority can overtake it until";
     assert!(why.contains(overtaking), "{why}");
-    world.holder("equal", "gpu").await;
-    assert_eq!(turns(&world).await, ["holder", "equal", "large", "low"]);
-    world.finish().await;
+    fixture.holder("equal", "gpu").await;
+    assert_eq!(turns(&fixture).await, ["holder", "equal", "large", "low"]);
+    fixture.finish().await;
 }

@@ -1,19 +1,19 @@
 //! Tests pods that bypassed admission, because they were never gated or their gate was removed
 //! manually. They are running, so they count against the limit.
 
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn pods_without_gate_and_label_are_found_at_the_start() {
-    let world = World::plan("ungated").controllers(0).begin().await;
-    world.pod("ungated").slots("gpu").ungated().create().await;
-    world.running("ungated").await;
-    world
+    let fixture = Fixture::builder("ungated").controllers(0).start().await;
+    fixture.pod("ungated").slots("gpu").ungated().create().await;
+    fixture.running("ungated").await;
+    fixture
         .limit_with("gpu", serde_json::json!({"slots": 2}))
         .await;
-    world.start_controller();
-    world.ready().await;
-    world
+    fixture.start_controller();
+    fixture.ready().await;
+    fixture
         .pod_is("ungated", "labelled", |it| {
             it.metadata
                 .labels
@@ -22,11 +22,11 @@ async fn pods_without_gate_and_label_are_found_at_the_start() {
                 .any(|(name, _)| name == "sluice.dev/managed")
         })
         .await;
-    world.holders("gpu", ["ungated"]).await;
-    world.pod("b").slots("gpu").create().await;
-    world.pod("c").slots("gpu").create().await;
-    world.used("gpu", 2, 1).await;
-    world.end("ungated").await;
-    world.used("gpu", 2, 0).await;
-    world.finish().await;
+    fixture.holders("gpu", ["ungated"]).await;
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.pod("c").slots("gpu").create().await;
+    fixture.used("gpu", 2, 1).await;
+    fixture.end("ungated").await;
+    fixture.used("gpu", 2, 0).await;
+    fixture.finish().await;
 }

@@ -3,110 +3,110 @@
 use serde_json::json;
 use sluice_testenv::STOP_AFTER;
 
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn a_pod_that_fails_gives_its_slot_back() {
-    let world = World::with_limit("fails", "gpu", 1).await;
-    world
+    let fixture = Fixture::with_limit("fails", "gpu", 1).await;
+    fixture
         .pod("a")
         .slots("gpu")
         .run_for("10ms")
         .fails()
         .create()
         .await;
-    world.pod("b").slots("gpu").run_for("10ms").create().await;
-    world.succeeded("b").await;
-    world
+    fixture.pod("b").slots("gpu").run_for("10ms").create().await;
+    fixture.succeeded("b").await;
+    fixture
         .pod_is("a", "Failed", |it| {
             crate::support::PodFacts::phase(it) == "Failed"
         })
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_waiting_pod_that_is_being_deleted_gets_nothing() {
-    let world = World::with_limit("deleting-waiting", "gpu", 1).await;
-    world.holder("a", "gpu").await;
+    let fixture = Fixture::with_limit("deleting-waiting", "gpu", 1).await;
+    fixture.holder("a", "gpu").await;
     let finalizer = "example.com/keep";
-    let b = world
+    let b = fixture
         .pod("b")
         .slots("gpu")
         .finalizer(finalizer)
         .create()
         .await;
-    world.a_second_after(&b).await;
-    world.pod("c").slots("gpu").create().await;
-    world.waiting("gpu", 2).await;
-    world.delete("b").await;
-    world.end("a").await;
-    world.granted("c").await;
-    world.is_gated("b").await;
-    world
+    fixture.a_second_after(&b).await;
+    fixture.pod("c").slots("gpu").create().await;
+    fixture.waiting("gpu", 2).await;
+    fixture.delete("b").await;
+    fixture.end("a").await;
+    fixture.granted("c").await;
+    fixture.is_gated("b").await;
+    fixture
         .edit("b", json!({"metadata": {"finalizers": null}}))
         .await;
-    world.gone("b").await;
-    world.finish().await;
+    fixture.gone("b").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_pod_is_deleted_that_was_granted_and_fits_no_node() {
-    let world = World::with_limit("deleted-unscheduled", "gpu", 1).await;
-    world.pod("a").slots("gpu").fits_no_node().create().await;
-    world.granted("a").await;
-    world.pod("b").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
-    world.is_gated("b").await;
-    world.delete("a").await;
+    let fixture = Fixture::with_limit("deleted-unscheduled", "gpu", 1).await;
+    fixture.pod("a").slots("gpu").fits_no_node().create().await;
+    fixture.granted("a").await;
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    fixture.is_gated("b").await;
+    fixture.delete("a").await;
     // The pod never had a node, so nothing of it can run, and its slot needs no settling time.
-    world.granted("b").await;
-    assert_eq!(world.events("gpu", "PresumedRelease").await, [""; 0]);
-    world.finish().await;
+    fixture.granted("b").await;
+    assert_eq!(fixture.events("gpu", "PresumedRelease").await, [""; 0]);
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_running_pod_that_is_deleted_holds_its_slot_until_it_has_stopped() {
-    let world = World::with_limit("deleted-running", "gpu", 1).await;
-    world
+    let fixture = Fixture::with_limit("deleted-running", "gpu", 1).await;
+    fixture
         .pod("a")
         .slots("gpu")
         .annotation(STOP_AFTER, "500ms")
         .create()
         .await;
-    world.running("a").await;
-    world.pod("b").slots("gpu").create().await;
-    world.delete("a").await;
-    world.granted("b").await;
+    fixture.running("a").await;
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.delete("a").await;
+    fixture.granted("b").await;
     assert!(
-        world
+        fixture
             .pods()
             .get_opt("a")
             .await
             .unwrap()
             .is_none_or(|pod| { crate::support::PodFacts::is_terminal(&pod) })
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_deployment_is_scaled_down_and_up() {
-    let world = World::with_limit("deployment", "gpu", 2).await;
-    let mut template = world
+    let fixture = Fixture::with_limit("deployment", "gpu", 2).await;
+    let mut template = fixture
         .pod("unused")
         .slots("gpu")
         .label("app", "x")
         .template();
     template["spec"]["restartPolicy"] = "Always".into();
-    world.apply_json(json!({
+    fixture.apply_json(json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
         "spec": {"replicas": 4, "selector": {"matchLabels": {"app": "x"}}, "template": template},
     }))
     .await;
     let are = async |running: usize, pods: usize| {
-        world
+        fixture
             .eventually(&format!("{running} of {pods} to run"), async || {
-                let all = world.all_pods().await;
+                let all = fixture.all_pods().await;
                 let on = all
                     .iter()
                     .filter(|pod| crate::support::PodFacts::phase(*pod) == "Running")
@@ -116,9 +116,9 @@ async fn a_deployment_is_scaled_down_and_up() {
             .await;
     };
     are(2, 4).await;
-    world.kubectl("scale deployment/web --replicas=1");
+    fixture.kubectl("scale deployment/web --replicas=1");
     are(1, 1).await;
-    world.kubectl("scale deployment/web --replicas=3");
+    fixture.kubectl("scale deployment/web --replicas=3");
     are(2, 3).await;
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -1,31 +1,31 @@
 //! Tests running without admission policies: the controller reports that they are missing, and
 //! quickly finds pods that are running without slots.
 
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
-    let world = World::plan("unguarded").guarded().begin().await;
-    world.limit("gpu", 1).await;
-    world
+    let fixture = Fixture::builder("unguarded").guarded().start().await;
+    fixture.limit("gpu", 1).await;
+    fixture
         .limit_is("gpu", "Unguarded", |it| {
-            it.says("Unguarded", ["True", "PoliciesMissing"], "sluice-gate")
+            it.has_condition("Unguarded", ["True", "PoliciesMissing"], "sluice-gate")
         })
         .await;
     // The controller has looked at all pods when it started. It looks again within seconds, not after ten minutes.
     for name in ["one", "two"] {
-        world.pod(name).slots("gpu").ungated().create().await;
-        world.running(name).await;
-        world
+        fixture.pod(name).slots("gpu").ungated().create().await;
+        fixture.running(name).await;
+        fixture
             .limit_is("gpu", &format!("{name} is counted"), |it| {
                 it.holders().contains(name)
             })
             .await;
     }
     // The warning follows a grace period for policies that are still being installed.
-    let log = || std::fs::read_to_string(world.controllers()[0].log()).unwrap();
+    let log = || std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
     let warning = "admission policies are not in force";
-    world
+    fixture
         .eventually("the warning", async || log().contains(warning))
         .await;
     let log = log();
@@ -33,5 +33,5 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
     assert_eq!(log.lines().filter(told).count(), 1, "{log}");
     let (before, _) = log.split_once(warning).unwrap();
     assert!(before.contains("waiting for admission policies"), "{log}");
-    world.finish().await;
+    fixture.finish().await;
 }

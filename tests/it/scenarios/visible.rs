@@ -5,18 +5,18 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
-    let world = World::with_limit("told", "gpu", 2).await;
+    let fixture = Fixture::with_limit("told", "gpu", 2).await;
     for name in ["a", "b"] {
-        world.holder(name, "gpu").await;
+        fixture.holder(name, "gpu").await;
     }
-    let c = world.pod("c").slots("gpu").create().await;
-    world.a_second_after(&c).await;
-    let d = world.pod("d").slots("gpu").create().await;
-    let message = world.event("d", "WaitingForSlots").await;
+    let c = fixture.pod("c").slots("gpu").create().await;
+    fixture.a_second_after(&c).await;
+    let d = fixture.pod("d").slots("gpu").create().await;
+    let message = fixture.event("d", "WaitingForSlots").await;
     for part in [
         "gpu",
         "2 of 2 slots are held",
@@ -25,7 +25,7 @@ async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
     ] {
         assert!(message.contains(part), "{part:?} is missing: {message}");
     }
-    let events: Api<Event> = world.api();
+    let events: Api<Event> = fixture.api();
     let of_d = ListParams::default().fields("involvedObject.name=d,reason=WaitingForSlots");
     let told = events.list(&of_d).await.unwrap().items.remove(0);
     // Both times have whole seconds, rounded down by the same clock.
@@ -36,12 +36,12 @@ async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
     let waited = told.duration_since(created).as_secs();
     assert!(waited >= 2, "it was told after {waited} s");
     // A pod gets no event when only its place in the queue changes.
-    world.end("a").await;
-    world.granted("c").await;
+    fixture.end("a").await;
+    fixture.granted("c").await;
     // A pod gets an event when the cause changes.
-    world.edit_limit("gpu", json!({"mode": "Paused"})).await;
-    world.event("d", "LimitPaused").await;
-    assert_eq!(world.events("d", "WaitingForSlots").await.len(), 1);
+    fixture.edit_limit("gpu", json!({"mode": "Paused"})).await;
+    fixture.event("d", "LimitPaused").await;
+    assert_eq!(fixture.events("d", "WaitingForSlots").await.len(), 1);
     // A pod that never waited long gets no event.
     let all = events
         .list(&ListParams::default().fields("involvedObject.name=a"))
@@ -52,121 +52,121 @@ async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
         .iter()
         .filter(|it| it.reporting_component.as_deref() == Some("sluice.dev/controller"));
     assert_eq!(ours.count(), 0, "{all:?}");
-    world.edit_limit("gpu", json!({"mode": "Active"})).await;
-    world.finish().await;
+    fixture.edit_limit("gpu", json!({"mode": "Active"})).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_claim_says_itself_why_it_waits() {
-    let world = World::with_limit("told-claim", "gpu", 1).await;
-    world.claim("a").slots("gpu", 1).create().await;
-    world.claim_granted("a").await;
-    world.claim("b").slots("gpu", 1).create().await;
-    let message = world.event("b", "WaitingForSlots").await;
+    let fixture = Fixture::with_limit("told-claim", "gpu", 1).await;
+    fixture.claim("a").slots("gpu", 1).create().await;
+    fixture.claim_granted("a").await;
+    fixture.claim("b").slots("gpu", 1).create().await;
+    let message = fixture.event("b", "WaitingForSlots").await;
     let says = async |reason: &str, message: &str| {
-        let status = world.claim_now("b").await.status.unwrap_or_default();
+        let status = fixture.claim_now("b").await.status.unwrap_or_default();
         status.reason == reason && status.message == message
     };
-    world
+    fixture
         .eventually("the claim to say the same as the event", async || {
             says("WaitingForSlots", &message).await
         })
         .await;
-    world.edit_limit("gpu", json!({"mode": "Paused"})).await;
-    let message = world.event("b", "LimitPaused").await;
-    world
+    fixture.edit_limit("gpu", json!({"mode": "Paused"})).await;
+    let message = fixture.event("b", "LimitPaused").await;
+    fixture
         .eventually("the claim to say that its limit is paused", async || {
             says("LimitPaused", &message).await
         })
         .await;
-    world.edit_limit("gpu", json!({"mode": "Active"})).await;
-    world.release_claim("a").await;
-    let status = world.claim_granted("b").await.status.unwrap();
+    fixture.edit_limit("gpu", json!({"mode": "Active"})).await;
+    fixture.release_claim("a").await;
+    let status = fixture.claim_granted("b").await.status.unwrap();
     assert_eq!((status.reason.as_str(), status.message.as_str()), ("", ""));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn an_event_names_a_stuck_holder_and_the_description_of_a_claim() {
-    let world = World::with_limit("told-holders", "gpu", 2).await;
-    let claim = world.claim("claim-z6tg").slots("gpu", 1);
+    let fixture = Fixture::with_limit("told-holders", "gpu", 2).await;
+    let claim = fixture.claim("claim-z6tg").slots("gpu", 1);
     claim.with("holder", "nightly export").create().await;
-    world.claim_granted("claim-z6tg").await;
-    world.holder("web", "gpu").await;
-    let mut web = serde_json::to_value(world.running("web").await).unwrap();
+    fixture.claim_granted("claim-z6tg").await;
+    fixture.holder("web", "gpu").await;
+    let mut web = serde_json::to_value(fixture.running("web").await).unwrap();
     let mut container = web["status"]["containerStatuses"][0].take();
     container["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
     let crashed = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
-    let (pods, params) = (world.pods(), PatchParams::default());
+    let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_status("web", &params, &crashed).await.unwrap();
-    world.pod("waiter").slots("gpu").create().await;
-    let message = world.event("waiter", "WaitingForSlots").await;
+    fixture.pod("waiter").slots("gpu").create().await;
+    let message = fixture.event("waiter", "WaitingForSlots").await;
     let holders = r#"held in this namespace by web (stuck: CrashLoopBackOff), "nightly export""#;
     assert!(message.ends_with(holders), "{message}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_pod_of_the_longest_name_is_told_as_well() {
-    let world = World::with_limit("told-long", "gpu", 0).await;
+    let fixture = Fixture::with_limit("told-long", "gpu", 0).await;
     let name = "a".repeat(253);
-    world.pod(&name).slots("gpu").create().await;
-    world.event(&name, "ExceedsLimit").await;
-    world.finish().await;
+    fixture.pod(&name).slots("gpu").create().await;
+    fixture.event(&name, "ExceedsLimit").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn an_unchanged_cause_is_told_once() {
-    let world = World::with_limit("told-once", "gpu", 1).await;
-    world.holder("a", "gpu").await;
-    let b = world.pod("b").slots("gpu").create().await;
-    world.a_second_after(&b).await;
+    let fixture = Fixture::with_limit("told-once", "gpu", 1).await;
+    fixture.holder("a", "gpu").await;
+    let b = fixture.pod("b").slots("gpu").create().await;
+    fixture.a_second_after(&b).await;
     // This timeout is longer than the controller's interval for looking again. The event about it is the clock of this test.
-    world
+    fixture
         .pod("clock")
         .slots("gpu")
         .annotation("sluice.dev/timeout", "15s")
         .create()
         .await;
-    world.event("clock", "SlotTimeout").await;
-    assert_eq!(world.events("b", "WaitingForSlots").await.len(), 1);
-    world.end("a").await;
-    world.granted("b").await;
-    let message = world.event("b", "SlotsGranted").await;
+    fixture.event("clock", "SlotTimeout").await;
+    assert_eq!(fixture.events("b", "WaitingForSlots").await.len(), 1);
+    fixture.end("a").await;
+    fixture.granted("b").await;
+    let message = fixture.event("b", "SlotsGranted").await;
     assert!(message.contains("the pod can be scheduled"), "{message}");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn kubectl_get_shows_the_numbers() {
-    let world = World::new("columns").await;
-    world
+    let fixture = Fixture::new("columns").await;
+    fixture
         .apply(
             "apiVersion: sluice.dev/v1alpha1\nkind: ConcurrencyLimit\nmetadata: {name: gpu}\nspec: {slots: 3}\n---\n\
              apiVersion: sluice.dev/v1alpha1\nkind: Lock\nmetadata: {name: door}\nspec: {}\n",
         )
         .await;
     for index in 0..4 {
-        world
+        fixture
             .pod(&format!("p{index}"))
             .slots("gpu=1")
             .locks("door:shared")
             .create()
             .await;
     }
-    world
+    fixture
         .limit_is("gpu", "full", |it| it.number("inUse") == 3)
         .await;
-    world.pod("alone").locks("door").create().await;
+    fixture.pod("alone").locks("door").create().await;
     // The fourth pod asks for the limit and the lock, and waits for the limit.
     let expected = "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE
         concurrencylimit.sluice.dev/gpu 3 3 1 Active True
         NAME IN-USE WAITING MODE READY AGE
         lock.sluice.dev/door 3 1 Active True";
     let expected: Vec<&str> = expected.split_whitespace().collect();
-    world
+    fixture
         .eventually("the columns of both", async || {
-            let shown = world.kubectl("get climit,lock");
+            let shown = fixture.kubectl("get climit,lock");
             let is_age = |word: &&str| {
                 word.starts_with(|it: char| it.is_ascii_digit()) && word.ends_with('s')
             };
@@ -174,34 +174,34 @@ async fn kubectl_get_shows_the_numbers() {
             words.eq(expected.iter().copied())
         })
         .await;
-    let all = world.kubectl("get sluice -o name");
+    let all = fixture.kubectl("get sluice -o name");
     let names = ["concurrencylimit.sluice.dev/gpu", "lock.sluice.dev/door"];
     assert_eq!(all.split_whitespace().collect::<Vec<_>>(), names);
-    let held = world.limit_now("gpu").await;
+    let held = fixture.limit_now("gpu").await;
     assert_eq!(held.holds("Saturated"), Some("Full"));
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn metrics_say_how_many_wait_and_what_was_written() {
-    let world = World::with_limit("metrics", "gpu", 1).await;
+    let fixture = Fixture::with_limit("metrics", "gpu", 1).await;
     for name in ["a", "b", "c"] {
-        world.pod(name).slots("gpu").create().await;
+        fixture.pod(name).slots("gpu").create().await;
     }
-    world.waiting("gpu", 2).await;
-    world.lock("door").await;
-    world.pod("inside").locks("door").create().await;
-    let ns = world.namespace();
+    fixture.waiting("gpu", 2).await;
+    fixture.lock("door").await;
+    fixture.pod("inside").locks("door").create().await;
+    let ns = fixture.namespace();
     let value = |metric: &str, kind: &str, name: &str| {
         let labels = format!("{{kind=\"{kind}\",namespace=\"{ns}\",name=\"{name}\"}}");
-        world.controllers()[0].metric(&format!("{metric}{labels}"))
+        fixture.controllers()[0].metric(&format!("{metric}{labels}"))
     };
-    world
+    fixture
         .eventually("metrics of the limit", async || {
             value("sluice_waiting", "limit", "gpu") == 2
                 && value("sluice_slots_in_use", "limit", "gpu") == 1
                 && value("sluice_slots_in_use", "lock", "door") == 1
         })
         .await;
-    world.finish().await;
+    fixture.finish().await;
 }

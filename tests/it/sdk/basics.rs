@@ -8,16 +8,16 @@ use kube::api::ListParams;
 use sluice::client::{Client, EventKind, LeaseState};
 
 use super::stage::{builder, client, empty, finish_empty};
-use crate::sdk_shared::Told;
-use crate::support::{PodFacts as _, World};
+use crate::sdk_shared::EventLog;
+use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
 async fn a_client_holds_its_slots_until_it_releases_them() {
-    let world = World::with_limit("sdk-basics", "gpu", 3).await;
-    world.limit("db", 1).await;
-    world.lock("deploy").await;
-    let told = Told::default();
-    let client = builder(&world)
+    let fixture = Fixture::with_limit("sdk-basics", "gpu", 3).await;
+    fixture.limit("db", 1).await;
+    fixture.lock("deploy").await;
+    let told = EventLog::default();
+    let client = builder(&fixture)
         .on_event(told.listener())
         .connect()
         .await
@@ -34,7 +34,7 @@ async fn a_client_holds_its_slots_until_it_releases_them() {
     assert_eq!(slots.check(), Ok(()));
     let tokens = slots.tokens();
     assert_eq!(tokens.len(), 3, "{tokens:?}");
-    let gpu = world.limit_now("gpu").await;
+    let gpu = fixture.limit_now("gpu").await;
     assert_eq!(slots.token("gpu"), Some(gpu.number("lastToken")));
     assert_eq!(gpu.number("inUse"), 2);
     let name = slots.claim().unwrap();
@@ -42,14 +42,14 @@ async fn a_client_holds_its_slots_until_it_releases_them() {
         gpu.holders().into_iter().collect::<Vec<_>>(),
         std::slice::from_ref(&name)
     );
-    let claim = world.all_claims().await.remove(0);
+    let claim = fixture.all_claims().await.remove(0);
     assert_eq!(claim.spec.holder, "the night build");
     assert_eq!(claim.metadata.uid, slots.uid());
     slots.release().await.unwrap();
-    empty(&world, "gpu").await;
-    empty(&world, "db").await;
-    world.claim_gone(&name).await;
-    world
+    empty(&fixture, "gpu").await;
+    empty(&fixture, "db").await;
+    fixture.claim_gone(&name).await;
+    fixture
         .eventually("two events", async || told.all().len() == 2)
         .await;
     let events = told.all();
@@ -62,34 +62,34 @@ async fn a_client_holds_its_slots_until_it_releases_them() {
         }
         ref other => panic!("{other:?}"),
     }
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn processes_and_pods_wait_in_one_queue() {
-    let world = World::with_limit("sdk-queue", "gpu", 1).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-queue", "gpu", 1).await;
+    let client = client(&fixture).await;
     let first = client.concurrency("gpu").acquire().await.unwrap();
-    world.pod("second").slots("gpu").create().await;
-    world.waiting("gpu", 1).await;
-    let pod = world.get("second").await;
-    world.a_second_after(&pod).await;
+    fixture.pod("second").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    let pod = fixture.get("second").await;
+    fixture.a_second_after(&pod).await;
     let third = tokio::spawn(client.concurrency("gpu").acquire());
-    world.waiting("gpu", 2).await;
+    fixture.waiting("gpu", 2).await;
     first.release().await.unwrap();
-    world.granted("second").await;
+    fixture.granted("second").await;
     assert!(!third.is_finished());
-    world.end("second").await;
+    fixture.end("second").await;
     let third = third.await.unwrap().unwrap();
-    assert!(world.get("second").await.is_terminal());
+    assert!(fixture.get("second").await.is_terminal());
     third.release().await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn a_request_for_nothing_sends_nothing() {
-    let world = World::new("sdk-nothing").await;
-    let client = client(&world).await;
+    let fixture = Fixture::new("sdk-nothing").await;
+    let client = client(&fixture).await;
     let none: [&str; 0] = [];
     let slots = client.concurrency(none).occupy(3).acquire().await.unwrap();
     assert_eq!(slots.check(), Ok(()));
@@ -99,15 +99,15 @@ async fn a_request_for_nothing_sends_nothing() {
         Ok(7)
     );
     slots.release().await.unwrap();
-    assert!(world.all_claims().await.is_empty());
-    world.finish().await;
+    assert!(fixture.all_claims().await.is_empty());
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_limit_named_twice_counts_once_and_occupy_applies_to_each() {
-    let world = World::with_limit("sdk-occupy", "a", 2).await;
-    world.limit("b", 2).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-occupy", "a", 2).await;
+    fixture.limit("b", 2).await;
+    let client = client(&fixture).await;
     let slots = client
         .concurrency(vec!["a", "b", "a"])
         .occupy(2)
@@ -115,22 +115,22 @@ async fn a_limit_named_twice_counts_once_and_occupy_applies_to_each() {
         .await
         .unwrap();
     for limit in ["a", "b"] {
-        assert_eq!(world.limit_now(limit).await.number("inUse"), 2);
+        assert_eq!(fixture.limit_now(limit).await.number("inUse"), 2);
     }
     drop(slots);
-    finish_empty(world, "a").await;
+    finish_empty(fixture, "a").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_of_a_given_client_go_on_after_the_sdk_has_ended() {
-    let world = World::with_limit("sdk-given", "gpu", 8).await;
-    let kube = world.client();
+    let fixture = Fixture::with_limit("sdk-given", "gpu", 8).await;
+    let kube = fixture.client();
     for _ in 0..10 {
         let builder = Client::builder().kube(kube.clone()).own_claims();
-        let client = builder.namespace(world.namespace()).build().unwrap();
+        let client = builder.namespace(fixture.namespace()).build().unwrap();
         let all = (0..8).map(|_| client.concurrency("gpu").acquire());
         let all = futures::future::try_join_all(all).await.unwrap();
-        let pods: Api<Pod> = Api::namespaced(kube.clone(), world.namespace());
+        let pods: Api<Pod> = Api::namespaced(kube.clone(), fixture.namespace());
         let params = ListParams::default();
         let looks = (0..50).map(|_| pods.list(&params));
         let ends = async {
@@ -141,5 +141,5 @@ async fn requests_of_a_given_client_go_on_after_the_sdk_has_ended() {
         looked.unwrap();
         pods.list(&params).await.unwrap();
     }
-    world.finish().await;
+    fixture.finish().await;
 }

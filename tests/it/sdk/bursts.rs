@@ -8,12 +8,12 @@ use sluice::client::{AcquireError, Wait as _};
 use tokio::task::JoinSet;
 
 use super::stage::{client, finish_empty};
-use crate::support::{World, phase_of};
+use crate::support::{Fixture, phase_of};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn threads_with_mixed_weights_all_get_their_slots() {
-    let world = World::with_limit("bursts-weights", "pool", 4).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("bursts-weights", "pool", 4).await;
+    let client = client(&fixture).await;
     let mut threads = JoinSet::new();
     for weights in [[1, 1], [3, 3], [1, 2], [4, 4], [2, 1], [1, 1]] {
         let client = client.clone();
@@ -30,21 +30,21 @@ async fn threads_with_mixed_weights_all_get_their_slots() {
     }
     threads.join_all().await;
     drop(client);
-    finish_empty(world, "pool").await;
+    finish_empty(fixture, "pool").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_waiting_tasks_have_few_claims_and_leave_other_locks_alone() {
-    let world = World::with_limit("bursts-waiters", "pool", 1).await;
-    world.lock("other").await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("bursts-waiters", "pool", 1).await;
+    fixture.lock("other").await;
+    let client = client(&fixture).await;
     let held = client.concurrency("pool").acquire().await.unwrap();
     // Distinct holders prevent pooling, so each task wants a claim.
     let request = |task| client.concurrency("pool").holder(format!("task {task}"));
     let mut tasks: JoinSet<_> = (0..10_000).map(|task| request(task).acquire()).collect();
-    world.waiting("pool", 16).await;
+    fixture.waiting("pool", 16).await;
     let lock = client.request().lock("other").acquire().await.unwrap();
-    let claims = world.all_claims().await;
+    let claims = fixture.all_claims().await;
     let pending = claims
         .iter()
         .filter(|it| phase_of(it) == ClaimPhase::Pending);
@@ -53,13 +53,13 @@ async fn ten_thousand_waiting_tasks_have_few_claims_and_leave_other_locks_alone(
     lock.release().await.unwrap();
     held.release().await.unwrap();
     drop(client);
-    finish_empty(world, "pool").await;
+    finish_empty(fixture, "pool").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_timeout_shorter_than_a_round_trip_works_like_trying_once() {
-    let world = World::with_limit("bursts-short", "pool", 1).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("bursts-short", "pool", 1).await;
+    let client = client(&fixture).await;
     // The connection is open, and the controller has counted the new limit.
     let first = client.concurrency("pool").own_claim().acquire().await;
     first.unwrap().release().await.unwrap();
@@ -76,5 +76,5 @@ async fn a_timeout_shorter_than_a_round_trip_works_like_trying_once() {
         "{missing:?}"
     );
     held.release().await.unwrap();
-    finish_empty(world, "pool").await;
+    finish_empty(fixture, "pool").await;
 }

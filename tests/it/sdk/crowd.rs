@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::holder_log::HolderLog;
 use super::stage::{client, empty};
 use crate::sdk_shared::Overlap;
-use crate::support::World;
+use crate::support::Fixture;
 
 /// How many tasks acquire slots, unless [`CROWD`] is set.
 const TASKS: usize = 50;
@@ -19,11 +19,11 @@ const SLOTS: u32 = 5;
 #[tokio::test]
 async fn fifty_tasks_of_ten_acquisitions_share_five_slots() {
     let count: usize = std::env::var(CROWD).map_or(TASKS, |text| text.parse().unwrap());
-    let world = World::new("sdk-crowd").await;
-    world.limit("gpu", i32::try_from(SLOTS).unwrap()).await;
+    let fixture = Fixture::new("sdk-crowd").await;
+    fixture.limit("gpu", i32::try_from(SLOTS).unwrap()).await;
     let mut clients = Vec::new();
     for _ in 0..count.div_ceil(TASKS_OF_A_CLIENT) {
-        clients.push(client(&world).await);
+        clients.push(client(&fixture).await);
     }
     let beliefs = HolderLog::default();
     let overlap = Arc::<Overlap>::default();
@@ -48,6 +48,6 @@ async fn fifty_tasks_of_ten_acquisitions_share_five_slots() {
     }
     overlap.judge(i64::from(SLOTS), count * ROUNDS);
     assert!(beliefs.check(SLOTS) >= 1);
-    empty(&world, "gpu").await;
-    world.finish_with(&beliefs.for_history()).await;
+    empty(&fixture, "gpu").await;
+    fixture.finish_with(&beliefs.for_history()).await;
 }

@@ -8,14 +8,14 @@ use futures::FutureExt as _;
 
 use super::faulty::{Call, Faulty};
 use super::stage::{client, empty, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn dropped_at_every_step_of_the_protocol() {
-    let world = World::with_limit("sdk-steps", "gpu", 1).await;
+    let fixture = Fixture::with_limit("sdk-steps", "gpu", 1).await;
     let mut completed = false;
     for number in 0..40 {
-        let faulty = Faulty::new(&world);
+        let faulty = Faulty::new(&fixture);
         let client = faulty.builder().connect().await.unwrap();
         let acquisition = client.concurrency("gpu").acquire();
         tokio::select! {
@@ -26,19 +26,19 @@ async fn dropped_at_every_step_of_the_protocol() {
                 drop(slots.unwrap());
             }
         }
-        empty(&world, "gpu").await;
+        empty(&fixture, "gpu").await;
         if completed {
             break;
         }
     }
     assert!(completed, "no acquisition came to its end");
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn dropped_after_every_number_of_polls() {
-    let world = World::with_limit("sdk-polls", "gpu", 1).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-polls", "gpu", 1).await;
+    let client = client(&fixture).await;
     let mut completed = false;
     for polls in 0..200 {
         let mut acquisition = client.concurrency("gpu").acquire();
@@ -57,26 +57,26 @@ async fn dropped_after_every_number_of_polls() {
         drop(acquisition);
     }
     assert!(completed, "no acquisition came to its end");
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn a_create_whose_answer_is_lost_makes_one_claim() {
-    let world = World::with_limit("sdk-lost-answer", "gpu", 2).await;
-    let faulty = Faulty::new(&world);
+    let fixture = Fixture::with_limit("sdk-lost-answer", "gpu", 2).await;
+    let faulty = Faulty::new(&fixture);
     faulty.creates_lost.store(1, Ordering::Relaxed);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
-    assert_eq!(world.all_claims().await.len(), 1);
-    assert_eq!(world.limit_now("gpu").await.number("inUse"), 1);
+    assert_eq!(fixture.all_claims().await.len(), 1);
+    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 1);
     slots.release().await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn a_create_that_arrives_after_its_caller_has_gone_is_released() {
-    let world = World::with_limit("sdk-late", "gpu", 1).await;
-    let faulty = Faulty::new(&world);
+    let fixture = Fixture::with_limit("sdk-late", "gpu", 1).await;
+    let faulty = Faulty::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     // The first acquisition also asks for the user's name, so the next create is sent immediately.
     let first = client.concurrency("gpu").own_claim().acquire().await;
@@ -87,35 +87,35 @@ async fn a_create_that_arrives_after_its_caller_has_gone_is_released() {
         .own_claim()
         .timeout(Duration::from_millis(300));
     assert!(request.acquire().await.is_err());
-    world
+    fixture
         .eventually("the late claim", async || {
             faulty.late_arrived.load(Ordering::Relaxed)
         })
         .await;
     // A slot is free, so the late claim would be granted and stay if the SDK did not release it. If the claim times out
     // before its release, it has ended too, and can be read for a while.
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn a_release_is_sent_until_it_arrives() {
-    let world = World::with_limit("sdk-release", "gpu", 1).await;
-    let faulty = Faulty::new(&world);
+    let fixture = Fixture::with_limit("sdk-release", "gpu", 1).await;
+    let faulty = Faulty::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     faulty.cut(Call::Release);
     let releasing = slots.release();
     // The future was polled once and dropped. The SDK sends the release all the same.
     assert!(releasing.now_or_never().is_none());
-    assert_eq!(world.limit_now("gpu").await.number("inUse"), 1);
+    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 1);
     faulty.heal();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn a_release_that_fails_does_not_hold_up_others() {
-    let world = World::with_limit("sdk-strand", "gpu", 3).await;
-    let faulty = Faulty::new(&world);
+    let fixture = Fixture::with_limit("sdk-strand", "gpu", 3).await;
+    let faulty = Faulty::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     let stuck = client.concurrency("gpu").acquire().await.unwrap();
     let (stuck_name, stuck_uid) = (stuck.claim().unwrap(), stuck.uid().unwrap());
@@ -130,15 +130,15 @@ async fn a_release_that_fails_does_not_hold_up_others() {
             drop(guards);
         })
         .await;
-    world
+    fixture
         .eventually("the others are free", async || {
-            world.limit_now("gpu").await.holders() == [stuck_name.clone()].into()
+            fixture.limit_now("gpu").await.holders() == [stuck_name.clone()].into()
         })
         .await;
     faulty.heal();
-    empty(&world, "gpu").await;
-    assert!(!world.all_claims().await.iter().any(|claim| {
+    empty(&fixture, "gpu").await;
+    assert!(!fixture.all_claims().await.iter().any(|claim| {
         claim.metadata.uid.as_deref() == Some(&*stuck_uid) && !claim.spec.release
     }));
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -17,7 +17,7 @@ use sluice::client::{Client, ClientBuilder, Cluster};
 use tokio::sync::watch;
 
 use super::stage::LEASE;
-use crate::support::World;
+use crate::support::Fixture;
 
 /// What a call is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,10 +54,10 @@ pub(super) struct Faulty {
 }
 
 impl Faulty {
-    pub(super) fn new(world: &World) -> Arc<Self> {
-        let namespace = Some(world.namespace().to_owned());
+    pub(super) fn new(fixture: &Fixture) -> Arc<Self> {
+        let namespace = Some(fixture.namespace().to_owned());
         Arc::new(Self {
-            inner: Cluster::connect(world.plane().config(), namespace).unwrap(),
+            inner: Cluster::connect(fixture.plane().config(), namespace).unwrap(),
             blind: Arc::default(),
             late_arrived: Arc::default(),
             cut: Mutex::default(),

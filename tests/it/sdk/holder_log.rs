@@ -82,10 +82,10 @@ impl HolderLog {
         most
     }
 
-    /// The beliefs in the form that `World::finish_with` takes. A belief that has not ended ends now.
-    pub(super) fn for_history(&self) -> Vec<judge::Belief> {
+    /// The beliefs in the form that `Fixture::finish_with` takes. A belief that has not ended ends now.
+    pub(super) fn for_history(&self) -> Vec<judge::HolderInterval> {
         let all = self.0.lock().unwrap();
-        let belief = |it: &HoldInterval| judge::Belief {
+        let belief = |it: &HoldInterval| judge::HolderInterval {
             claim: it.claim.clone(),
             from_micros: it.from_micros,
             until_micros: it.until.map_or_else(micros, |(_, until)| until),

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::stage::{builder, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 /// Logins that are prepared: the test takes less than a minute, and needs a new login about every six seconds.
 const LOGINS: usize = 20;
@@ -17,11 +17,11 @@ sed "s/UNTIL/$(date -u -d '+9 seconds' +%Y-%m-%dT%H:%M:%SZ)/" "$1/$n.json"
 
 #[tokio::test]
 async fn a_claim_follows_its_holder_to_the_next_login() {
-    let world = World::with_limit("sdk-login", "gpu", 1).await;
+    let fixture = Fixture::with_limit("sdk-login", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
     for login in 1..=LOGINS {
         let user = format!("dev/session-{login}");
-        let made = world.plane().client_certificate(&user, "system:masters");
+        let made = fixture.plane().client_certificate(&user, "system:masters");
         let (certificate, key) = made.unwrap();
         let status = json!({"clientCertificateData": certificate, "clientKeyData": key, "expirationTimestamp": "UNTIL"});
         let answer = json!({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": status});
@@ -31,20 +31,20 @@ async fn a_claim_follows_its_holder_to_the_next_login() {
         )
         .unwrap();
     }
-    let mut config = world.plane().config();
+    let mut config = fixture.plane().config();
     config.auth_info = serde_json::from_value(json!({"exec": {
         "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": "Never",
         "command": "sh", "args": ["-c", PLUGIN, "plugin", folder.path()],
     }}))
     .unwrap();
-    let client = builder(&world).config(config).connect().await.unwrap();
+    let client = builder(&fixture).config(config).connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     // This takes longer than a lease. Each renewal uses the login that the holder has at that time.
     for login in 1..=4 {
         let user = format!("dev/session-{login}");
-        world
+        fixture
             .eventually(&format!("claim of {user}"), async || {
-                world
+                fixture
                     .all_claims()
                     .await
                     .iter()
@@ -58,5 +58,5 @@ async fn a_claim_follows_its_holder_to_the_next_login() {
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     slots.release().await.unwrap();
     drop(client);
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }

@@ -7,12 +7,12 @@ use sluice::client::{AcquireError, Loss};
 
 use super::holder_log::HolderLog;
 use super::stage::{LEASE, client, empty, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn another_process_takes_over_an_id_when_the_former_lease_has_expired() {
-    let world = World::with_limit("sdk-adopt", "gpu", 1).await;
-    let (here, there) = (client(&world).await, client(&world).await);
+    let fixture = Fixture::with_limit("sdk-adopt", "gpu", 1).await;
+    let (here, there) = (client(&fixture).await, client(&fixture).await);
     let beliefs = HolderLog::default();
     let first = here.concurrency("gpu").id("job").acquire().await.unwrap();
     let belief = beliefs.begin(&first.uid().unwrap(), 1);
@@ -26,29 +26,29 @@ async fn another_process_takes_over_an_id_when_the_former_lease_has_expired() {
     assert_eq!(second.uid(), first.uid());
     beliefs.end(believed);
     second.release().await.unwrap();
-    empty(&world, "gpu").await;
-    world.finish_with(&beliefs.for_history()).await;
+    empty(&fixture, "gpu").await;
+    fixture.finish_with(&beliefs.for_history()).await;
 }
 
 #[tokio::test]
 async fn a_claim_that_has_ended_makes_room() {
-    let world = World::with_limit("sdk-room", "gpu", 1).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-room", "gpu", 1).await;
+    let client = client(&fixture).await;
     let request = || client.concurrency("gpu").occupy(2).id("job").acquire();
     assert!(matches!(request().await, Err(AcquireError::Denied { .. })));
     assert_eq!(
-        world.all_claims().await.len(),
+        fixture.all_claims().await.len(),
         1,
         "the denied one is still there"
     );
-    world.edit_limit("gpu", json!({"slots": 2})).await;
+    fixture.edit_limit("gpu", json!({"slots": 2})).await;
     let first = request().await.unwrap();
     let uid = first.uid();
     first.release().await.unwrap();
     let second = request().await.unwrap();
     assert_ne!(second.uid(), uid);
     second.release().await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
@@ -56,10 +56,10 @@ async fn a_claim_records_the_host_of_its_current_process() {
     use kube::api::{Patch, PatchParams};
     use sluice::api::{SlotClaim, names};
 
-    let world = World::with_limit("sdk-host", "gpu", 1).await;
-    let (one, other) = (client(&world).await, client(&world).await);
+    let fixture = Fixture::with_limit("sdk-host", "gpu", 1).await;
+    let (one, other) = (client(&fixture).await, client(&fixture).await);
     let slots = one.concurrency("gpu").id("job").acquire().await.unwrap();
-    let claims = world.api::<SlotClaim>();
+    let claims = fixture.api::<SlotClaim>();
     let annotations = async || {
         claims
             .get("job")
@@ -83,5 +83,5 @@ async fn a_claim_records_the_host_of_its_current_process() {
     let resumed = other.resume(slots.detach().unwrap()).await.unwrap();
     assert_eq!(annotations().await, recorded);
     resumed.release().await.unwrap();
-    world.finish().await;
+    fixture.finish().await;
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 use sluice::client::Client;
 
 use super::stage::{LEASE, client, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 /// The environment variable with the namespace for the program.
 const NAMESPACE: &str = "SLUICE_TEST_NAMESPACE";
@@ -47,11 +47,11 @@ impl Drop for Running {
 }
 
 /// Starts an ignored test as a program of its own.
-pub(super) fn start(world: &World, program: &str) -> Running {
+pub(super) fn start(fixture: &Fixture, program: &str) -> Running {
     let program = Command::new(std::env::current_exe().unwrap())
         .args([program, "--exact", "--ignored", "--nocapture"])
-        .env("KUBECONFIG", world.plane().kubeconfig())
-        .env(NAMESPACE, world.namespace())
+        .env("KUBECONFIG", fixture.plane().kubeconfig())
+        .env(NAMESPACE, fixture.namespace())
         .stdout(Stdio::piped())
         .spawn();
     Running(program.unwrap())
@@ -71,12 +71,12 @@ pub(super) async fn said(mut program: Running) -> (Running, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_killed_program_held_passes_on_when_its_lease_is_over() {
-    let world = World::with_limit("sdk-killed", "gpu", 1).await;
-    let (program, claim) = said(start(&world, "sdk::killed::program")).await;
-    assert_eq!(world.limit_now("gpu").await.holders(), [claim].into());
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-killed", "gpu", 1).await;
+    let (program, claim) = said(start(&fixture, "sdk::killed::program")).await;
+    assert_eq!(fixture.limit_now("gpu").await.holders(), [claim].into());
+    let client = client(&fixture).await;
     let next = tokio::spawn(client.concurrency("gpu").acquire());
-    world.waiting("gpu", 1).await;
+    fixture.waiting("gpu", 1).await;
     drop(program);
     let killed = Instant::now();
     let next = next.await.unwrap().unwrap();
@@ -87,5 +87,5 @@ async fn what_a_killed_program_held_passes_on_when_its_lease_is_over() {
         killed.elapsed()
     );
     next.release().await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }

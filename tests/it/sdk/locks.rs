@@ -7,12 +7,12 @@ use sluice::api::{Lock, LockSpec};
 use sluice::client::{Client, Denial, LockError, LockManager as _, OnDemandLock};
 
 use super::stage::client;
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn a_lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
-    let world = World::new("sdk-on-demand").await;
-    let client = client(&world).await;
+    let fixture = Fixture::new("sdk-on-demand").await;
+    let client = client(&fixture).await;
     let lock = OnDemandLock::new("feature/ABC_12").template(LockSpec {
         idle_seconds: Some(3),
         ..LockSpec::default()
@@ -21,17 +21,19 @@ async fn a_lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
     let request = client.request().lock_on_demand(lock).own_claim();
     // The controller cannot tell a detached claim from one whose process was killed.
     request.clone().acquire().await.unwrap().detach().unwrap();
-    let locks = world.api::<Lock>();
+    let locks = fixture.api::<Lock>();
     let is_deleted = async || locks.get_opt(&name).await.unwrap().is_none();
     assert!(!is_deleted().await);
-    world.within(60, "the lock to be deleted", is_deleted).await;
+    fixture
+        .within(60, "the lock to be deleted", is_deleted)
+        .await;
     request.acquire().await.unwrap().release().await.unwrap();
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_claimer_that_cannot_create_a_lock_is_told_the_missing_permission() {
-    let world = World::new("sdk-no-create").await;
+    let fixture = Fixture::new("sdk-no-create").await;
     let metadata = json!({"name": "claimer"});
     let role = json!({"metadata": metadata, "rules": [
         {"apiGroups": ["sluice.dev"], "resources": ["slotclaims"], "verbs": ["*"]},
@@ -43,19 +45,19 @@ async fn a_claimer_that_cannot_create_a_lock_is_told_the_missing_permission() {
     });
     let (role, binding) = (from_value(role).unwrap(), from_value(binding).unwrap());
     let options = PostParams::default();
-    world.api::<Role>().create(&options, &role).await.unwrap();
-    let bindings = world.api::<RoleBinding>();
+    fixture.api::<Role>().create(&options, &role).await.unwrap();
+    let bindings = fixture.api::<RoleBinding>();
     bindings.create(&options, &binding).await.unwrap();
-    world.space(0).lock("main").await;
-    let claimer = Client::builder().kube(world.plane().client_as("claimer", &[]).unwrap());
+    fixture.nth_namespace(0).lock("main").await;
+    let claimer = Client::builder().kube(fixture.plane().client_as("claimer", &[]).unwrap());
     let claimer = claimer
-        .namespace(world.namespace())
+        .namespace(fixture.namespace())
         .connect()
         .await
         .unwrap();
     let acquire = async |branch: &str| claimer.request().lock_on_demand(branch).acquire().await;
     let is_usable = async || acquire("main").await.is_ok();
-    world
+    fixture
         .eventually("an existing lock to be acquired", is_usable)
         .await;
     let error = acquire("other").await.unwrap_err();
@@ -68,20 +70,20 @@ async fn a_claimer_that_cannot_create_a_lock_is_told_the_missing_permission() {
         message.contains("permission to create locks.sluice.dev"),
         "{message}"
     );
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_release_that_no_controller_processes_is_an_error() {
-    let world = World::new("sdk-still-held").await;
-    world.space(0).lock("report").await;
-    let locks = client(&world).await.lock_manager();
+    let fixture = Fixture::new("sdk-still-held").await;
+    fixture.nth_namespace(0).lock("report").await;
+    let locks = client(&fixture).await.lock_manager();
     assert_eq!(locks.acquire("report", "a", None, None).await, Ok(true));
-    world.kill_controllers();
+    fixture.kill_controllers();
     let error = locks.release("report", "a").await.unwrap_err();
     assert!(matches!(error, LockError::StillHeld { .. }), "{error}");
-    world.start_controller();
+    fixture.start_controller();
     let is_free = async || locks.is_locked("report").await == Ok(false);
-    world.eventually("the lock to be freed", is_free).await;
-    world.finish().await;
+    fixture.eventually("the lock to be freed", is_free).await;
+    fixture.finish().await;
 }

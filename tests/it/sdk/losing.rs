@@ -9,7 +9,7 @@ use sluice::client::{Clock, Cluster, LeaseState, Loss, Stamp, SystemClock};
 
 use super::faulty::{Call, Faulty};
 use super::stage::{LEASE, builder, client, empty, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 /// The system's clock, but its wall clock can be moved forward.
 #[derive(Debug, Default)]
@@ -28,10 +28,10 @@ impl Clock for Jumping {
 
 #[tokio::test]
 async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
-    let world = World::with_limit("sdk-expired", "gpu", 1).await;
-    let faulty = Faulty::new(&world);
+    let fixture = Fixture::with_limit("sdk-expired", "gpu", 1).await;
+    let faulty = Faulty::new(&fixture);
     let cut_off = faulty.builder().connect().await.unwrap();
-    let other = client(&world).await;
+    let other = client(&fixture).await;
     let slots = cut_off.concurrency("gpu").acquire().await.unwrap();
     let begun = Instant::now();
     for call in [Call::Renew, Call::Get, Call::Release] {
@@ -41,7 +41,7 @@ async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
         let slots = other.concurrency("gpu").acquire().await.unwrap();
         (Instant::now(), slots)
     });
-    world.waiting("gpu", 1).await;
+    fixture.waiting("gpu", 1).await;
     assert_eq!(slots.lost().await, Loss::Expired);
     let lost_at = Instant::now();
     assert_eq!(slots.state(), LeaseState::Lost);
@@ -54,14 +54,14 @@ async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
     assert!(slots.release().await.is_err());
     assert_eq!(next.check(), Ok(()));
     next.release().await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn a_machine_that_slept_for_too_long_has_lost_its_slots() {
-    let world = World::with_limit("sdk-slept", "gpu", 1).await;
+    let fixture = Fixture::with_limit("sdk-slept", "gpu", 1).await;
     let clock = Arc::new(Jumping::default());
-    let client = builder(&world)
+    let client = builder(&fixture)
         .clock(clock.clone())
         .connect()
         .await
@@ -74,21 +74,21 @@ async fn a_machine_that_slept_for_too_long_has_lost_its_slots() {
     clock.seconds.store(0, Ordering::Relaxed);
     assert_eq!(slots.check(), Err(Loss::Expired), "lost is for good");
     drop(slots);
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 /// A machine that is copied while a program holds slots has the program twice, with one session.
 #[tokio::test]
 async fn a_renewal_by_a_copy_takes_the_slots_away_although_no_watch_shows_it() {
-    let world = World::with_limit("sdk-copied", "gpu", 1).await;
-    let faulty = Faulty::new(&world);
+    let fixture = Fixture::with_limit("sdk-copied", "gpu", 1).await;
+    let faulty = Faulty::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     faulty.blind();
     let begun = Instant::now();
-    let namespace = Some(world.namespace().to_owned());
-    let copy = Cluster::connect(world.plane().config(), namespace).unwrap();
-    let claim = world.all_claims().await.remove(0);
+    let namespace = Some(fixture.namespace().to_owned());
+    let copy = Cluster::connect(fixture.plane().config(), namespace).unwrap();
+    let claim = fixture.all_claims().await.remove(0);
     let (name, last) = (claim.metadata.name.unwrap(), claim.spec.renew.seq);
     let at = ClaimAt {
         name: name.clone(),
@@ -102,7 +102,7 @@ async fn a_renewal_by_a_copy_takes_the_slots_away_although_no_watch_shows_it() {
     assert!(copy.release_after(&at, last).await.is_err());
     assert!(!copy.get(&name).await.unwrap().unwrap().spec.release);
     copy.release_after(&at, last + 1).await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[test]
@@ -112,13 +112,13 @@ fn a_blocked_runtime_loses_nothing() {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let world = World::with_limit("sdk-blocked", "gpu", 1).await;
-        let client = client(&world).await;
+        let fixture = Fixture::with_limit("sdk-blocked", "gpu", 1).await;
+        let client = client(&fixture).await;
         let slots = client.concurrency("gpu").acquire().await.unwrap();
         // This sleep blocks the runtime for longer than the lease. That is what is tested; it is no wait for a condition.
         std::thread::sleep(LEASE + Duration::from_secs(3));
         assert_eq!(slots.check(), Ok(()));
         slots.release().await.unwrap();
-        empty(&world, "gpu").await;
+        empty(&fixture, "gpu").await;
     });
 }

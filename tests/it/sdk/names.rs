@@ -6,19 +6,19 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::stage::{builder, client, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
-async fn staging(prefix: &str) -> World {
-    let world = World::new(prefix).await;
+async fn staging(prefix: &str) -> Fixture {
+    let fixture = Fixture::new(prefix).await;
     let spec = json!({"slots": 3, "slotNames": ["amber", "birch", "cedar"]});
-    world.granting("staging", spec).await;
-    world
+    fixture.granting("staging", spec).await;
+    fixture
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
-    let world = staging("names-reuse").await;
-    let client = client(&world).await;
+    let fixture = staging("names-reuse").await;
+    let client = client(&fixture).await;
     let (mut claims, mut pairs) = (BTreeSet::new(), BTreeSet::new());
     for _ in 0..200 {
         let slots = client.concurrency("staging").acquire().await.unwrap();
@@ -34,14 +34,14 @@ async fn a_loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
     let names: BTreeSet<String> = all.iter().map(|it| it.name("staging").unwrap()).collect();
     assert_eq!(Vec::from_iter(names), ["amber", "birch", "cedar"]);
     drop((all, client));
-    finish_empty(world, "staging").await;
+    finish_empty(fixture, "staging").await;
 }
 
 #[tokio::test]
 async fn a_restarted_container_gets_the_same_name() {
-    let world = staging("names-restart").await;
-    let pod = world.pod_of_program("w").await;
-    let connect = || builder(&world).pod(pod.clone()).own_claims().connect();
+    let fixture = staging("names-restart").await;
+    let pod = fixture.client_pod("w").await;
+    let connect = || builder(&fixture).pod(pod.clone()).own_claims().connect();
     let previous = connect().await.unwrap();
     let slots = previous.concurrency("staging").acquire().await.unwrap();
     let (uid, name) = (slots.uid(), slots.name("staging").unwrap());
@@ -52,5 +52,5 @@ async fn a_restarted_container_gets_the_same_name() {
     let slots = restarted.concurrency("staging").acquire().await.unwrap();
     assert_eq!((slots.uid(), slots.name("staging").unwrap()), (uid, name));
     slots.release().await.unwrap();
-    finish_empty(world, "staging").await;
+    finish_empty(fixture, "staging").await;
 }

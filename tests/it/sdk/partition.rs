@@ -9,13 +9,13 @@ use sluice::client::{Client, Loss, Pod};
 
 use super::holder_log::HolderLog;
 use super::stage::{LEASE, builder, client, empty};
-use crate::support::{PodFacts as _, Proxy, Wire, World};
+use crate::support::{Fixture, Link, PodFacts as _, Proxy};
 
 /// A client that reaches the API server only through this proxy.
-async fn client_through(world: &World, proxy: &Proxy, pod: Option<Pod>) -> Client {
-    let mut config = world.plane().config();
+async fn client_through(fixture: &Fixture, proxy: &Proxy, pod: Option<Pod>) -> Client {
+    let mut config = fixture.plane().config();
     config.cluster_url = proxy.url().parse().unwrap();
-    let mut builder = builder(world).config(config);
+    let mut builder = builder(fixture).config(config);
     if let Some(pod) = pod {
         builder = builder.pod(pod);
     }
@@ -23,20 +23,20 @@ async fn client_through(world: &World, proxy: &Proxy, pod: Option<Pod>) -> Clien
 }
 
 /// Cuts a holder off in this way while another process waits.
-async fn cut_off(name: &str, wire: Wire) {
-    let world = World::new(name).await;
-    world.limit("gpu", 1).await;
-    let proxy = Proxy::to_server(&world);
+async fn cut_off(name: &str, wire: Link) {
+    let fixture = Fixture::new(name).await;
+    fixture.limit("gpu", 1).await;
+    let proxy = Proxy::to_server(&fixture);
     let (far, near) = (
-        client_through(&world, &proxy, None).await,
-        client(&world).await,
+        client_through(&fixture, &proxy, None).await,
+        client(&fixture).await,
     );
     let beliefs = HolderLog::default();
     let slots = far.concurrency("gpu").acquire().await.unwrap();
     let first = beliefs.begin(&slots.uid().unwrap(), 1);
     let losing = beliefs.end_with(first, slots.lost());
     let next = tokio::spawn(near.concurrency("gpu").acquire());
-    world.waiting("gpu", 1).await;
+    fixture.waiting("gpu", 1).await;
     let begun = Instant::now();
     proxy.set(wire);
     let next = next.await.unwrap().unwrap();
@@ -49,10 +49,10 @@ async fn cut_off(name: &str, wire: Wire) {
     assert_eq!(losing.await.unwrap(), Loss::Expired);
     assert_eq!(beliefs.check(1), 1);
     // Late calls of the former holder do not affect the next one. Its new request waits in the queue like any other.
-    proxy.set(Wire::Whole);
+    proxy.set(Link::Healthy);
     assert!(slots.release().await.is_err());
     let again = tokio::spawn(far.concurrency("gpu").acquire());
-    world.waiting("gpu", 1).await;
+    fixture.waiting("gpu", 1).await;
     assert_eq!(next.check(), Ok(()));
     beliefs.end(second);
     next.release().await.unwrap();
@@ -60,45 +60,45 @@ async fn cut_off(name: &str, wire: Wire) {
     let third = beliefs.begin(&again.uid().unwrap(), 1);
     beliefs.end(third);
     again.release().await.unwrap();
-    empty(&world, "gpu").await;
-    world.finish_with(&beliefs.for_history()).await;
+    empty(&fixture, "gpu").await;
+    fixture.finish_with(&beliefs.for_history()).await;
 }
 
 #[tokio::test]
 async fn a_holder_whose_connections_are_reset_stops_before_the_next_one_holds() {
-    cut_off("sdk-cut", Wire::Cut).await;
+    cut_off("sdk-cut", Link::Reset).await;
 }
 
 #[tokio::test]
 async fn a_holder_that_hears_nothing_stops_before_the_next_one_holds() {
-    cut_off("sdk-silent", Wire::Silent).await;
+    cut_off("sdk-silent", Link::Stalled).await;
 }
 
 /// The claim of a living pod is not taken away. After a silence of a whole lease, its program only stops believing that it
 /// holds.
 #[tokio::test]
 async fn a_program_of_a_pod_finds_its_claim_again_after_a_silence() {
-    let world = World::with_limit("sdk-silent-pod", "gpu", 1).await;
-    let pod = world.pod_of_program("w").await;
-    let proxy = Proxy::to_server(&world);
-    let far = client_through(&world, &proxy, Some(pod)).await;
+    let fixture = Fixture::with_limit("sdk-silent-pod", "gpu", 1).await;
+    let pod = fixture.client_pod("w").await;
+    let proxy = Proxy::to_server(&fixture);
+    let far = client_through(&fixture, &proxy, Some(pod)).await;
     let beliefs = HolderLog::default();
     let slots = far.concurrency("gpu").acquire().await.unwrap();
     let (uid, first) = (slots.uid(), beliefs.begin(&slots.uid().unwrap(), 1));
-    proxy.set(Wire::Silent);
+    proxy.set(Link::Stalled);
     let begun = Instant::now();
     assert_eq!(slots.lost().await, Loss::Expired);
     beliefs.end(first);
     assert!(begun.elapsed() < LEASE, "{:?}", begun.elapsed());
     // Without the pod, the claim would have expired by now. It still holds its slot.
-    world
+    fixture
         .within(60, "another lease", async || {
             begun.elapsed() > LEASE.mul_f64(1.3)
         })
         .await;
-    let held = world.limit_now("gpu").await.holders();
+    let held = fixture.limit_now("gpu").await.holders();
     assert_eq!(held, [slots.claim().unwrap()].into());
-    proxy.set(Wire::Whole);
+    proxy.set(Link::Healthy);
     // The guard is dropped, so the work has stopped, and the claim is released.
     drop(slots);
     let again = far.concurrency("gpu").timeout(Duration::from_secs(30));
@@ -107,7 +107,7 @@ async fn a_program_of_a_pod_finds_its_claim_again_after_a_silence() {
     assert_ne!(again.uid(), uid);
     beliefs.end(second);
     again.release().await.unwrap();
-    empty(&world, "gpu").await;
-    assert!(world.get("w").await.is_bound());
-    world.finish_with(&beliefs.for_history()).await;
+    empty(&fixture, "gpu").await;
+    assert!(fixture.get("w").await.is_bound());
+    fixture.finish_with(&beliefs.for_history()).await;
 }

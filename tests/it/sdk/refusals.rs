@@ -7,45 +7,45 @@ use sluice::api::ClaimIfMissing;
 use sluice::client::AcquireError;
 
 use super::stage::{builder, client, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn what_is_missing_is_ignored_on_request() {
-    let world = World::with_limit("sdk-ignored", "gpu", 2).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-ignored", "gpu", 2).await;
+    let client = client(&fixture).await;
     let request = client.concurrency(["gpu", "nowhere"]);
     let ignoring = request.if_missing(ClaimIfMissing::Ignore);
     let slots = ignoring.acquire().await.unwrap();
     assert_eq!(slots.tokens().len(), 1);
     slots.release().await.unwrap();
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn missing_rights_are_named() {
-    let world = World::with_limit("sdk-forbidden", "gpu", 1).await;
-    let nobody = world.plane().client_as("nobody", &[]).unwrap();
+    let fixture = Fixture::with_limit("sdk-forbidden", "gpu", 1).await;
+    let nobody = fixture.plane().client_as("nobody", &[]).unwrap();
     let client = sluice::client::Client::builder()
         .kube(nobody)
-        .namespace(world.namespace())
+        .namespace(fixture.namespace())
         .connect()
         .await
         .unwrap();
     let error = client.concurrency("gpu").acquire().await.unwrap_err();
     assert!(matches!(error, AcquireError::Forbidden(_)), "{error:?}");
-    assert!(world.all_claims().await.is_empty());
-    world.finish().await;
+    assert!(fixture.all_claims().await.is_empty());
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn a_server_that_does_not_answer_is_unavailable() {
-    let world = World::new("sdk-unavailable").await;
-    let mut config = world.plane().config();
+    let fixture = Fixture::new("sdk-unavailable").await;
+    let mut config = fixture.plane().config();
     config.cluster_url = "https://127.0.0.1:1".parse().unwrap();
-    let client = builder(&world).config(config).connect().await.unwrap();
+    let client = builder(&fixture).config(config).connect().await.unwrap();
     let request = client.concurrency("gpu").timeout(Duration::from_secs(2));
     let error = request.acquire().await.unwrap_err();
     assert!(matches!(error, AcquireError::Unavailable(_)), "{error:?}");
     assert!(error.is_retryable());
-    world.finish().await;
+    fixture.finish().await;
 }

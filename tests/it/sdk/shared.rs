@@ -6,20 +6,20 @@ use sluice::client::ClientBuilder;
 
 use super::stage::builder;
 use crate::all_sdk_tests;
-use crate::sdk_shared::Stage;
-use crate::support::World;
+use crate::sdk_shared::Backend;
+use crate::support::Fixture;
 
 /// How many letters of a test's name are part of its namespace's name, at most.
 const PREFIX_LETTERS: usize = 24;
 
 /// A namespace with a controller of its own, named after its test.
-async fn world(test: &str) -> World {
+async fn fixture(test: &str) -> Fixture {
     let short: String = test
         .replace('_', "-")
         .chars()
         .take(PREFIX_LETTERS)
         .collect();
-    World::new(&format!("shared-{}", short.trim_matches('-'))).await
+    Fixture::new(&format!("shared-{}", short.trim_matches('-'))).await
 }
 
 /// The name of the object that serves a key.
@@ -27,24 +27,26 @@ fn object_name(key: &str) -> String {
     key.replace(':', "--")
 }
 
-impl Stage for World {
+impl Backend for Fixture {
     async fn limit(&self, key: &str, slots: i32) {
-        self.space(0).limit(&object_name(key), slots).await;
+        self.nth_namespace(0).limit(&object_name(key), slots).await;
     }
 
     async fn rate(&self, key: &str, slots: i32, per_seconds: i32) {
         let decay = json!({"slots": 1, "perSeconds": per_seconds});
         let spec = json!({"slots": slots, "decay": decay});
-        self.space(0).limit_with(&object_name(key), spec).await;
+        self.nth_namespace(0)
+            .limit_with(&object_name(key), spec)
+            .await;
     }
 
     async fn family(&self, key: &str, slots: i32) {
-        self.space(0).family(&object_name(key), slots).await;
+        self.nth_namespace(0).family(&object_name(key), slots).await;
     }
 
     async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
         let name = object_name(key);
-        self.space(0).limit_with(&name, json!(spec)).await;
+        self.nth_namespace(0).limit_with(&name, json!(spec)).await;
     }
 
     async fn set_spec(&self, key: &str, spec: &ConcurrencyLimitSpec) {
@@ -59,7 +61,7 @@ impl Stage for World {
     }
 
     async fn lock(&self, key: &str) {
-        self.space(0).lock(&object_name(key)).await;
+        self.nth_namespace(0).lock(&object_name(key)).await;
     }
 
     fn builder(&self) -> ClientBuilder {
@@ -77,4 +79,4 @@ impl Stage for World {
     }
 }
 
-all_sdk_tests!(world);
+all_sdk_tests!(fixture);

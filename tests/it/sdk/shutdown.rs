@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 use sluice::client::{AcquireError, Loss};
 
 use super::stage::{client, empty, finish_empty};
-use crate::support::World;
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn closing_ends_what_waits_and_waits_for_what_is_held() {
-    let world = World::with_limit("sdk-close", "gpu", 1).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-close", "gpu", 1).await;
+    let client = client(&fixture).await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").acquire());
-    world.waiting("gpu", 1).await;
+    fixture.waiting("gpu", 1).await;
     let late = client.clone();
     let closing = tokio::spawn(client.close(Duration::from_secs(20)));
     assert_eq!(waiting.await.unwrap().unwrap_err(), AcquireError::Closed);
@@ -25,32 +25,32 @@ async fn closing_ends_what_waits_and_waits_for_what_is_held() {
     let report = closing.await.unwrap();
     assert!(report.is_clean(), "{report:?}");
     assert_eq!(report.ended, 2);
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
 async fn what_is_still_held_at_the_end_is_lost_and_left_to_its_lease() {
-    let world = World::with_limit("sdk-close-held", "gpu", 1).await;
-    let client = client(&world).await;
+    let fixture = Fixture::with_limit("sdk-close-held", "gpu", 1).await;
+    let client = client(&fixture).await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     let name = slots.claim().unwrap();
     let report = client.close(Duration::from_millis(100)).await;
     assert_eq!(report.held, [name]);
     assert_eq!(slots.check(), Err(Loss::Closed));
-    assert_eq!(world.limit_now("gpu").await.number("inUse"), 1);
+    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 1);
     drop(slots);
-    finish_empty(world, "gpu").await;
+    finish_empty(fixture, "gpu").await;
 }
 
 #[test]
 fn a_guard_of_main_blocks_until_all_is_released() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (world, drain, slots) = runtime.block_on(async {
-        let world = World::with_limit("sdk-main", "gpu", 1).await;
-        let client = client(&world).await;
+    let (fixture, drain, slots) = runtime.block_on(async {
+        let fixture = Fixture::with_limit("sdk-main", "gpu", 1).await;
+        let client = client(&fixture).await;
         let drain = client.drain_guard(Duration::from_secs(20));
         let slots = client.concurrency("gpu").acquire().await.unwrap();
-        (world, drain, slots)
+        (fixture, drain, slots)
     });
     drop(slots);
     let begun = Instant::now();
@@ -59,7 +59,7 @@ fn a_guard_of_main_blocks_until_all_is_released() {
     // The API server had acknowledged the release before `drop` returned, although no runtime of the test was entered.
     runtime.block_on(async {
         let released = |it: &sluice::api::SlotClaim| it.spec.release;
-        assert!(world.all_claims().await.iter().all(released));
-        empty(&world, "gpu").await;
+        assert!(fixture.all_claims().await.iter().all(released));
+        empty(&fixture, "gpu").await;
     });
 }

@@ -7,40 +7,40 @@ use std::time::{Duration, Instant};
 use sluice::client::{Client, ClientBuilder};
 use tokio::task::JoinSet;
 
-use crate::support::{World, phase_of};
+use crate::support::{Fixture, phase_of};
 
 /// The shortest lease, so that tests do not wait long for its end.
 pub(super) const LEASE: Duration = Duration::from_secs(15);
 
-/// A builder with this world's configuration and namespace.
-pub(super) fn builder(world: &World) -> ClientBuilder {
+/// A builder with this fixture's configuration and namespace.
+pub(super) fn builder(fixture: &Fixture) -> ClientBuilder {
     Client::builder()
-        .config(world.plane().config())
-        .namespace(world.namespace())
+        .config(fixture.plane().config())
+        .namespace(fixture.namespace())
         .lease(LEASE)
 }
 
 /// A client, as another process would have one.
-pub(super) async fn client(world: &World) -> Client {
-    builder(world).connect().await.unwrap()
+pub(super) async fn client(fixture: &Fixture) -> Client {
+    builder(fixture).connect().await.unwrap()
 }
 
 /// Waits until a limit has no holders and all claims have ended.
-pub(super) async fn empty(world: &World, limit: &str) {
-    world
+pub(super) async fn empty(fixture: &Fixture, limit: &str) {
+    fixture
         .eventually(&format!("limit {limit} empty, no claim left"), async || {
-            let claims = world.all_claims().await;
+            let claims = fixture.all_claims().await;
             let have_ended = claims.iter().all(|it| phase_of(it).is_final());
-            have_ended && world.limit_now(limit).await.holders().is_empty()
+            have_ended && fixture.limit_now(limit).await.holders().is_empty()
         })
         .await;
-    assert!(!world.crashed(), "the controller has ended");
+    assert!(!fixture.crashed(), "the controller has ended");
 }
 
 /// Ends a test whose clients have given back all of a limit.
-pub(super) async fn finish_empty(world: World, limit: &str) {
-    empty(&world, limit).await;
-    world.finish().await;
+pub(super) async fn finish_empty(fixture: Fixture, limit: &str) {
+    empty(&fixture, limit).await;
+    fixture.finish().await;
 }
 
 /// Tasks that do one thing again and again, until they are told to stop.
@@ -77,9 +77,9 @@ impl Repeated {
     }
 
     /// Waits until the tasks have done it this many times more.
-    pub(super) async fn goes_on(&self, world: &World, times: usize) {
+    pub(super) async fn goes_on(&self, fixture: &Fixture, times: usize) {
         let enough = self.count() + times;
-        world
+        fixture
             .eventually(&format!("{times} times more"), async || {
                 self.count() >= enough
             })

@@ -13,9 +13,9 @@ use sluice::api::{ConcurrencyLimit, Lock};
 use sluice_checker::{Kind, ObjectRef};
 use sluice_testenv::RUN_FOR;
 
+use super::fixture::TestNamespace;
 use super::pod::PodBuilder;
-use super::tools::{ended, words};
-use super::world::Space;
+use super::tools::{run_to_exit, words};
 use crate::support::SLUICE;
 
 /// Kinds of manifests in tests that belong to no namespace.
@@ -29,14 +29,14 @@ const CLUSTER_KINDS: [&str; 7] = [
     "ValidatingAdmissionPolicyBinding",
 ];
 
-impl Space {
+impl TestNamespace {
     /// Begins a pod that waits with our gate.
     pub(crate) fn pod(&self, name: &str) -> PodBuilder<'_> {
         PodBuilder::new(self, name)
     }
 
     /// A pod that asks for nothing and runs, as a program in its container `main` knows it.
-    pub(crate) async fn pod_of_program(&self, name: &str) -> sluice::client::Pod {
+    pub(crate) async fn client_pod(&self, name: &str) -> sluice::client::Pod {
         self.pod(name).ungated().create().await;
         let uid = self.running(name).await.uid().unwrap();
         sluice::client::Pod::new(name, uid, "main")
@@ -195,7 +195,7 @@ impl Space {
     }
 
     /// A user who has these rights in this namespace, and no other; gives the kubeconfig.
-    pub(crate) async fn user_who_may(&self, rules: Value) -> PathBuf {
+    pub(crate) async fn user_with_rules(&self, rules: Value) -> PathBuf {
         const GROUP: &str = "rbac.authorization.k8s.io";
         let (version, user) = (format!("{GROUP}/v1"), format!("{}-user", self.namespace()));
         let metadata = json!({"name": user});
@@ -297,7 +297,7 @@ impl Space {
         let cache = self.plane().directory().join("kubectl");
         let cache = format!("--cache-dir={}", cache.display());
         let all = [&["-n", self.namespace(), &cache], &*words(line)].concat();
-        let (code, printed, complaint) = ended(&mut self.plane().kubectl(&all).unwrap());
+        let (code, printed, complaint) = run_to_exit(&mut self.plane().kubectl(&all).unwrap());
         if code != Some(0) {
             self.fail(&format!("kubectl {line}: {complaint}"));
         }
@@ -306,7 +306,7 @@ impl Space {
 
     /// Runs `sluice` as an admin who has only a kubeconfig, and gives what it prints.
     pub(crate) fn sluice(&self, line: &str) -> String {
-        let (code, printed, complaint) = ended(&mut self.sluice_here(line));
+        let (code, printed, complaint) = run_to_exit(&mut self.sluice_here(line));
         if code != Some(0) {
             self.fail(&format!("sluice {line}: {complaint}"));
         }
@@ -315,7 +315,7 @@ impl Space {
 
     /// Runs `sluice`, which has to fail, and gives what it complains of.
     pub(crate) fn sluice_fails(&self, line: &str) -> String {
-        let (code, _, complaint) = ended(&mut self.sluice_here(line));
+        let (code, _, complaint) = run_to_exit(&mut self.sluice_here(line));
         if code == Some(0) {
             self.fail(&format!("sluice {line} did not fail"));
         }

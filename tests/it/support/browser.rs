@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use sluice_testenv::Ports;
 
-use super::tools::{Process, ask, found, installed, tool};
-use super::{PATIENCE_SECONDS, POLL_MILLIS};
+use super::tools::{Process, find_program, http_request, installed, tool};
+use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 
 /// How WebDriver names the id of an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
@@ -27,7 +27,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) fn open() -> Self {
-        let chromium = found(&["google-chrome", "chromium"]);
+        let chromium = find_program(&["google-chrome", "chromium"]);
         let chromium = chromium.unwrap_or_else(|| tool("chromium", "chromium"));
         let driver = tool("chromedriver", "chromium-driver");
         let mut ports = Ports::new().unwrap();
@@ -49,8 +49,8 @@ impl Browser {
             _process: process,
             _ports: ports,
         };
-        let until = Instant::now() + Duration::from_secs(PATIENCE_SECONDS);
-        while ask(address, "GET /status", &[("Host", "localhost")], "").is_err() {
+        let until = Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
+        while http_request(address, "GET /status", &[("Host", "localhost")], "").is_err() {
             assert!(Instant::now() < until, "chromedriver does not answer");
             std::thread::sleep(Duration::from_millis(POLL_MILLIS));
         }
@@ -62,7 +62,8 @@ impl Browser {
 
     fn send(&self, line: &str, body: &Value) -> Value {
         let headers = [("Host", "localhost"), ("Content-Type", "application/json")];
-        let (status, _, answer) = ask(self.driver, line, &headers, &body.to_string()).unwrap();
+        let (status, _, answer) =
+            http_request(self.driver, line, &headers, &body.to_string()).unwrap();
         let answer: Value = serde_json::from_str(&answer).unwrap();
         assert_eq!(status, 200, "{line}: {answer}");
         answer["value"].clone()
@@ -72,7 +73,7 @@ impl Browser {
         self.send(&format!("POST {}/{what}", self.session), body)
     }
 
-    pub(crate) fn go(&self, address: &str) {
+    pub(crate) fn navigate(&self, address: &str) {
         self.command("url", &json!({"url": address}));
     }
 
@@ -109,7 +110,7 @@ impl Browser {
     }
 
     /// Sets the size of the page, and whether it is dark.
-    pub(crate) fn looks(&self, width: u32, height: u32, dark: bool) {
+    pub(crate) fn set_viewport(&self, width: u32, height: u32, dark: bool) {
         let scheme = if dark { "dark" } else { "light" };
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
         let size =
@@ -126,7 +127,7 @@ impl Browser {
     }
 
     /// Writes a picture of the page into a file.
-    pub(crate) fn picture(&self, file: &Path) {
+    pub(crate) fn screenshot(&self, file: &Path) {
         let shot = self.send(&format!("GET {}/screenshot", self.session), &json!({}));
         let text = shot.as_str().unwrap().to_owned();
         let decoded = Command::new("base64")
@@ -144,7 +145,7 @@ impl Browser {
     }
 
     /// What the accessibility checker axe finds on the page.
-    pub(crate) fn barriers(&self) -> Vec<String> {
+    pub(crate) fn accessibility_violations(&self) -> Vec<String> {
         let axe = installed("axe.min.js");
         self.run(&std::fs::read_to_string(axe).unwrap());
         let found = self.wait_for(
@@ -165,6 +166,6 @@ impl Drop for Browser {
     fn drop(&mut self) {
         // Ends Chromium, which its driver would leave behind.
         let line = format!("DELETE {}", self.session);
-        let _ = ask(self.driver, &line, &[("Host", "localhost")], "");
+        let _ = http_request(self.driver, &line, &[("Host", "localhost")], "");
     }
 }

@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, SlotClaim};
 
 use super::finish::ENDED_AT_ONCE;
-use super::world::Space;
+use super::fixture::TestNamespace;
 
 /// Shortest lease of a claim, in seconds.
 pub(crate) const SHORT_LEASE_SECONDS: i32 = 15;
 
 /// A claim that is about to be created.
 pub(crate) struct ClaimBuilder<'a> {
-    space: &'a Space,
+    space: &'a TestNamespace,
     name: String,
     spec: Value,
 }
@@ -71,7 +71,7 @@ impl ClaimBuilder<'_> {
     }
 }
 
-impl Space {
+impl TestNamespace {
     /// Begins a claim.
     pub(crate) fn claim(&self, name: &str) -> ClaimBuilder<'_> {
         ClaimBuilder {

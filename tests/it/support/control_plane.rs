@@ -12,7 +12,7 @@ use sluice_testenv::history::Recording;
 use sluice_testenv::{ControlPlane, FakeNodes};
 use tokio::sync::OnceCell;
 
-use super::{PATIENCE_SECONDS, POLL_MILLIS};
+use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 use crate::support::repository;
 
 /// The nodes of the shared control plane, which serves our kinds when they are known.
@@ -32,7 +32,7 @@ fn ours() -> [ApiResource; 3] {
 pub(crate) enum TestCluster {
     /// That of this process, with nodes.
     Shared(&'static ControlPlane, &'static FakeNodes),
-    /// One that ends with the last world on it; nodes where pods are to run.
+    /// One that ends with the last fixture on it; nodes where pods are to run.
     Own(Rc<(ControlPlane, Option<FakeNodes>)>),
 }
 
@@ -89,11 +89,11 @@ pub(crate) async fn install_crds(client: &Client) {
             .await
             .unwrap();
     }
-    ours_are_served(client).await;
+    crds_are_served(client).await;
 }
 
 /// Waits until the server serves our kinds: what is new to it, or to its new process, it does not for a moment.
-pub(crate) async fn ours_are_served(client: &Client) {
+pub(crate) async fn crds_are_served(client: &Client) {
     for resource in ours() {
         let objects: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
         let served = async {
@@ -101,7 +101,7 @@ pub(crate) async fn ours_are_served(client: &Client) {
                 tokio::time::sleep(Duration::from_millis(POLL_MILLIS)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(PATIENCE_SECONDS), served)
+        tokio::time::timeout(Duration::from_secs(TIMEOUT_SECONDS), served)
             .await
             .unwrap();
     }

@@ -21,7 +21,7 @@ pub(crate) enum Fault {
     /// It aborts as soon as this many of its writes have been applied.
     CrashAfterWrites(u32),
     /// The answer of every n-th write is lost: the write was applied, but the controller does not know.
-    LoseAnswers(u32),
+    LoseResponses(u32),
     /// Every n-th status write is not sent, and answered with a conflict.
     Conflicts(u32),
     /// Its driver blocks its thread without an end when a watch shows it a pod of this name.
@@ -34,7 +34,7 @@ impl Fault {
     fn variable(self) -> (&'static str, String) {
         match self {
             Self::CrashAfterWrites(count) => ("SLUICE_FAULT_CRASH_AFTER_WRITES", count.to_string()),
-            Self::LoseAnswers(count) => ("SLUICE_FAULT_LOSE_ANSWERS", count.to_string()),
+            Self::LoseResponses(count) => ("SLUICE_FAULT_LOSE_ANSWERS", count.to_string()),
             Self::Conflicts(count) => ("SLUICE_FAULT_CONFLICTS", count.to_string()),
             Self::HangAt(pod) => ("SLUICE_FAULT_HANG_AT", pod.to_owned()),
             Self::ClockAheadSeconds(seconds) => {
@@ -124,7 +124,7 @@ impl Controller {
     }
 
     /// How it ended, if it has.
-    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
@@ -184,7 +184,7 @@ impl Controller {
     }
 
     /// Whether its metrics say that it leads.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         let metrics = get(self.metrics, "/metrics");
         metrics.is_ok_and(|(_, text)| text.lines().any(|line| line == "sluice_leader 1"))
     }

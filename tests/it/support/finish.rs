@@ -11,12 +11,14 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::json;
-use sluice_checker::{Belief, History, Violation, check, check_beliefs, check_quiescent};
+use sluice_checker::{
+    History, HolderInterval, Violation, check, check_holder_intervals, check_quiescent,
+};
 use sluice_testenv::RUN_FOR;
 use sluice_testenv::history::Recording;
 
+use super::fixture::{Fixture, TestNamespace};
 use super::pod::PodFacts as _;
-use super::world::{Space, World};
 
 /// Pods or claims that are ended at the same time.
 pub(super) const ENDED_AT_ONCE: usize = 16;
@@ -25,7 +27,7 @@ const VIOLATIONS_TOLD: usize = 12;
 /// Most objects whose story a failed test tells.
 const STORIES_TOLD: usize = 3;
 
-impl World {
+impl Fixture {
     /// Waits until no request waits for free slots, ends everything, waits until nothing is held, and proves from the
     /// history that no invariant was ever broken.
     pub(crate) async fn finish(self) {
@@ -33,55 +35,55 @@ impl World {
     }
 
     /// The same, and proves that the beliefs of holders fit into that history.
-    pub(crate) async fn finish_with(self, beliefs: &[Belief]) {
-        self.quiet().await;
-        for space in self.spaces() {
+    pub(crate) async fn finish_with(self, beliefs: &[HolderInterval]) {
+        self.quiescent().await;
+        for space in self.namespaces() {
             space.end_workloads().await;
         }
         self.eventually("the end of all pods, claims and leases", async || {
             let mut left = false;
-            for space in self.spaces() {
+            for space in self.namespaces() {
                 left |= space.end_claims().await;
                 left |= space.end_pods().await || space.is_held().await;
             }
             !left
         })
         .await;
-        self.quiet().await;
+        self.quiescent().await;
         let history = self.history().await;
-        let mut violations = check(&history, &self.scene.assumptions.borrow());
+        let mut violations = check(&history, &self.shared.assumptions.borrow());
         if !beliefs.is_empty() {
-            let assumptions = self.scene.assumptions.borrow();
-            violations.extend(check_beliefs(&history, beliefs, &assumptions));
+            let assumptions = self.shared.assumptions.borrow();
+            violations.extend(check_holder_intervals(&history, beliefs, &assumptions));
         }
         if !violations.is_empty() {
-            self.fail(&told(&violations, &history));
+            self.fail(&report(&violations, &history));
         }
     }
 
     /// The history of all its namespaces, from etcd.
     pub(crate) async fn history(&self) -> History {
-        let begun = self.scene.recording.borrow().clone();
+        let begun = self.shared.recording.borrow().clone();
         let goes_on = begun.is_some();
         let whole = || Recording::new(&self.plane().etcd_url(), self.scope());
         let mut recording = begun.unwrap_or_else(whole);
         recording.catch_up().await.unwrap();
         if goes_on {
-            self.scene.recording.replace(Some(recording.clone()));
+            self.shared.recording.replace(Some(recording.clone()));
         }
         recording.into_history()
     }
 
     /// Waits until no ended holder is counted, every live holder is counted, and no request waits for free slots.
-    pub(crate) async fn quiet(&self) {
+    pub(crate) async fn quiescent(&self) {
         let last = std::cell::RefCell::new(String::new());
         let quiet = async || {
             let history = self.history().await;
-            let violations = check_quiescent(&history, &self.scene.assumptions.borrow());
-            last.replace(told(&violations, &history));
+            let violations = check_quiescent(&history, &self.shared.assumptions.borrow());
+            last.replace(report(&violations, &history));
             violations.is_empty()
         };
-        let patience = std::time::Duration::from_secs(super::PATIENCE_SECONDS);
+        let patience = std::time::Duration::from_secs(super::TIMEOUT_SECONDS);
         let deadline = std::time::Instant::now() + patience;
         while !quiet().await {
             if std::time::Instant::now() > deadline {
@@ -92,7 +94,7 @@ impl World {
     }
 }
 
-impl Space {
+impl TestNamespace {
     async fn end_workloads(&self) {
         let (background, all) = (DeleteParams::background(), ListParams::default());
         let (jobs, deployments) = (self.api::<Job>(), self.api::<Deployment>());
@@ -131,7 +133,7 @@ impl Space {
     }
 }
 
-fn told(violations: &[Violation], history: &History) -> String {
+fn report(violations: &[Violation], history: &History) -> String {
     let mut text = format!("{} violations\n", violations.len());
     for violation in violations.iter().take(VIOLATIONS_TOLD) {
         let _ = writeln!(text, "{violation}");

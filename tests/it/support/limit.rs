@@ -72,7 +72,7 @@ impl Limit {
     }
 
     /// Whether a condition has this status and reason, and this in its message.
-    pub(crate) fn says(&self, kind: &str, expected: [&str; 2], message: &str) -> bool {
+    pub(crate) fn has_condition(&self, kind: &str, expected: [&str; 2], message: &str) -> bool {
         let found = self.condition(kind);
         found.is_some_and(|[status, reason, text]| {
             [status, reason] == expected && text.contains(message)

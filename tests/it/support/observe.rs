@@ -9,11 +9,11 @@ use kube::core::NamespaceResourceScope;
 use kube::{Api, Resource};
 use sluice::api::{ConcurrencyLimit, Lock, names};
 
+use super::fixture::TestNamespace;
 use super::limit::Limit;
 use super::pod::PodFacts as _;
-use super::world::Space;
 
-impl Space {
+impl TestNamespace {
     /// All objects of a type.
     pub(crate) fn api<K>(&self) -> Api<K>
     where

@@ -13,7 +13,7 @@ pub(crate) fn repository() -> &'static Path {
 }
 
 /// A file of the repository.
-pub(crate) fn text_of(path: &str) -> String {
+pub(crate) fn read_repository_file(path: &str) -> String {
     let text = std::fs::read_to_string(repository().join(path));
     text.unwrap_or_else(|error| panic!("{path}: {error}"))
 }

@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use sluice::api::names;
 use sluice_testenv::{EXIT_CODE, RUN_FOR};
 
-use super::world::Space;
+use super::fixture::TestNamespace;
 
 /// A manifest of a pod that waits with our gate, as it stands in a file or in a workload's template.
 pub(crate) struct PodBuilder<'a> {
-    space: &'a Space,
+    space: &'a TestNamespace,
     manifest: Value,
 }
 
 impl<'a> PodBuilder<'a> {
-    pub(super) fn new(space: &'a Space, name: &str) -> Self {
+    pub(super) fn new(space: &'a TestNamespace, name: &str) -> Self {
         let manifest = json!({
             "metadata": {
                 "name": name,

@@ -3,9 +3,9 @@
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::world::Space;
+use super::fixture::TestNamespace;
 
-impl Space {
+impl TestNamespace {
     /// From now on requests that `rule` matches are refused in this namespace unless a CEL expression is true.
     pub(crate) async fn policy(&self, rule: Value, expression: &str, message: &str) {
         let name = self.namespace();

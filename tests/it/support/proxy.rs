@@ -17,24 +17,24 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::world::Space;
+use super::fixture::TestNamespace;
 
 /// Most bytes that are read at a time.
 const PIECE: usize = 16 * 1024;
-/// How late answers are on a slow wire.
+/// How late answers are on a slow link.
 const SLOW: Duration = Duration::from_secs(3);
 
 /// What happens to the bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wire {
+pub(crate) enum Link {
     /// They go through.
-    Whole,
+    Healthy,
     /// Connections are reset, the open ones and every new one.
-    Cut,
+    Reset,
     /// They are held back, and connections stay open.
-    Silent,
-    /// Like `Silent`, but these connections stay silent when the wire is whole again, as if their other end had vanished.
-    Dead,
+    Stalled,
+    /// Like `Stalled`, but these connections stay silent when the link is whole again, as if their other end had vanished.
+    Blackholed,
     /// The server's answers arrive three seconds late.
     Slow,
 }
@@ -42,18 +42,18 @@ pub(crate) enum Wire {
 /// The proxy. Dropping it ends its thread.
 pub(crate) struct Proxy {
     address: SocketAddr,
-    wire: watch::Sender<Wire>,
+    link: watch::Sender<Link>,
 }
 
 impl Proxy {
-    /// A proxy to the API server of this world, which lets everything through at first.
-    pub(crate) fn to_server(space: &Space) -> Self {
+    /// A proxy to the API server of this fixture, which lets everything through at first.
+    pub(crate) fn to_server(space: &TestNamespace) -> Self {
         let server = space.plane().config().cluster_url;
         let server = format!("{}:{}", server.host().unwrap(), server.port_u16().unwrap());
         let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
-        let (wire, state) = watch::channel(Wire::Whole);
+        let (link, state) = watch::channel(Link::Healthy);
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -61,12 +61,12 @@ impl Proxy {
                 .unwrap();
             runtime.block_on(listen(listener, server, state));
         });
-        Self { address, wire }
+        Self { address, link }
     }
 
     /// Changes what happens to the bytes from now on.
-    pub(crate) fn set(&self, wire: Wire) {
-        self.wire.send_replace(wire);
+    pub(crate) fn set(&self, link: Link) {
+        self.link.send_replace(link);
     }
 
     /// The address of the proxy.
@@ -75,7 +75,7 @@ impl Proxy {
     }
 
     /// The admin's kubeconfig, with the proxy in place of the server.
-    pub(crate) fn kubeconfig(&self, space: &Space) -> PathBuf {
+    pub(crate) fn kubeconfig(&self, space: &TestNamespace) -> PathBuf {
         let text = std::fs::read_to_string(space.plane().kubeconfig()).unwrap();
         let mut config: Value = serde_yaml::from_str(&text).unwrap();
         config["clusters"][0]["cluster"]["server"] = self.url().into();
@@ -87,7 +87,7 @@ impl Proxy {
 }
 
 /// Accepts connections until the [`Proxy`] is dropped.
-async fn listen(listener: std::net::TcpListener, server: String, mut state: watch::Receiver<Wire>) {
+async fn listen(listener: std::net::TcpListener, server: String, mut state: watch::Receiver<Link>) {
     let listener = TcpListener::from_std(listener).unwrap();
     loop {
         tokio::select! {
@@ -102,12 +102,12 @@ async fn listen(listener: std::net::TcpListener, server: String, mut state: watc
     }
 }
 
-async fn carry(mut client: TcpStream, server: String, mut state: watch::Receiver<Wire>) {
-    let now = state.wait_for(|wire| *wire != Wire::Silent).await;
-    match now.map_or(Wire::Cut, |wire| *wire) {
-        Wire::Cut => return reset(&client),
-        Wire::Dead => return std::future::pending().await,
-        Wire::Whole | Wire::Silent | Wire::Slow => {}
+async fn carry(mut client: TcpStream, server: String, mut state: watch::Receiver<Link>) {
+    let now = state.wait_for(|link| *link != Link::Stalled).await;
+    match now.map_or(Link::Reset, |link| *link) {
+        Link::Reset => return reset(&client),
+        Link::Blackholed => return std::future::pending().await,
+        Link::Healthy | Link::Stalled | Link::Slow => {}
     }
     let Ok(mut server) = TcpStream::connect(server).await else {
         return reset(&client);
@@ -117,28 +117,28 @@ async fn carry(mut client: TcpStream, server: String, mut state: watch::Receiver
         let (server_reads, server_writes) = server.split();
         let there = pump(client_reads, server_writes, state.clone(), Duration::ZERO);
         let back = pump(server_reads, client_writes, state.clone(), SLOW);
-        let broken = |wire: &Wire| matches!(wire, Wire::Cut | Wire::Dead);
+        let broken = |link: &Link| matches!(link, Link::Reset | Link::Blackholed);
         tokio::select! {
-            wire = state.wait_for(broken) => wire.map_or(Wire::Cut, |wire| *wire),
-            _ = futures::future::join(there, back) => Wire::Whole,
+            link = state.wait_for(broken) => link.map_or(Link::Reset, |link| *link),
+            _ = futures::future::join(there, back) => Link::Healthy,
         }
     };
     match end {
-        Wire::Cut => {
+        Link::Reset => {
             reset(&client);
             reset(&server);
         }
         // Both ends stay open, and never hear of each other again.
-        Wire::Dead => std::future::pending().await,
-        Wire::Whole | Wire::Silent | Wire::Slow => {}
+        Link::Blackholed => std::future::pending().await,
+        Link::Healthy | Link::Stalled | Link::Slow => {}
     }
 }
 
-/// Copies bytes in one direction. They wait while the wire is silent, and arrive later by `slow` on a slow one.
+/// Copies bytes in one direction. They wait while the link is silent, and arrive later by `slow` on a slow one.
 async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
-    mut state: watch::Receiver<Wire>,
+    mut state: watch::Receiver<Link>,
     slow: Duration,
 ) {
     let (pieces, mut due) = mpsc::unbounded_channel();
@@ -147,7 +147,7 @@ async fn pump(
         let mut piece = vec![0; PIECE];
         loop {
             let read = from.read(&mut piece).await.unwrap_or(0);
-            let late = if *now.borrow() == Wire::Slow {
+            let late = if *now.borrow() == Link::Slow {
                 slow
             } else {
                 Duration::ZERO
@@ -161,7 +161,7 @@ async fn pump(
     let write = async move {
         while let Some((arrival, piece)) = due.recv().await {
             sleep_until(arrival).await;
-            if state.wait_for(|wire| *wire != Wire::Silent).await.is_err() {
+            if state.wait_for(|link| *link != Link::Stalled).await.is_err() {
                 return;
             }
             if piece.is_empty() || to.write_all(&piece).await.is_err() {

@@ -10,8 +10,8 @@ use serde_json::json;
 use sluice::api::names;
 use sluice_testenv::EXIT_CODE;
 
+use super::fixture::Fixture;
 use super::pod::PodFacts as _;
-use super::world::World;
 
 /// Slots of every limit at the end, so that every waiting pod still fits; each pod wants less.
 const SLOTS_MAX: i32 = 8;
@@ -42,26 +42,26 @@ impl RandomLoad {
     }
 
     /// Creates the limits and locks.
-    pub(crate) async fn create_limits(&mut self, world: &World) {
+    pub(crate) async fn create_limits(&mut self, fixture: &Fixture) {
         for index in 0..self.limits {
             let order = self.rng.choice(["Strict", "Backfill"]).unwrap();
             let slots = self.rng.i32(1..SLOTS_MAX);
             let spec = json!({"slots": slots, "order": order, "settleSeconds": 1});
-            world.limit_with(&format!("limit-{index}"), spec).await;
+            fixture.limit_with(&format!("limit-{index}"), spec).await;
         }
         for index in 0..self.locks {
             let spec = json!({"settleSeconds": 1});
-            world.lock_with(&format!("lock-{index}"), spec).await;
+            fixture.lock_with(&format!("lock-{index}"), spec).await;
         }
     }
 
     /// Creates a pod `p<index>`.
-    pub(crate) async fn create_pod(&mut self, world: &World, index: usize) {
+    pub(crate) async fn create_pod(&mut self, fixture: &Fixture, index: usize) {
         let mut slots = Vec::new();
         for _ in 0..self.rng.usize(1..4) {
             slots.push(format!("{}={}", self.limit(), self.rng.usize(1..3)));
         }
-        let mut pod = world
+        let mut pod = fixture
             .pod(&format!("p{index}"))
             .slots(&slots.join(","))
             .run_for(&format!("{}ms", self.rng.u32(1..400)))
@@ -74,40 +74,45 @@ impl RandomLoad {
     }
 
     /// Changes or deletes a random pod, or changes a random limit; `pods` were created so far.
-    pub(crate) async fn meddle(&mut self, world: &World, pods: usize) {
+    pub(crate) async fn random_edit(&mut self, fixture: &Fixture, pods: usize) {
         let pod = format!("p{}", self.rng.usize(..pods));
         let limit = self.limit();
         // The pod may be gone or may have ended. The server then refuses the change, which does not matter.
         match self.rng.u8(..6) {
-            0 => drop(world.pods().delete(&pod, &DeleteParams::default()).await),
-            1 => drop(world.nodes().force_delete(world.namespace(), &pod).await),
+            0 => drop(fixture.pods().delete(&pod, &DeleteParams::default()).await),
+            1 => drop(
+                fixture
+                    .nodes()
+                    .force_delete(fixture.namespace(), &pod)
+                    .await,
+            ),
             2 => {
                 let slots = self.rng.i32(1..=SLOTS_MAX);
-                world.edit_limit(&limit, json!({"slots": slots})).await;
+                fixture.edit_limit(&limit, json!({"slots": slots})).await;
             }
-            3 => world.edit_limit(&limit, json!({"mode": "Paused"})).await,
-            4 => world.edit_limit(&limit, json!({"mode": "Active"})).await,
+            3 => fixture.edit_limit(&limit, json!({"mode": "Paused"})).await,
+            4 => fixture.edit_limit(&limit, json!({"mode": "Active"})).await,
             _ => {
-                let found = world.pods().get_opt(&pod).await.unwrap();
+                let found = fixture.pods().get_opt(&pod).await.unwrap();
                 if found.is_some_and(|pod| pod.is_gated()) {
                     let wish = format!("{limit}, {}", self.limit());
                     let patch = json!({"metadata": {"annotations": {(names::SLOTS): wish}}});
                     let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
-                    drop(world.pods().patch(&pod, &params, &patch).await);
+                    drop(fixture.pods().patch(&pod, &params, &patch).await);
                 }
             }
         }
     }
 
     /// Makes all limits large and active again, so that nothing is in the way, and waits until all pods have ended.
-    pub(crate) async fn calm(&self, world: &World, seconds: u64) {
+    pub(crate) async fn drain(&self, fixture: &Fixture, seconds: u64) {
         for index in 0..self.limits {
             let spec = json!({"slots": SLOTS_MAX, "mode": "Active"});
-            world.edit_limit(&format!("limit-{index}"), spec).await;
+            fixture.edit_limit(&format!("limit-{index}"), spec).await;
         }
-        world
+        fixture
             .within(seconds, "all pods to have ended", async || {
-                world.all_pods().await.iter().all(|pod| pod.is_terminal())
+                fixture.all_pods().await.iter().all(|pod| pod.is_terminal())
             })
             .await;
     }

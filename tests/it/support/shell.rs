@@ -9,11 +9,11 @@ use sluice_testenv::ControlPlane;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{SLUICE, repository, text_of};
+use super::{SLUICE, read_repository_file, repository};
 
 /// The lines that a user types into a cluster with Sluice: of blocks for a shell, and after a `$` those of consoles.
 pub(crate) fn commands(document: &str) -> Vec<String> {
-    let text = text_of(document);
+    let text = read_repository_file(document);
     let blocks = text.split("```").skip(1).step_by(2);
     let lines = blocks.flat_map(|block| {
         let (language, code) = block.split_once('\n').unwrap_or_default();

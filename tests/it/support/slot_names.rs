@@ -4,9 +4,9 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use sluice::api::rules;
 
+use super::fixture::TestNamespace;
 use super::limit::Limit;
 use super::pod::PodFacts as _;
-use super::world::Space;
 
 /// The prefix of the annotations that contain a pod's names.
 const ANNOTATION_PREFIX: &str = "sluice.dev/slot-names.";
@@ -49,7 +49,7 @@ impl Limit {
     }
 }
 
-impl Space {
+impl TestNamespace {
     /// Waits until a pod is granted, and returns its names for this first key segment.
     pub(crate) async fn pod_names(&self, pod: &str, segment: &str) -> String {
         let granted = self.granted(pod).await;

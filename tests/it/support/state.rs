@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::world::Scene;
+use super::fixture::Shared;
 
 /// How many of the last lines of a controller's log are shown.
 const LOG_LINES: usize = 60;
@@ -11,9 +11,9 @@ const LOG_LINES: usize = 60;
 const TABLE_CHARACTERS: usize = 12_000;
 
 /// The tables a person would look at, and the end of each controller's log.
-pub(super) fn state(scene: &Scene) -> String {
+pub(super) fn state(shared: &Shared) -> String {
     let mut text = String::new();
-    for namespace in &scene.namespaces {
+    for namespace in &shared.namespaces {
         for arguments in [
             &["get", "climit,lock,sclaim,pods,jobs", "-o", "wide"][..],
             &[
@@ -31,7 +31,12 @@ pub(super) fn state(scene: &Scene) -> String {
             ],
         ] {
             let all = [&["-n", namespace], arguments].concat();
-            let table = match scene.stage.plane().kubectl(&all).map(|mut it| it.output()) {
+            let table = match shared
+                .cluster
+                .plane()
+                .kubectl(&all)
+                .map(|mut it| it.output())
+            {
                 Ok(Ok(output)) => [output.stdout, output.stderr].concat(),
                 _ => b"no answer".to_vec(),
             };
@@ -46,9 +51,9 @@ pub(super) fn state(scene: &Scene) -> String {
             );
         }
     }
-    for controller in scene.controllers.borrow_mut().iter_mut() {
+    for controller in shared.controllers.borrow_mut().iter_mut() {
         let ended = controller
-            .ended()
+            .exit_status()
             .map_or_else(|| "running".to_owned(), |it| it.to_string());
         let log = controller.log();
         let _ = writeln!(

@@ -21,7 +21,7 @@ pub(crate) fn search_path() -> OsString {
 }
 
 /// Returns the first of these programs in the first directory of [`search_path`] that has one.
-pub(crate) fn found(names: &[&str]) -> Option<PathBuf> {
+pub(crate) fn find_program(names: &[&str]) -> Option<PathBuf> {
     std::env::split_paths(&search_path())
         .flat_map(|directory| names.iter().map(move |name| directory.join(name)))
         .find(|it| it.is_file())
@@ -29,7 +29,7 @@ pub(crate) fn found(names: &[&str]) -> Option<PathBuf> {
 
 /// A program of a Debian package.
 pub(crate) fn tool(name: &str, package: &str) -> PathBuf {
-    found(&[name]).unwrap_or_else(|| {
+    find_program(&[name]).unwrap_or_else(|| {
         panic!("{name} is missing: run tests/run once, or install the package {package}")
     })
 }
@@ -49,7 +49,7 @@ pub(crate) fn installed(path: &str) -> PathBuf {
 pub(crate) fn require_pid_namespaces() {
     let script = r#"[ "$(id -u)" = 0 ] || user="--user --map-root-user"
         unshare $user --pid --fork --mount-proc true"#;
-    let (code, _, stderr) = ended(Command::new("sh").args(["-c", script]));
+    let (code, _, stderr) = run_to_exit(Command::new("sh").args(["-c", script]));
     assert!(
         code == Some(0),
         "cannot create a PID namespace: {stderr}On Ubuntu 24.04 and later, run \
@@ -68,7 +68,7 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 }
 
 /// Runs a program to its end; returns its exit code, its output and its error messages.
-pub(crate) fn ended(command: &mut Command) -> (Option<i32>, String, String) {
+pub(crate) fn run_to_exit(command: &mut Command) -> (Option<i32>, String, String) {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     let (printed, complaint) = (text(output.stdout), text(output.stderr));
@@ -115,12 +115,12 @@ fn is_whole(answer: &[u8]) -> bool {
 
 /// The status and the body of an answer to a plain request.
 pub(crate) fn get(at: SocketAddr, path: &str) -> std::io::Result<(u16, String)> {
-    let (status, _, body) = ask(at, &format!("GET {path}"), &[("Host", "localhost")], "")?;
+    let (status, _, body) = http_request(at, &format!("GET {path}"), &[("Host", "localhost")], "")?;
     Ok((status, body))
 }
 
 /// Sends a request, and gives the status, the headers and the body of the answer.
-pub(crate) fn ask(
+pub(crate) fn http_request(
     at: SocketAddr,
     line: &str,
     headers: &[(&str, &str)],

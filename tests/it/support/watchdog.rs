@@ -58,6 +58,6 @@ fn it_rings_for_who_is_late_and_for_nobody_else() {
     drop(Watchdog::set_to(TEST_AT_MOST, move |test| {
         again.send(test.to_owned()).unwrap();
     }));
-    // The thread of the second bell ends without ringing, and drops its end of the channel.
+    // The thread of the second watchdog ends without ringing, and drops its end of the channel.
     assert!(heard.recv().is_err());
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use crate::check::Violation;
-use crate::rng::Dice;
+use crate::rng::Rng;
 use crate::thread_pool;
 use crate::world::plan::Plan;
 use crate::world::{Point, World};
@@ -99,10 +99,10 @@ fn scripts(workload: u64, writes: u64, pairs: u64) -> Vec<(u64, BTreeMap<u64, Po
             scripts.push((workload, BTreeMap::from([(write, fate)])));
         }
     }
-    let mut dice = Dice::new(FIRST_SEED ^ workload);
+    let mut rng = Rng::new(FIRST_SEED ^ workload);
     for _ in 0..pairs {
-        let [one, two] = [dice.one_of(&FATES), dice.one_of(&FATES)];
-        let (first, second) = (dice.roll(writes), dice.roll(writes));
+        let [one, two] = [rng.one_of(&FATES), rng.one_of(&FATES)];
+        let (first, second) = (rng.roll(writes), rng.roll(writes));
         scripts.push((workload, BTreeMap::from([(first, one), (second, two)])));
     }
     scripts

@@ -1,7 +1,7 @@
 //! Runs the pod, limit and lock scenarios from `tests/scenarios` in the simulation, several times
 //! with different latencies.
 //!
-//! After each scene, the cluster must reach the state in the transcript. Every change is also
+//! After each step, the cluster must reach the state in the transcript. Every change is also
 //! checked against the invariants.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ use crate::world::plan::Plan;
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
 /// The namespace of the stories. Nothing else is in it.
 const PLACE: &str = "story";
-/// How long the cluster may take to reach the state after a scene, in seconds.
+/// How long the cluster may take to reach the state after a step, in seconds.
 const PATIENCE_SECONDS: u64 = 60;
 /// Words that the simulation does not support, with the reason. Stories that use them run only in the core and on a control
 /// plane.
@@ -47,7 +47,7 @@ const NOT_HERE: [(&str, &str); 7] = [
 pub fn named(file: &str) -> Option<Scenario> {
     let text = std::fs::read_to_string(Path::new(FOLDER).join(file)).ok()?;
     let scenario = Scenario::read(file, &text);
-    let commands = scenario.scenes.iter().flat_map(|scene| &scene.commands);
+    let commands = scenario.steps.iter().flat_map(|step| &step.commands);
     let mut words = commands.flatten().filter_map(|word| word.split('=').next());
     let is_unknown = words.any(|word| NOT_HERE.iter().any(|it| it.0 == word));
     (!is_unknown).then_some(scenario)
@@ -82,19 +82,19 @@ fn play(world: &mut World, scenario: &Scenario) -> Result<(), Violation> {
         .set_namespace(&PLACE.into(), Default::default());
     let mut ended = BTreeSet::new();
     pass(world, 5, &ended)?;
-    for (number, scene) in scenario.scenes.iter().enumerate() {
-        for command in &scene.commands {
+    for (number, step) in scenario.steps.iter().enumerate() {
+        for command in &step.commands {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
             let seconds = carry_out(world, &words, &mut ended);
             pass(world, seconds, &ended)?;
         }
-        let expected = scene.outcome.without_tokens();
+        let expected = step.outcome.without_tokens();
         let mut seconds = 0;
         while look(world) != expected {
             if seconds == PATIENCE_SECONDS {
                 let now = look(world);
-                let scene = format!("{}, scene {}", scenario.name, number + 1);
-                return wrong(format!("{scene}: it is {now:?} and was to be {expected:?}"));
+                let step = format!("{}, step {}", scenario.name, number + 1);
+                return wrong(format!("{step}: it is {now:?} and was to be {expected:?}"));
             }
             pass(world, 1, &ended)?;
             seconds += 1;
@@ -140,8 +140,8 @@ fn carry_out(world: &mut World, words: &[&str], ended: &mut BTreeSet<Uid>) -> u6
             server.edit_spec(&limit(name), |spec| change(spec, verb, to));
         }
         ["report", name, units] => server.report(&limit(name), units.parse().ok()),
-        ["set-aside", name] => server.set_aside(&limit(name), true),
-        ["end-quarantine", name] => server.set_aside(&limit(name), false),
+        ["set-aside", name] => server.set_quarantine(&limit(name), true),
+        ["end-quarantine", name] => server.set_quarantine(&limit(name), false),
         ["release", name, holder] => {
             let uid = uid(world, holder);
             world.server.touch_limit(&limit(name), [uid]);

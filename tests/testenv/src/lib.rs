@@ -49,7 +49,7 @@
 //! own.compact(own.revision().await?).await?; // catch up any `history::Recording` first
 //! let backup = own.snapshot()?;
 //! own.restore(&backup).await?; // kills all components and restarts them from the backup
-//! nodes.stop_answering("node-1").await?; // and resume, delete, add, mark_out_of_service
+//! nodes.stop_responding("node-1").await?; // and resume, delete, add, mark_out_of_service
 //! # Ok(())
 //! # }
 //! ```

@@ -96,7 +96,7 @@ impl Process {
 
     /// Says why the process has ended, if it ended by itself.
     pub(crate) fn died(&self) -> Option<Error> {
-        let status = self.running().as_mut()?.ended()?;
+        let status = self.running().as_mut()?.exit_status()?;
         Some(Error::Died {
             component: self.component,
             status,
@@ -117,7 +117,7 @@ impl Process {
         };
         let deadline = Instant::now() + TERMINATE_WITHIN;
         let _ = running.signal(Signal::TERM);
-        while running.ended().is_none() && Instant::now() < deadline {
+        while running.exit_status().is_none() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -191,7 +191,7 @@ impl Running {
     }
 
     /// How it ended, if it has.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 

@@ -14,7 +14,7 @@ use sluice::ledger::{
     NamedSlots, Span,
 };
 use sluice_client::{Clock, Stamp};
-use sluice_sim::rng::Dice;
+use sluice_sim::rng::Rng;
 use sluice_sim::server::{Call, Change, Server, Setup};
 use sluice_sim::transport::{Answer, Way, Wire};
 use tokio::sync::{Notify, watch};
@@ -43,7 +43,7 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     server: Server,
-    dice: Dice,
+    rng: Rng,
     busy_until: Instant,
 }
 
@@ -71,7 +71,7 @@ impl Cluster {
             changed: Notify::new(),
             state: Mutex::new(State {
                 server,
-                dice: Dice::new(workload.seed),
+                rng: Rng::new(workload.seed),
                 busy_until: started,
             }),
         }));
@@ -124,7 +124,7 @@ impl Cluster {
     }
 
     fn latency(&self) -> Duration {
-        let share = self.state().dice.between(30, 100);
+        let share = self.state().rng.between(30, 100);
         self.0.latency.mul_f64(share as f64 / 100.0)
     }
 

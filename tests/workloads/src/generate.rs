@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use sluice_sim::rng::Dice;
+use sluice_sim::rng::Rng;
 
 use crate::workload::{Change, Edit, GiveUp, Limit, Process, Step, Task, Workload};
 
@@ -24,27 +24,27 @@ struct Features {
 }
 
 struct Generator {
-    dice: Dice,
+    rng: Rng,
     features: Features,
     limits: Vec<Limit>,
 }
 
 /// Returns the workload of a seed.
 pub fn generate(seed: u64) -> Workload {
-    let mut dice = Dice::new(seed);
+    let mut rng = Rng::new(seed);
     let features = Features {
-        weights: dice.one_in(2),
-        several_limits: dice.one_in(2),
-        priorities: dice.one_in(3),
-        holders: dice.one_in(5),
-        own_claims: dice.one_in(5),
-        giving_up: dice.one_in(3),
-        work: dice.one_of(&[0, 5, 100, 600]),
-        delay: dice.one_of(&[0, 0, 20, 1_500]),
+        weights: rng.one_in(2),
+        several_limits: rng.one_in(2),
+        priorities: rng.one_in(3),
+        holders: rng.one_in(5),
+        own_claims: rng.one_in(5),
+        giving_up: rng.one_in(3),
+        work: rng.one_of(&[0, 5, 100, 600]),
+        delay: rng.one_of(&[0, 0, 20, 1_500]),
     };
-    let latency = Duration::from_millis(dice.one_of(&[1, 3, 10]));
+    let latency = Duration::from_millis(rng.one_of(&[1, 3, 10]));
     let mut generator = Generator {
-        dice,
+        rng,
         features,
         limits: Vec::new(),
     };
@@ -55,12 +55,12 @@ pub fn generate(seed: u64) -> Workload {
         8 => generator.refunds(),
         _ => generator.burst(),
     };
-    if let Some(first) = processes.first_mut().filter(|_| generator.dice.one_in(4)) {
+    if let Some(first) = processes.first_mut().filter(|_| generator.rng.one_in(4)) {
         let from = generator.millis(2_000);
         first.blocked = Some((from, from + generator.millis(9_000)));
     }
     let mut changes = generator.changes();
-    if generator.dice.one_in(2) {
+    if generator.rng.one_in(2) {
         changes.extend(generator.add_names());
         changes.sort_by_key(|change| change.at);
         if seed % 10 < 2 {
@@ -78,20 +78,20 @@ pub fn generate(seed: u64) -> Workload {
 
 impl Generator {
     fn number(&mut self, least: u32, most: u32) -> u32 {
-        u32::try_from(self.dice.between(least.into(), most.into())).unwrap_or(most)
+        u32::try_from(self.rng.between(least.into(), most.into())).unwrap_or(most)
     }
 
     fn millis(&mut self, most: u64) -> Duration {
-        Duration::from_millis(self.dice.between(0, most))
+        Duration::from_millis(self.rng.between(0, most))
     }
 
     fn add_semaphores(&mut self) {
         for _ in 0..self.number(1, 3) {
-            let limit = match self.dice.one_in(4) {
+            let limit = match self.rng.one_in(4) {
                 true => Limit::Lock,
                 false => Limit::Slots {
-                    slots: self.dice.one_of(&[1, 2, 4, 4, 8, 50]),
-                    lock_delay: Duration::from_secs(self.dice.one_of(&[0, 10])),
+                    slots: self.rng.one_of(&[1, 2, 4, 4, 8, 50]),
+                    lock_delay: Duration::from_secs(self.rng.one_of(&[0, 10])),
                     named: false,
                 },
             };
@@ -101,7 +101,7 @@ impl Generator {
 
     fn add_rates(&mut self) {
         for _ in 0..self.number(1, 2) {
-            let (slots, refill, seconds) = self.dice.one_of(&[
+            let (slots, refill, seconds) = self.rng.one_of(&[
                 (5, 4, 1),
                 (50, 450, 60),
                 (100, 100, 1),
@@ -136,15 +136,15 @@ impl Generator {
         let killed_at = self.millis(1_500);
         let mut processes = self.processes(3, 12);
         for process in &mut processes {
-            process.host = usize::from(self.dice.one_in(4));
-            if self.dice.one_in(2) {
+            process.host = usize::from(self.rng.one_in(4));
+            if self.rng.one_in(2) {
                 process
                     .tasks
                     .iter_mut()
                     .for_each(|it| it.start += killed_at);
             }
         }
-        let most_tasks = self.dice.one_of(&[1, 3]);
+        let most_tasks = self.rng.one_of(&[1, 3]);
         processes.push(Process {
             killed_at: Some(killed_at),
             host: 0,
@@ -158,7 +158,7 @@ impl Generator {
         self.add_rates();
         self.features.giving_up = false;
         let (work, outage) = (self.millis(1_000), self.millis(30_000));
-        let share = self.dice.one_of(&[2, 5, 20]);
+        let share = self.rng.one_of(&[2, 5, 20]);
         let mut processes = self.processes(30, 3);
         for task in processes.iter_mut().flat_map(|it| &mut it.tasks) {
             for step in &mut task.steps {
@@ -168,7 +168,7 @@ impl Generator {
                         *amount = (slots / share).max(1);
                     }
                 }
-                step.refund_percent = Some(self.dice.one_of(&[0, 50, 100]));
+                step.refund_percent = Some(self.rng.one_of(&[0, 50, 100]));
             }
             if let Some(first) = task.steps.first_mut().filter(|_| outage > work * 10) {
                 first.hangs_until = outage;
@@ -180,13 +180,13 @@ impl Generator {
 
     /// One process starts all its tasks at once, as `asyncio.gather` does.
     fn burst(&mut self) -> Vec<Process> {
-        match self.dice.one_in(2) {
+        match self.rng.one_in(2) {
             true => self.add_semaphores(),
             false => self.add_rates(),
         }
         self.features.work = self.features.work.min(5);
         let mut processes = self.processes(2, 5);
-        let count = self.dice.one_of(&[60, 60, 200, 200, 200, 2_000]);
+        let count = self.rng.one_of(&[60, 60, 200, 200, 200, 2_000]);
         let task = |_| Task {
             start: Duration::ZERO,
             steps: vec![self.step()],
@@ -199,7 +199,7 @@ impl Generator {
     }
 
     fn processes(&mut self, most_tasks: u32, most_steps: u32) -> Vec<Process> {
-        let count = self.dice.one_of(&[1, 1, 2, 3]);
+        let count = self.rng.one_of(&[1, 1, 2, 3]);
         (0..count)
             .map(|_| self.process(most_tasks, most_steps))
             .collect()
@@ -215,30 +215,30 @@ impl Generator {
         };
         let tasks = (0..count).map(task).collect();
         Process {
-            host: self.dice.index(2),
+            host: self.rng.index(2),
             tasks,
             ..Process::default()
         }
     }
 
     fn step(&mut self) -> Step {
-        let first = self.dice.index(self.limits.len());
+        let first = self.rng.index(self.limits.len());
         let mut demand = Vec::new();
         for limit in 0..self.limits.len() {
-            if limit == first || self.features.several_limits && self.dice.one_in(2) {
+            if limit == first || self.features.several_limits && self.rng.one_in(2) {
                 demand.push((limit, self.amount(limit)));
             }
         }
-        let wait = self.dice.one_of(&[0, 1, 10, 200, 1_500]);
+        let wait = self.rng.one_of(&[0, 1, 10, 200, 1_500]);
         let wait = Duration::from_millis(wait);
         let give_up = [GiveUp::Timeout, GiveUp::Cancel, GiveUp::Drop];
-        let give_up = self.dice.one_of(&give_up)(wait);
+        let give_up = self.rng.one_of(&give_up)(wait);
         Step {
             demand,
-            priority: i32::from(self.features.priorities) * self.dice.one_of(&[0, 0, -5, -10]),
+            priority: i32::from(self.features.priorities) * self.rng.one_of(&[0, 0, -5, -10]),
             holder: u32::from(self.features.holders) * self.number(0, 40),
-            own_claim: self.features.own_claims && self.dice.one_in(5),
-            give_up: (self.features.giving_up && self.dice.one_in(3)).then_some(give_up),
+            own_claim: self.features.own_claims && self.rng.one_in(5),
+            give_up: (self.features.giving_up && self.rng.one_in(3)).then_some(give_up),
             work: self.millis(self.features.work),
             delay: self.millis(self.features.delay),
             ..Step::default()
@@ -252,7 +252,7 @@ impl Generator {
             (Limit::Lock, true) => self.number(0, 1),
             (Limit::Slots { slots, .. }, true) => self.number(1, slots.min(4)),
             (Limit::Rate { slots, .. }, true) => {
-                let share = self.dice.one_of(&[50, 50, 50, 50, 10, 10, 2]);
+                let share = self.rng.one_of(&[50, 50, 50, 50, 10, 10, 2]);
                 self.number(1, (slots / share).max(1))
             }
         }
@@ -265,11 +265,11 @@ impl Generator {
             let Limit::Slots { slots, named, .. } = &mut self.limits[limit] else {
                 continue;
             };
-            *named = !self.dice.one_in(4);
+            *named = !self.rng.one_in(4);
             // Names are assigned in order, so a short run uses only the first few.
             let candidates = if *named { (*slots).min(4) } else { 0 };
             for name in 0..candidates {
-                if self.dice.one_in(2) {
+                if self.rng.one_in(2) {
                     let paused_at = self.millis(2_000);
                     let resumed_at = paused_at + self.millis(8_000);
                     let edits = [
@@ -304,13 +304,13 @@ impl Generator {
 
     /// Every change is undone later, so that all requests can be granted in the end.
     fn changes(&mut self) -> Vec<Change> {
-        if !self.dice.one_in(3) {
+        if !self.rng.one_in(3) {
             return Vec::new();
         }
-        let limit = self.dice.index(self.limits.len());
+        let limit = self.rng.index(self.limits.len());
         let edits = match self.limits[limit] {
             // A request for more than the capacity is denied, so the capacity stays above every amount.
-            Limit::Slots { slots, .. } if slots > 4 && self.dice.one_in(2) => {
+            Limit::Slots { slots, .. } if slots > 4 && self.rng.one_in(2) => {
                 [Edit::Resize(4), Edit::Resize(slots)]
             }
             _ => [Edit::Pause, Edit::Resume],

@@ -360,7 +360,7 @@ impl Context {
 #[cfg(test)]
 mod tests {
     use crate::data::{Admits, LimitKey, LimitKind, LimitSpec, Operator, Requirement};
-    use crate::testing::world::World;
+    use crate::testing::harness::Harness;
     use crate::testing::{limit_spec, pod};
 
     #[test]
@@ -377,7 +377,7 @@ mod tests {
             (Admits::Same, nothing),
             (Admits::Selector(vec![gold]), nothing),
         ] {
-            let mut world = World::new(1, 0, 1);
+            let mut harness = Harness::new(1, 0, 1);
             // A limit with the same name sorts first, but serves only its own namespace.
             for (namespace, admits) in [("closed", Admits::Same), ("platform", admits)] {
                 let key = LimitKey::new(LimitKind::Limit, namespace.into(), "matlab".into());
@@ -385,11 +385,11 @@ mod tests {
                     admits,
                     ..limit_spec(1)
                 };
-                world.server.create_limit(key, spec);
+                harness.server.create_limit(key, spec);
             }
-            let uid = world.server.put_pod(pod("a", "matlab")).uid;
-            world.settle(1);
-            let status = world.controllers[0].ledger.told(&uid, |_| true).unwrap();
+            let uid = harness.server.put_pod(pod("a", "matlab")).uid;
+            harness.settle(1);
+            let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
             assert_eq!(status.message, expected);
         }
     }

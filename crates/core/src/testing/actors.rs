@@ -4,116 +4,116 @@ use std::sync::Arc;
 
 use super::super::server::set_attempt;
 use super::super::*;
+use super::harness::Harness;
 use super::helpers::{SUSPENDED, add_mention, edit, edited, status, terminate};
 use super::random::family;
 use super::server::limit;
-use super::world::World;
 use super::{claim, limit_spec, lock, pod};
 
 /// Releases the leases of vanished pods, as an operator would. A limit that requires proof of
 /// termination otherwise retains the slots of a pod that vanished while no controller was watching.
-pub(super) fn operator_acts(world: &mut World) {
-    let entries = status(world, "proof").entries();
-    let gone = entries.filter(|lease| !world.server.pods.contains_key(&lease.uid));
+pub(super) fn operator_acts(harness: &mut Harness) {
+    let entries = status(harness, "proof").entries();
+    let gone = entries.filter(|lease| !harness.server.pods.contains_key(&lease.uid));
     let gone: Vec<Uid> = gone.map(|lease| lease.uid.clone()).collect();
-    world.server.touch_limit(&limit("proof"), gone);
+    harness.server.touch_limit(&limit("proof"), gone);
 }
 
 /// Returns a random pod or claim that matches `predicate`.
 fn pick_request(
-    world: &mut World,
+    harness: &mut Harness,
     predicate: impl Fn(&RequestView) -> bool,
 ) -> Option<RequestView> {
-    let found: Vec<_> = world
+    let found: Vec<_> = harness
         .server
         .pods
         .values()
         .filter(|it| predicate(it))
         .collect();
-    world.rng.pick(&found).map(|view| (*view).clone())
+    harness.rng.pick(&found).map(|view| (*view).clone())
 }
 
-pub(super) fn kubelet_acts(world: &mut World) {
+pub(super) fn kubelet_acts(harness: &mut Harness) {
     // Rare, so that some pods of deleted Jobs outlive the settle time.
-    if world.rng.one_in(40) {
-        let first = world.server.left_pods.keys().next().cloned();
-        first.inspect(|job| world.server.terminate_orphaned_pods(job));
+    if harness.rng.one_in(40) {
+        let first = harness.server.left_pods.keys().next().cloned();
+        first.inspect(|job| harness.server.terminate_orphaned_pods(job));
     }
     let runs = |pod: &RequestView| {
         pod.is_gate_open() && pod.progress.phase == PodPhase::Live && pod.claim.is_none()
     };
     // Draw no random number if no pod is running: an extra draw would change the history of every
     // seed.
-    if !world.server.pods.values().any(runs) {
+    if !harness.server.pods.values().any(runs) {
         return;
     }
-    let Some(mut view) = pick_request(world, runs) else {
+    let Some(mut view) = pick_request(harness, runs) else {
         return;
     };
     if view.node.is_none() {
         view.node = Some("node-1".into());
         view.progress.containers = Containers::SomeNotTerminated;
-        world.server.put_pod(view);
-    } else if world.rng.one_in(3) {
-        terminate(world, &view.uid);
+        harness.server.put_pod(view);
+    } else if harness.rng.one_in(3) {
+        terminate(harness, &view.uid);
     }
 }
 
-pub(super) fn user_acts(world: &mut World, pods: &mut u64) {
-    let frozen = world.unpatchable.clone();
-    let chosen = pick_request(world, |pod| {
+pub(super) fn user_acts(harness: &mut Harness, pods: &mut u64) {
+    let frozen = harness.unpatchable.clone();
+    let chosen = pick_request(harness, |pod| {
         !pod.is_gate_open() && pod.claim.is_none() && !frozen.contains(&pod.uid)
     });
     let names = ["gpu", "db", "net"];
-    let key = limit(names[world.rng.roll(3) as usize]);
-    match (world.rng.roll(23), chosen) {
-        (0..=9, _) => create_pod(world, pods),
+    let key = limit(names[harness.rng.roll(3) as usize]);
+    match (harness.rng.roll(23), chosen) {
+        (0..=9, _) => create_pod(harness, pods),
         (10, Some(view)) => {
-            world.server.delete_pod(&view.uid);
+            harness.server.delete_pod(&view.uid);
         }
-        (11 | 12, Some(view)) => edit_request(world, view),
+        (11 | 12, Some(view)) => edit_request(harness, view),
         (13, _) => {
-            let slots = 1 + world.rng.roll(4);
-            world.server.edit_spec(&key, |spec| spec.capacity = slots);
+            let slots = 1 + harness.rng.roll(4);
+            harness.server.edit_spec(&key, |spec| spec.capacity = slots);
         }
         (14, _) => {
             let mode = [Mode::Active, Mode::Active, Mode::Paused, Mode::Disabled];
-            let mode = mode[world.rng.roll(4) as usize];
-            world.server.edit_spec(&key, |spec| spec.mode = mode);
+            let mode = mode[harness.rng.roll(4) as usize];
+            harness.server.edit_spec(&key, |spec| spec.mode = mode);
         }
         (15, _) => {
-            world.server.delete_limit(&key);
+            harness.server.delete_limit(&key);
         }
         (16 | 17, _) => {
             for name in names {
-                if !world.server.limits.contains_key(&limit(name)) {
-                    world.server.create_limit(limit(name), limit_spec(2));
+                if !harness.server.limits.contains_key(&limit(name)) {
+                    harness.server.create_limit(limit(name), limit_spec(2));
                 }
             }
         }
-        (18, _) if world.rng.one_in(2) => sweep(world),
-        (18, _) => unlabel(world),
+        (18, _) if harness.rng.one_in(2) => sweep(harness),
+        (18, _) => unlabel(harness),
         (19, Some(mut view)) => {
             // The admission policy raises the attempt when the request is edited.
-            edit_request(world, view.clone());
-            view = world.server.pods[&view.uid].clone();
+            edit_request(harness, view.clone());
+            view = harness.server.pods[&view.uid].clone();
             if let Some(next) = view.attempt.and_then(Attempt::next) {
                 set_attempt(&mut view, next);
-                world.server.put_pod(view);
+                harness.server.put_pod(view);
             }
         }
-        (20, _) => force_delete(world),
-        (22, _) if world.rng.one_in(2) => change_family(world),
+        (20, _) => force_delete(harness),
+        (22, _) if harness.rng.one_in(2) => change_family(harness),
         (21, _) => {
-            let limit = world.server.limits.get(&key);
+            let limit = harness.server.limits.get(&key);
             let is_granting = limit.is_some_and(|it| it.set_aside.is_none());
-            world.server.set_aside(&key, is_granting);
+            harness.server.set_quarantine(&key, is_granting);
         }
-        _ => world.server.touch_limit(&key, []),
+        _ => harness.server.touch_limit(&key, []),
     }
 }
 
-fn create_pod(world: &mut World, pods: &mut u64) {
+fn create_pod(harness: &mut Harness, pods: &mut u64) {
     *pods += 1;
     let choices = [
         "gpu=1",
@@ -135,79 +135,79 @@ fn create_pod(world: &mut World, pods: &mut u64) {
         "even=3",
         "even=1,gpu=1",
     ];
-    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
+    let slots = choices[harness.rng.roll(choices.len() as u64) as usize];
     let mut view = pod(&format!("pod-{pods}"), slots);
-    view.arrival = world.server.clock;
-    view.priority = world.rng.roll(3) as i32;
+    view.arrival = harness.server.clock;
+    view.priority = harness.rng.roll(3) as i32;
     let labels = ["worker", "crew"].map(|label| {
-        let worker = ["w1", "w2", "w3"][world.rng.roll(3) as usize];
+        let worker = ["w1", "w2", "w3"][harness.rng.roll(3) as usize];
         (label.into(), worker.into())
     });
     view.labels = Arc::new(labels.into());
     if let Ask::Wants(wants) = &mut view.ask {
-        if world.rng.one_in(10) {
-            wants.timeout = Some(Span::seconds(5 + world.rng.roll(60)));
+        if harness.rng.one_in(10) {
+            wants.timeout = Some(Span::seconds(5 + harness.rng.roll(60)));
             wants.fail_on_timeout = true;
         }
-        wants.ignore_missing = world.rng.one_in(6);
-        wants.only_latest = world.rng.one_in(8).then(|| "deploy".into());
+        wants.ignore_missing = harness.rng.one_in(6);
+        wants.only_latest = harness.rng.one_in(8).then(|| "deploy".into());
         if wants.ignore_missing {
             Arc::make_mut(&mut view.text).if_missing = Some("Ignore".into());
         }
-        let amount = if world.rng.one_in(2) {
+        let amount = if harness.rng.one_in(2) {
             Amount::Shared
         } else {
             Amount::Exclusive
         };
-        if world.rng.one_in(4) {
+        if harness.rng.one_in(4) {
             add_mention(wants, lock("deploy"), amount);
             Arc::make_mut(&mut view.text).locks = Some("deploy".into());
         }
     }
     let is_single = matches!(&view.ask, Ask::Wants(wants) if wants.mentions.len() == 1);
-    if slots == "even=1" && is_single && world.rng.one_in(2) {
+    if slots == "even=1" && is_single && harness.rng.one_in(2) {
         view.namespace = "guest".into();
     }
     // A limit that requires proof for each pod never grants a whole Job.
-    if world.rng.one_in(4) && !slots.contains("proof") {
+    if harness.rng.one_in(4) && !slots.contains("proof") {
         view.job = Some(SUSPENDED);
     }
-    if world.rng.one_in(12) {
+    if harness.rng.one_in(12) {
         // The pod bypassed our admission policy, so it has no gate and no label.
         view.gates.ours = None;
         view.managed = false;
     }
-    world.server.put_pod(view);
+    harness.server.put_pod(view);
 }
 
 /// Switches the family to another label, to a plain limit, or back to a family.
-fn change_family(world: &mut World) {
-    let label = [None, Some("worker"), Some("crew")][world.rng.roll(3) as usize];
-    edit(world, "fam", |spec| spec.family = label.map(family));
+fn change_family(harness: &mut Harness) {
+    let label = [None, Some("worker"), Some("crew")][harness.rng.roll(3) as usize];
+    edit(harness, "fam", |spec| spec.family = label.map(family));
 }
 
 /// Creates, renews, shrinks, releases or deletes a claim, as a client would.
-pub(super) fn holders_act(world: &mut World, claims: &mut u64) {
-    let chosen = pick_request(world, |pod| pod.claim.is_some());
-    match (world.rng.roll(10), chosen) {
-        (0..=2, _) | (_, None) => create_claim(world, claims),
+pub(super) fn holders_act(harness: &mut Harness, claims: &mut u64) {
+    let chosen = pick_request(harness, |pod| pod.claim.is_some());
+    match (harness.rng.roll(10), chosen) {
+        (0..=2, _) | (_, None) => create_claim(harness, claims),
         (3..=5, Some(view)) => {
             // Lost renewals leave gaps in the sequence numbers.
-            let step = world.rng.between(1, 8);
-            world.server.renew_claim(&view.uid, step);
+            let step = harness.rng.between(1, 8);
+            harness.server.renew_claim(&view.uid, step);
         }
         (6, Some(view)) => {
-            let copies = u32::try_from(world.rng.roll(3)).unwrap();
-            world.server.shrink_claim(&view.uid, copies);
+            let copies = u32::try_from(harness.rng.roll(3)).unwrap();
+            harness.server.shrink_claim(&view.uid, copies);
         }
-        (7 | 8, Some(view)) => world.server.release_claim(&view.uid),
+        (7 | 8, Some(view)) => harness.server.release_claim(&view.uid),
         (_, Some(view)) => {
-            world.server.delete_pod(&view.uid);
+            harness.server.delete_pod(&view.uid);
         }
     }
 }
 
-fn create_claim(world: &mut World, claims: &mut u64) {
+fn create_claim(harness: &mut Harness, claims: &mut u64) {
     *claims += 1;
     let choices = [
         "gpu=1",
@@ -220,67 +220,67 @@ fn create_claim(world: &mut World, claims: &mut u64) {
         "strict=1",
         "shared=1",
     ];
-    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
+    let slots = choices[harness.rng.roll(choices.len() as u64) as usize];
     let mut view = claim("claim", slots);
     view.uid = format!("uid-claim-{claims}").into();
     // Reuse names: pick the first one that no claim currently has.
-    let is_free = |name: &Name| !world.server.pods.values().any(|it| it.name == *name);
+    let is_free = |name: &Name| !harness.server.pods.values().any(|it| it.name == *name);
     let mut names = (0..*claims).map(|number| format!("claim-{number}").as_str().into());
     view.name = names.find(is_free).unwrap_or(view.name);
-    view.arrival = world.server.clock;
+    view.arrival = harness.server.clock;
     if let Ask::Wants(wants) = &mut view.ask {
-        wants.deny_missing = world.rng.one_in(2);
-        wants.only_latest = world.rng.one_in(8).then(|| "deploy".into());
-        wants.timeout = world
+        wants.deny_missing = harness.rng.one_in(2);
+        wants.only_latest = harness.rng.one_in(8).then(|| "deploy".into());
+        wants.timeout = harness
             .rng
             .one_in(4)
-            .then(|| Span::seconds(world.rng.roll(30)));
+            .then(|| Span::seconds(harness.rng.roll(30)));
         wants.fail_on_timeout = true;
     }
     if let Some(claim) = &mut view.claim {
-        claim.lease = Some(Span::seconds(15 + world.rng.roll(20)));
-        claim.hold_max = world
+        claim.lease = Some(Span::seconds(15 + harness.rng.roll(20)));
+        claim.hold_max = harness
             .rng
             .one_in(6)
-            .then(|| Span::seconds(5 + world.rng.roll(30)));
-        let program = ["one", "two"][world.rng.roll(2) as usize];
-        claim.reuse = world.rng.one_in(3).then(|| Reuse {
-            copies: 1 + u32::try_from(world.rng.roll(3)).unwrap(),
+            .then(|| Span::seconds(5 + harness.rng.roll(30)));
+        let program = ["one", "two"][harness.rng.roll(2) as usize];
+        claim.reuse = harness.rng.one_in(3).then(|| Reuse {
+            copies: 1 + u32::try_from(harness.rng.roll(3)).unwrap(),
             ..Reuse::new(program.into(), ReusePurpose::Hold)
         });
         // Derived from the counter: an extra draw would change the history of every seed.
         let is_hold = claim.reuse.is_none() && claims.is_multiple_of(4);
         claim.until = is_hold.then(|| view.arrival.after(Span::seconds(*claims % 7 * 5)));
     }
-    world.server.put_pod(view);
+    harness.server.put_pod(view);
 }
 
 /// Labels running pods that bypassed our admission policy, as the controller's sweep does.
-pub(super) fn sweep(world: &mut World) {
-    let pods = world.server.pods.values();
+pub(super) fn sweep(harness: &mut Harness) {
+    let pods = harness.server.pods.values();
     let unlabelled = pods.filter(|pod| pod.is_gate_open() && !pod.managed);
     for mut view in unlabelled.cloned().collect::<Vec<_>>() {
         view.managed = true;
-        world.server.put_pod(view);
+        harness.server.put_pod(view);
     }
 }
 
 /// Edits the annotations of a request, and updates the parsed request to match.
-fn edit_request(world: &mut World, view: RequestView) {
+fn edit_request(harness: &mut Harness, view: RequestView) {
     if view.namespace.as_str() != "ns" {
         // The other limits do not admit its namespace.
         return;
     }
     let choices = ["gpu=1", "db=1", "net=2", "gpu=1,net=1"];
-    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
-    world.server.put_pod(edited(view, slots));
+    let slots = choices[harness.rng.roll(choices.len() as u64) as usize];
+    harness.server.put_pod(edited(view, slots));
 }
 
-fn unlabel(world: &mut World) {
-    let mut pods = world.server.pods.values();
+fn unlabel(harness: &mut Harness) {
+    let mut pods = harness.server.pods.values();
     let running = pods.find(|it| it.is_gate_open() && it.managed && it.claim.is_none());
     if let Some(view) = running.cloned() {
-        world.server.put_pod(RequestView {
+        harness.server.put_pod(RequestView {
             managed: false,
             ..view
         });
@@ -289,9 +289,9 @@ fn unlabel(world: &mut World) {
 
 /// Force-deletes a running pod. A pod with our finalizer remains until its kubelet has terminated
 /// it.
-fn force_delete(world: &mut World) {
-    let is_job = world.rng.one_in(2);
-    let pods = world.server.pods.values();
+fn force_delete(harness: &mut Harness) {
+    let is_job = harness.rng.one_in(2);
+    let pods = harness.server.pods.values();
     let running = pods
         .filter(|pod| pod.is_gate_open() && pod.claim.is_none())
         .find(|pod| !is_job || pod.job.is_some() && pod.progress.phase == PodPhase::Live)
@@ -299,9 +299,9 @@ fn force_delete(world: &mut World) {
     let Some(mut view) = running else { return };
     if view.finalizer {
         view.deleting = true;
-        let uid = world.server.put_pod(view).uid;
-        terminate(world, &uid);
+        let uid = harness.server.put_pod(view).uid;
+        terminate(harness, &uid);
     } else {
-        world.server.delete_pod(&view.uid);
+        harness.server.delete_pod(&view.uid);
     }
 }

@@ -1,6 +1,6 @@
 //! Helpers for directed tests of claims: builders and the holder's actions.
 
-use super::world::World;
+use super::harness::Harness;
 use crate::*;
 
 /// Returns a pending claim with a lease of `lease` seconds, which is denied if a limit is missing
@@ -25,17 +25,17 @@ pub(crate) fn claim_with_timeout(name: &str, seconds: u64) -> RequestView {
 }
 
 /// Applies a renewal, even if the claim has finished.
-pub(crate) fn renew(world: &mut World, uid: &Uid) {
-    let mut view = world.server.pods[uid].clone();
+pub(crate) fn renew(harness: &mut Harness, uid: &Uid) {
+    let mut view = harness.server.pods[uid].clone();
     view.claim.as_mut().unwrap().seq += 1;
-    world.server.put_pod(view);
+    harness.server.put_pod(view);
 }
 
-pub(crate) fn release(world: &mut World, uid: &Uid) {
-    world.server.release_claim(uid);
+pub(crate) fn release(harness: &mut Harness, uid: &Uid) {
+    harness.server.release_claim(uid);
 }
 
-pub(crate) fn phase(world: &World, uid: &Uid) -> Option<ClaimPhase> {
-    let view = world.server.pods.get(uid)?;
+pub(crate) fn phase(harness: &Harness, uid: &Uid) -> Option<ClaimPhase> {
+    let view = harness.server.pods.get(uid)?;
     Some(view.claim.as_ref()?.phase)
 }

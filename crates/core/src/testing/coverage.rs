@@ -6,11 +6,11 @@ use super::super::*;
 use super::server::{Change, Entry, Server, entries};
 
 /// A checker that validates the next entry of a log.
-pub type Judge = Box<dyn FnMut(&Entry) -> Result<(), String>>;
+pub type EntryCheck = Box<dyn FnMut(&Entry) -> Result<(), String>>;
 
 /// A cursor over a server's log.
 pub(super) struct LogReader {
-    checker: Judge,
+    checker: EntryCheck,
     read: usize,
     /// Pods and claims that have ever held slots.
     granted: BTreeSet<Uid>,
@@ -33,7 +33,7 @@ pub(super) struct Coverage {
 }
 
 impl LogReader {
-    pub(super) fn new(checker: Judge) -> Self {
+    pub(super) fn new(checker: EntryCheck) -> Self {
         Self {
             checker,
             read: 0,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::super::*;
+use super::harness::Harness;
 use super::server::limit;
-use super::world::World;
 use super::{limit_spec, pod};
 
 /// The ledger's view of a waiting Job.
@@ -16,40 +16,40 @@ pub(crate) const SUSPENDED: JobView = JobView {
 
 /// Returns a fault-free cluster with one controller and these limits, given as names and slot
 /// counts.
-pub(crate) fn world(limits: &[(&str, u64)]) -> World {
+pub(crate) fn harness(limits: &[(&str, u64)]) -> Harness {
     world_of(limits.iter().map(|it| (it.0, limit_spec(it.1))))
 }
 
-/// Like [`world`], but with a full spec for each limit.
-pub(crate) fn world_of<'a>(limits: impl IntoIterator<Item = (&'a str, LimitSpec)>) -> World {
-    let mut world = World::new(1, 0, 1);
+/// Like [`harness`], but with a full spec for each limit.
+pub(crate) fn world_of<'a>(limits: impl IntoIterator<Item = (&'a str, LimitSpec)>) -> Harness {
+    let mut harness = Harness::new(1, 0, 1);
     for (name, spec) in limits {
-        world.server.create_limit(limit(name), spec);
+        harness.server.create_limit(limit(name), spec);
     }
-    world.settle(1);
-    world
+    harness.settle(1);
+    harness
 }
 
 /// Creates a pod or claim, one second after the previous one.
-pub(crate) fn create(world: &mut World, mut view: RequestView) -> Uid {
-    world.server.clock.0 += 1_000_000;
-    view.arrival = world.server.clock;
-    world.server.put_pod(view).uid
+pub(crate) fn create(harness: &mut Harness, mut view: RequestView) -> Uid {
+    harness.server.clock.0 += 1_000_000;
+    view.arrival = harness.server.clock;
+    harness.server.put_pod(view).uid
 }
 
 /// Creates a pod in `namespace` that requests slots of limits in `ns`.
-pub(crate) fn submit(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
+pub(crate) fn submit(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Uid {
     let mut view = pod(name, slots);
     view.namespace = namespace.into();
-    create(world, view)
+    create(harness, view)
 }
 
 /// Terminates a pod as its kubelet would, or releases a claim as its holder would.
-pub(crate) fn terminate(world: &mut World, uid: &Uid) {
-    let mut view = world.server.pods[uid].clone();
+pub(crate) fn terminate(harness: &mut Harness, uid: &Uid) {
+    let mut view = harness.server.pods[uid].clone();
     match &view.claim {
         Some(claim) if claim.release => {}
-        Some(_) => world.server.release_claim(uid),
+        Some(_) => harness.server.release_claim(uid),
         None if view.progress.phase == PodPhase::Terminal => {}
         None => {
             view.node.get_or_insert("node-1".into());
@@ -58,7 +58,7 @@ pub(crate) fn terminate(world: &mut World, uid: &Uid) {
                 containers: Containers::AllTerminated,
                 ..Progress::default()
             };
-            world.server.put_pod(view);
+            harness.server.put_pod(view);
         }
     }
 }
@@ -83,35 +83,35 @@ pub(crate) fn add_mention(wants: &mut ParsedRequest, limit: LimitKey, amount: Am
 }
 
 /// Edits the spec of a limit.
-pub(crate) fn edit(world: &mut World, name: &str, edit: impl FnOnce(&mut LimitSpec)) {
-    world.server.edit_spec(&limit(name), edit);
+pub(crate) fn edit(harness: &mut Harness, name: &str, edit: impl FnOnce(&mut LimitSpec)) {
+    harness.server.edit_spec(&limit(name), edit);
 }
 
 /// Releases a holder of a limit, as an operator would.
-pub(crate) fn operator_release(world: &mut World, name: &str, uid: &Uid) {
-    world.server.touch_limit(&limit(name), [uid.clone()]);
+pub(crate) fn operator_release(harness: &mut Harness, name: &str, uid: &Uid) {
+    harness.server.touch_limit(&limit(name), [uid.clone()]);
 }
 
-pub(crate) fn is_gate_open(world: &World, uid: &Uid) -> bool {
-    world.server.pods[uid].is_gate_open()
+pub(crate) fn is_gate_open(harness: &Harness, uid: &Uid) -> bool {
+    harness.server.pods[uid].is_gate_open()
 }
 
-pub(crate) fn has_terminated(world: &World, uid: &Uid) -> bool {
-    world.server.pods[uid].progress.phase == PodPhase::Terminal
+pub(crate) fn has_terminated(harness: &Harness, uid: &Uid) -> bool {
+    harness.server.pods[uid].progress.phase == PodPhase::Terminal
 }
 
 /// Returns the state of a request in the first controller.
-pub(crate) fn state(world: &World, uid: &Uid) -> Option<RequestState> {
-    world.controllers[0].ledger.request_state(uid)
+pub(crate) fn state(harness: &Harness, uid: &Uid) -> Option<RequestState> {
+    harness.controllers[0].ledger.request_state(uid)
 }
 
-pub(crate) fn status<'a>(world: &'a World, name: &str) -> &'a LimitState {
-    world.server.limits[&limit(name)].status.read().unwrap()
+pub(crate) fn status<'a>(harness: &'a Harness, name: &str) -> &'a LimitState {
+    harness.server.limits[&limit(name)].status.read().unwrap()
 }
 
 /// Returns the names of a limit's holders.
-pub(crate) fn holders(world: &World, name: &str) -> Vec<String> {
-    let entries = status(world, name).entries();
+pub(crate) fn holders(harness: &Harness, name: &str) -> Vec<String> {
+    let entries = status(harness, name).entries();
     entries.map(|it| it.name.to_string()).collect()
 }
 

@@ -9,6 +9,7 @@ mod actors;
 pub(crate) mod claim_helpers;
 mod coverage;
 pub mod describe;
+pub(crate) mod harness;
 pub(crate) mod helpers;
 mod name_actors;
 pub mod random;
@@ -18,7 +19,6 @@ pub mod rules;
 pub mod scenario;
 mod seeded_bugs;
 pub mod server;
-pub(crate) mod world;
 
 /// Returns the spec of a limit with this many slots and the API's defaults.
 pub fn limit_spec(slots: u64) -> LimitSpec {

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use super::super::*;
 use super::actors::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
-pub use super::coverage::Judge;
+pub use super::coverage::EntryCheck;
 use super::coverage::{Coverage, LogReader};
+use super::harness::Harness;
 use super::helpers::{edit, terminate};
 use super::name_actors::{act_on_names, create_named_limits, restore_named_limits};
 use super::rules::Rules;
 use super::seeded_bugs::SeededBug;
 use super::server::{entries, limit};
-use super::world::World;
 use super::{limit_spec, lock, pod};
 
 const STEPS: u64 = 1_500;
@@ -23,56 +23,56 @@ const STEPS: u64 = 1_500;
 const FROZEN: usize = super::super::bounds::RECOUNT_RAISES_IN_FLIGHT + 1;
 
 /// Runs one history. Returns its coverage counts, or the violation that the checker found.
-fn run(seed: u64, judge: Judge, bug: Option<SeededBug>) -> Result<Coverage, String> {
+fn run(seed: u64, judge: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage, String> {
     let controllers = 1 + (seed % 2) as usize;
-    let mut world = World::with_bug(bug, seed, 12, controllers);
+    let mut harness = Harness::with_bug(bug, seed, 12, controllers);
     if seed.is_multiple_of(3) {
-        world.server.rules = Rules::None;
+        harness.server.rules = Rules::None;
     }
     let mut reader = LogReader::new(judge);
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
-        world.server.create_limit(limit(name), limit_spec(slots));
+        harness.server.create_limit(limit(name), limit_spec(slots));
     }
-    world
+    harness
         .server
         .create_limit(lock("deploy"), limit_spec(LOCK_UNITS));
-    create_special_limits(&mut world);
+    create_special_limits(&mut harness);
     if seed.is_multiple_of(4) {
-        freeze_a_tenant(&mut world);
+        freeze_a_tenant(&mut harness);
     }
     if has_names(seed) {
-        create_named_limits(&mut world);
+        create_named_limits(&mut harness);
     }
     let (mut pods, mut claims, mut named) = (0, 0, 0);
     for step in 0..STEPS {
-        if has_names(seed) && step < STEPS * 3 / 4 && world.rng.one_in(25) {
-            act_on_names(&mut world, &mut named);
+        if has_names(seed) && step < STEPS * 3 / 4 && harness.rng.one_in(25) {
+            act_on_names(&mut harness, &mut named);
         }
-        if step < STEPS * 3 / 4 && world.rng.one_in(14) {
-            user_acts(&mut world, &mut pods);
+        if step < STEPS * 3 / 4 && harness.rng.one_in(14) {
+            user_acts(&mut harness, &mut pods);
         }
-        if step < STEPS * 3 / 4 && world.rng.one_in(25) {
-            holders_act(&mut world, &mut claims);
+        if step < STEPS * 3 / 4 && harness.rng.one_in(25) {
+            holders_act(&mut harness, &mut claims);
         }
-        if world.rng.one_in(10) {
-            kubelet_acts(&mut world);
+        if harness.rng.one_in(10) {
+            kubelet_acts(&mut harness);
         }
-        if world.rng.one_in(180) && step < STEPS * 3 / 4 {
-            let index = world.rng.roll(controllers as u64) as usize;
-            world.crash(index);
+        if harness.rng.one_in(180) && step < STEPS * 3 / 4 {
+            let index = harness.rng.roll(controllers as u64) as usize;
+            harness.crash(index);
         }
-        if world.rng.one_in(6) || !world.step() {
-            let delay = 1 + world.rng.roll(700);
-            world.advance(delay);
+        if harness.rng.one_in(6) || !harness.step() {
+            let delay = 1 + harness.rng.roll(700);
+            harness.advance(delay);
         }
-        if let Err(violation) = reader.read(&world.server) {
-            let log = world.server.format_log(40);
+        if let Err(violation) = reader.read(&harness.server) {
+            let log = harness.server.format_log(40);
             return Err(format!("seed {seed} step {step}: {violation}\n{log}"));
         }
     }
-    heal(seed, &mut world, &mut reader)?;
+    heal(seed, &mut harness, &mut reader)?;
     let mut coverage = reader.coverage;
-    for controller in &mut world.controllers {
+    for controller in &mut harness.controllers {
         let stats = controller.ledger.take_stats();
         coverage.conflicts += stats.conflicts;
         coverage.unknown += stats.unknown;
@@ -101,7 +101,7 @@ type Edit = fn(&mut LimitSpec);
 
 /// Creates a family, a limit that requires proof, and others with special rules. They exist for the
 /// whole run.
-fn create_special_limits(world: &mut World) {
+fn create_special_limits(harness: &mut Harness) {
     let limits: [(&str, u64, Edit); 5] = [
         ("fam", 1, |it| it.family = Some(family("worker"))),
         ("proof", 2, |it| it.release = ReleasePolicy::Confirmed),
@@ -115,57 +115,57 @@ fn create_special_limits(world: &mut World) {
     for (name, slots, edit) in limits {
         let mut spec = limit_spec(slots);
         edit(&mut spec);
-        world.server.create_limit(limit(name), spec);
+        harness.server.create_limit(limit(name), spec);
     }
 }
 
 /// Creates many pods that wait for one limit and can never be patched. All other requests must
 /// still be served.
-fn freeze_a_tenant(world: &mut World) {
+fn freeze_a_tenant(harness: &mut Harness) {
     for number in 0..FROZEN {
         let view = pod(&format!("frozen-{number}"), "tenant=1");
-        let uid = world.server.put_pod(view).uid;
-        world.unpatchable.push(uid);
+        let uid = harness.server.put_pod(view).uid;
+        harness.unpatchable.push(uid);
     }
-    world.server.create_limit(limit("tenant"), limit_spec(1));
+    harness.server.create_limit(limit("tenant"), limit_spec(1));
 }
 
 /// Stops all faults and terminates all running holders, then checks that every waiting request runs
 /// and no lease is leaked.
-fn heal(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), String> {
-    world.faults = 0;
+fn heal(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<(), String> {
+    harness.faults = 0;
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
-        if !world.server.limits.contains_key(&limit(name)) {
-            world.server.create_limit(limit(name), limit_spec(slots));
+        if !harness.server.limits.contains_key(&limit(name)) {
+            harness.server.create_limit(limit(name), limit_spec(slots));
         }
-        edit(world, name, |spec| {
+        edit(harness, name, |spec| {
             spec.mode = Mode::Active;
             spec.capacity = slots;
         });
-        world.server.set_aside(&limit(name), false);
+        harness.server.set_quarantine(&limit(name), false);
     }
-    edit(world, "fam", |spec| spec.family = Some(family("worker")));
+    edit(harness, "fam", |spec| spec.family = Some(family("worker")));
     if has_names(seed) {
-        restore_named_limits(world);
+        restore_named_limits(harness);
     }
-    sweep(world);
-    world.settle(30);
-    assert_all_counted(seed, world);
-    terminate_all(seed, world, reader)?;
+    sweep(harness);
+    harness.settle(30);
+    assert_all_counted(seed, harness);
+    terminate_all(seed, harness, reader)?;
     // Allow time for presumed terminations to settle, idle worker limits to be deleted, and the
     // third worker to be registered.
-    world.settle(200);
-    operator_acts(world);
-    terminate_all(seed, world, reader)?;
-    world.settle(60);
-    let stuck: Vec<String> = world
+    harness.settle(200);
+    operator_acts(harness);
+    terminate_all(seed, harness, reader)?;
+    harness.settle(60);
+    let stuck: Vec<String> = harness
         .server
         .pods
         .values()
         .filter(|pod| !pod.is_gate_open() && pod.progress.phase == PodPhase::Live)
-        .filter(|pod| !world.unpatchable.contains(&pod.uid))
+        .filter(|pod| !harness.unpatchable.contains(&pod.uid))
         .map(|pod| {
-            let states: Vec<_> = world
+            let states: Vec<_> = harness
                 .controllers
                 .iter()
                 .map(|it| it.ledger.request_state(&pod.uid))
@@ -173,7 +173,7 @@ fn heal(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), Stri
             format!("{} {:?} {:?} {states:?}", pod.name, pod.ask, pod.text)
         })
         .collect();
-    let unfenced: Vec<_> = world.controllers[0]
+    let unfenced: Vec<_> = harness.controllers[0]
         .ledger
         .context
         .limits
@@ -183,12 +183,12 @@ fn heal(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), Stri
     assert!(
         stuck.is_empty(),
         "seed {seed}: never granted: {stuck:#?}\n{}\n{unfenced:?}",
-        world.server.format_log(30)
+        harness.server.format_log(30)
     );
     let others = |it: &&LimitObject| it.key != limit("tenant");
-    for limit in world.server.limits.values().filter(others) {
+    for limit in harness.server.limits.values().filter(others) {
         let held = limit.status.read().map_or(0, |status| status.units());
-        let of = |it: &super::world::Controller| {
+        let of = |it: &super::harness::Controller| {
             let requests = entries(limit).map(|lease| it.ledger.requests.get(&lease.uid));
             let requests: Vec<_> = requests.collect();
             format!(
@@ -196,37 +196,37 @@ fn heal(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), Stri
                 it.ledger.context.limits.get(&limit.key)
             )
         };
-        let known: Vec<String> = world.controllers.iter().map(of).collect();
+        let known: Vec<String> = harness.controllers.iter().map(of).collect();
         assert_eq!(
             held,
             0,
             "seed {seed}: leaked leases:\n{}\n{known:#?}",
-            world.server.format_log(30)
+            harness.server.format_log(30)
         );
     }
     Ok(())
 }
 
 /// Terminates running holders until none remain.
-fn terminate_all(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), String> {
+fn terminate_all(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<(), String> {
     for _ in 0..120 {
-        world.settle(20);
-        reader.read(&world.server).map_err(|violation| {
-            let log = world.server.format_log(60);
+        harness.settle(20);
+        reader.read(&harness.server).map_err(|violation| {
+            let log = harness.server.format_log(60);
             format!("seed {seed} healing: {violation}\n{log}")
         })?;
-        let left: Vec<Uid> = world.server.left_pods.keys().cloned().collect();
+        let left: Vec<Uid> = harness.server.left_pods.keys().cloned().collect();
         left.iter()
-            .for_each(|job| world.server.terminate_orphaned_pods(job));
-        let pods = world.server.pods.values();
+            .for_each(|job| harness.server.terminate_orphaned_pods(job));
+        let pods = harness.server.pods.values();
         let opened = pods.filter(|pod| pod.is_gate_open());
         let uids: Vec<Uid> = opened.map(|pod| pod.uid.clone()).collect();
-        uids.iter().for_each(|uid| terminate(world, uid));
-        let mut others = world
+        uids.iter().for_each(|uid| terminate(harness, uid));
+        let mut others = harness
             .server
             .pods
             .values()
-            .filter(|pod| !world.unpatchable.contains(&pod.uid));
+            .filter(|pod| !harness.unpatchable.contains(&pod.uid));
         if others.all(|pod| match &pod.claim {
             Some(claim) => claim.phase.is_final(),
             None => pod.progress.phase == PodPhase::Terminal,
@@ -238,8 +238,8 @@ fn terminate_all(seed: u64, world: &mut World, reader: &mut LogReader) -> Result
 }
 
 /// Asserts that every fenced limit counts each of its running pods, with or without a grant record.
-fn assert_all_counted(seed: u64, world: &World) {
-    for pod in world.server.pods.values() {
+fn assert_all_counted(seed: u64, harness: &Harness) {
+    for pod in harness.server.pods.values() {
         let Ask::Wants(wants) = &pod.ask else {
             continue;
         };
@@ -247,7 +247,7 @@ fn assert_all_counted(seed: u64, world: &World) {
             continue;
         }
         for mention in wants.mentions.iter() {
-            let spec = |key: &LimitKey| world.server.limits.get(key)?.spec.read();
+            let spec = |key: &LimitKey| harness.server.limits.get(key)?.spec.read();
             let family = spec(&mention.limit).and_then(|spec| spec.family.as_ref());
             let worker = family.and_then(|family| pod.labels.get(&family.label));
             let place = worker.map_or_else(
@@ -266,7 +266,7 @@ fn assert_all_counted(seed: u64, world: &World) {
             if !unrecorded && !moved {
                 continue;
             }
-            let Some(limit) = world.server.limits.get(&place) else {
+            let Some(limit) = harness.server.limits.get(&place) else {
                 continue;
             };
             let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {
@@ -278,7 +278,7 @@ fn assert_all_counted(seed: u64, world: &World) {
                 !counts || counted || limit.released.contains(&pod.uid),
                 "seed {seed}: {} is running but not counted by {place}\n{}",
                 pod.name,
-                world.server.format_log(40)
+                harness.server.format_log(40)
             );
         }
     }
@@ -286,7 +286,7 @@ fn assert_all_counted(seed: u64, world: &World) {
 
 /// Runs the histories for the first 150 seeds, the first `SLUICE_SEEDS` seeds, or only
 /// `SLUICE_SEED`, each with a new checker.
-pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
+pub fn random_histories_are_safe_and_converge(judge: fn() -> EntryCheck) {
     if let Ok(seed) = std::env::var("SLUICE_SEED") {
         run(seed.parse().unwrap(), judge(), None).unwrap();
         return;
@@ -323,7 +323,7 @@ pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
 
 /// Runs histories with each seeded bug until the checker detects it. Returns the violation reported
 /// for the pods of a deleted Job.
-pub fn pods_left_unseen_are_found(judge: fn() -> Judge) -> String {
+pub fn violation_for_unobserved_pods_of_deleted_job(judge: fn() -> EntryCheck) -> String {
     for (bug, reason) in SeededBug::OTHERS {
         let found = found(bug, judge);
         assert!(found.contains(reason), "{bug:?}: {found}");
@@ -332,7 +332,7 @@ pub fn pods_left_unseen_are_found(judge: fn() -> Judge) -> String {
 }
 
 /// Returns the first violation that the checker reports in histories with this bug.
-fn found(bug: SeededBug, judge: fn() -> Judge) -> String {
+fn found(bug: SeededBug, judge: fn() -> EntryCheck) -> String {
     let mut found = (0..150).filter_map(|seed| run(seed, judge(), Some(bug)).err());
     found.next().expect("no history exposed the seeded bug")
 }

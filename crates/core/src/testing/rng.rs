@@ -4,9 +4,9 @@
 
 /// A seeded random number generator.
 #[derive(Clone, Debug, Default)]
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
+impl Rng {
     /// Creates a generator with this seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)

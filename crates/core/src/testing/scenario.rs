@@ -11,16 +11,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::super::*;
+use super::harness::Harness;
 use super::helpers::{SUSPENDED, add_mention, create, edit, edited, operator_release, terminate};
 use super::server::limit;
-use super::world::World;
 use super::{claim, limit_spec, lock, pod, set_names, set_paused};
 
 mod transcript;
 
-/// A world that runs scenario commands and records a transcript.
+/// A harness that runs scenario commands and records a transcript.
 struct ScenarioRunner {
-    world: World,
+    harness: Harness,
     events_written: usize,
     /// Tokens numbered in order of appearance, so that transcripts do not depend on a clock.
     tokens: BTreeMap<Token, usize>,
@@ -29,7 +29,7 @@ struct ScenarioRunner {
 impl ScenarioRunner {
     fn new() -> Self {
         Self {
-            world: World::new(1, 0, 1),
+            harness: Harness::new(1, 0, 1),
             events_written: 0,
             tokens: BTreeMap::new(),
         }
@@ -41,14 +41,14 @@ impl ScenarioRunner {
         let Some(verb) = words.next() else { return };
         let words: Vec<&str> = words.collect();
         self.command(verb, &words);
-        let from = self.world.server.log.len();
+        let from = self.harness.server.log.len();
         match verb {
-            "advance" => self.world.settle(words[0].parse().unwrap()),
-            _ => self.world.drain(),
+            "advance" => self.harness.settle(words[0].parse().unwrap()),
+            _ => self.harness.drain(),
         }
         self.write_transcript(from, out);
         if verb == "queue" {
-            let waiters = self.world.controllers[0].ledger.waiters(&limit(words[0]));
+            let waiters = self.harness.controllers[0].ledger.waiters(&limit(words[0]));
             let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
             writeln!(out, "  queue of {}: {}", words[0], names.join(", ")).unwrap();
         }
@@ -58,35 +58,35 @@ impl ScenarioRunner {
         match verb {
             "limit" => {
                 let spec = spec(words[1], &words[2..]);
-                self.world.server.create_limit(limit(words[0]), spec);
+                self.harness.server.create_limit(limit(words[0]), spec);
             }
             "lock" => {
                 let spec = lock_spec(&words[1..]);
-                self.world.server.create_limit(lock(words[0]), spec);
+                self.harness.server.create_limit(lock(words[0]), spec);
             }
             "delete-limit" => {
-                self.world.server.delete_limit(&limit(words[0]));
+                self.harness.server.delete_limit(&limit(words[0]));
             }
             "resize" | "mode" | "family" | "names" | "pause-name" | "resume-name" => {
-                edit(&mut self.world, words[0], |spec| {
+                edit(&mut self.harness, words[0], |spec| {
                     change(spec, verb, words[1])
                 });
             }
-            "release" => operator_release(&mut self.world, words[0], &uid(words[1])),
+            "release" => operator_release(&mut self.harness, words[0], &uid(words[1])),
             "report" => {
                 let units = words[1].parse().ok();
-                self.world.server.report(&limit(words[0]), units);
+                self.harness.server.report(&limit(words[0]), units);
             }
-            "set-aside" => self.world.server.set_aside(&limit(words[0]), true),
-            "end-quarantine" => self.world.server.set_aside(&limit(words[0]), false),
+            "set-aside" => self.harness.server.set_quarantine(&limit(words[0]), true),
+            "end-quarantine" => self.harness.server.set_quarantine(&limit(words[0]), false),
             "pod" | "job" => self.pod(words, verb == "job"),
-            "pods-end" => self.world.server.terminate_orphaned_pods(&uid(words[0])),
+            "pods-end" => self.harness.server.terminate_orphaned_pods(&uid(words[0])),
             "claim" => self.claim(words),
-            "renew" => self.world.server.renew_claim(&uid(words[0]), 1),
-            "give-back" => self.world.server.release_claim(&uid(words[0])),
-            "crash" => self.world.crash(0),
-            "lose-next-answer" => self.world.lose_next = true,
-            "deny-next-patch" => self.world.deny_next = true,
+            "renew" => self.harness.server.renew_claim(&uid(words[0]), 1),
+            "give-back" => self.harness.server.release_claim(&uid(words[0])),
+            "crash" => self.harness.crash(0),
+            "lose-next-answer" => self.harness.lose_next = true,
+            "deny-next-patch" => self.harness.deny_next = true,
             "advance" | "nothing" | "queue" => {}
             _ => self.change_pod(verb, words),
         }
@@ -124,7 +124,7 @@ impl ScenarioRunner {
                 other => panic!("unknown option {other}"),
             }
         }
-        create(&mut self.world, view);
+        create(&mut self.harness, view);
     }
 
     fn claim(&mut self, words: &[&str]) {
@@ -143,11 +143,11 @@ impl ScenarioRunner {
                 other => panic!("unknown option {other}"),
             }
         }
-        create(&mut self.world, view);
+        create(&mut self.harness, view);
     }
 
     fn change_pod(&mut self, verb: &str, words: &[&str]) {
-        let Some(mut view) = self.world.server.pods.get(&uid(words[0])).cloned() else {
+        let Some(mut view) = self.harness.server.pods.get(&uid(words[0])).cloned() else {
             panic!("unknown pod {}", words[0])
         };
         match verb {
@@ -156,7 +156,7 @@ impl ScenarioRunner {
                 view.progress.containers = Containers::SomeNotTerminated;
             }
             "end" => {
-                terminate(&mut self.world, &view.uid);
+                terminate(&mut self.harness, &view.uid);
                 return;
             }
             "refuse" => {
@@ -174,12 +174,12 @@ impl ScenarioRunner {
             "suspend" => view.job = Some(SUSPENDED),
             "unlabel" => view.managed = false,
             "delete" => {
-                self.world.server.delete_pod(&view.uid);
+                self.harness.server.delete_pod(&view.uid);
                 return;
             }
             other => panic!("unknown command {other}"),
         }
-        self.world.server.put_pod(view);
+        self.harness.server.put_pod(view);
     }
 }
 

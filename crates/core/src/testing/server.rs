@@ -38,7 +38,7 @@ pub enum Change {
 impl Change {
     /// Returns the watch event that a controller receives for this change. Pods are watched only if
     /// they have our label.
-    pub fn news(&self) -> Option<Command> {
+    pub fn watch_event(&self) -> Option<Command> {
         match self.clone() {
             Self::Limit { now: Some(now), .. } => Some(Command::LimitSeen(Box::new(now))),
             Self::Limit { before, .. } => before.map(|it| Command::LimitDeleted(Box::new(it))),
@@ -166,7 +166,7 @@ impl Server {
 
     /// Sets or removes the `sluice.dev/quarantine` annotation of a limit or lock, as an operator
     /// would.
-    pub fn set_aside(&mut self, key: &LimitKey, aside: bool) {
+    pub fn set_quarantine(&mut self, key: &LimitKey, aside: bool) {
         self.change_limit(key, |it| it.set_aside = aside.then(|| "drill".into()));
     }
 
@@ -248,7 +248,7 @@ impl Server {
     }
 
     /// Executes a controller's effect and returns the response, if any.
-    pub fn answer(&mut self, effect: &Effect) -> Option<Command> {
+    pub fn execute(&mut self, effect: &Effect) -> Option<Command> {
         fn found<T: Clone>(object: Option<&T>) -> Found<Box<T>> {
             object.map_or(Found::Absent, |it| Found::Present(Box::new(it.clone())))
         }

@@ -14,7 +14,7 @@ use sluice_core::testing::server::{Change, Entry};
 use sluice_core::{GrantedLease, Uid};
 
 /// Returns a checker for the log of an in-memory server, which reports the first violation.
-fn checker() -> random::Judge {
+fn checker() -> random::EntryCheck {
     let assumptions = Assumptions::none().exact_times().watch_gaps();
     let mut checker = HistoryChecker::new(&Scope::Everything, assumptions);
     let mut revision = 0;
@@ -32,7 +32,7 @@ fn checker() -> random::Judge {
                     // next limit with this name may miss them.
                     before
                         .intersection(&jobs)
-                        .for_each(|it| checker.excuse(it.as_str()));
+                        .for_each(|it| checker.exempt(it.as_str()));
                 }
                 let limit = now.as_ref().map(limits::limit);
                 (limits::object_ref(key), Write::Limit(limit))
@@ -43,7 +43,7 @@ fn checker() -> random::Judge {
                 };
                 if before.as_ref().is_some_and(|it| it.managed) && !view.managed {
                     // A recount may miss a pod without our label.
-                    checker.excuse(view.uid.as_str());
+                    checker.exempt(view.uid.as_str());
                 }
                 // The pods of a deleted Job may still be running. To the checker, a Job exists as
                 // long as its pods do.
@@ -56,7 +56,7 @@ fn checker() -> random::Judge {
                     };
                     let mut leases = view.granted.iter().flat_map(|it| it.leases.iter());
                     if leases.any(misses) {
-                        checker.excuse(view.uid.as_str());
+                        checker.exempt(view.uid.as_str());
                     }
                 }
                 let exists = now.is_some() || leaves_pods;
@@ -73,11 +73,11 @@ fn checker() -> random::Judge {
 
 #[test]
 fn the_judge_finds_slots_freed_while_pods_of_a_deleted_job_run() {
-    let found = random::pods_left_unseen_are_found(checker);
+    let found = random::violation_for_unobserved_pods_of_deleted_job(checker);
     assert!(found.contains("went while it lives"), "{found}");
 }
 
 #[test]
-fn random_histories_break_no_invariant_and_heal() {
-    random::random_histories_break_no_invariant_and_heal(checker);
+fn random_histories_are_safe_and_converge() {
+    random::random_histories_are_safe_and_converge(checker);
 }

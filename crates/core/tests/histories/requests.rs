@@ -46,11 +46,11 @@ fn pod(view: &RequestView) -> objects::Pod {
         labels: labels
             .map(|(label, value)| (label.to_string(), value.to_string()))
             .collect(),
-        asks: true,
+        has_request: true,
         mentions: mentions(view, false),
         rates: mentions(view, true),
         ignores_missing: ignores_missing(view),
-        may_give_up: may_give_up(view),
+        has_timeout: has_timeout(view),
         attempt: view.attempt.map(attempt),
         granted: view.granted.as_ref().map(|it| format!("{:?}", it.attempt)),
         record: view.granted.as_ref().map(|it| Ok(record(it))),
@@ -78,7 +78,7 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
         priority: view.priority.into(),
         created: view.arrival.0.to_string(),
         follows_pod: claim.pod.is_some(),
-        may_give_up: may_give_up(view),
+        has_timeout: has_timeout(view),
         seq: number(claim.seq),
         until_ms: claim.until.map(|it| number(it.0 / 1_000)),
         release: claim.release,
@@ -117,7 +117,7 @@ fn ignores_missing(view: &RequestView) -> bool {
     matches!(&view.ask, Ask::Wants(wants) if wants.ignore_missing)
 }
 
-fn may_give_up(view: &RequestView) -> bool {
+fn has_timeout(view: &RequestView) -> bool {
     matches!(&view.ask, Ask::Wants(it) if it.timeout.is_some() || it.only_latest.is_some())
 }
 

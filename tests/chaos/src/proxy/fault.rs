@@ -42,32 +42,30 @@ pub(super) enum WatchFault {
 }
 
 /// Draws the fault of a request; `None`: it has none.
-pub(super) fn of_request(dice: &mut Rng, is_write: bool) -> Option<Fault> {
-    if dice.u32(..ONE_IN) > 0 {
+pub(super) fn of_request(rng: &mut Rng, is_write: bool) -> Option<Fault> {
+    if rng.u32(..ONE_IN) > 0 {
         return None;
     }
     // It makes no difference if a read is sent late or twice.
     let most = if is_write { 100 } else { 66 };
-    Some(match dice.u32(..most) {
-        0..10 => Fault::DelayBefore(millis(dice, 10, 1_500)),
-        10..12 => Fault::WrongDate { ahead: dice.bool() },
-        12..18 => Fault::DelayAfter(millis(dice, 10, 1_500)),
-        18..21 => Fault::DelayBefore(millis(dice, 3_000, 9_000)),
+    Some(match rng.u32(..most) {
+        0..10 => Fault::DelayBefore(millis(rng, 10, 1_500)),
+        10..12 => Fault::WrongDate { ahead: rng.bool() },
+        12..18 => Fault::DelayAfter(millis(rng, 10, 1_500)),
+        18..21 => Fault::DelayBefore(millis(rng, 3_000, 9_000)),
         21..31 => Fault::DropBefore,
         31..44 => Fault::DropAfter,
-        44..58 => Fault::Answer(code(dice)),
+        44..58 => Fault::Answer(code(rng)),
         58..66 => Fault::Truncate,
-        66..78 => Fault::Late(millis(dice, 100, 8_000)),
-        78..90 => Fault::Duplicate {
-            second: dice.bool(),
-        },
-        _ => Fault::DuplicateLate(millis(dice, 100, 8_000)),
+        66..78 => Fault::Late(millis(rng, 100, 8_000)),
+        78..90 => Fault::Duplicate { second: rng.bool() },
+        _ => Fault::DuplicateLate(millis(rng, 100, 8_000)),
     })
 }
 
-fn code(dice: &mut Rng) -> u16 {
+fn code(rng: &mut Rng) -> u16 {
     // 422 is rarer, because a real server that refuses a write twice will always refuse it.
-    match dice.u32(..19) {
+    match rng.u32(..19) {
         0..4 => 409,
         4..7 => 410,
         7 => 422,
@@ -79,20 +77,20 @@ fn code(dice: &mut Rng) -> u16 {
 }
 
 /// Draws the next fault of a watch, and the time until then.
-pub(super) fn of_watch(dice: &mut Rng) -> (Duration, WatchFault) {
-    let peace = millis(dice, 50, 2 * WATCH_PEACE_MILLIS);
-    let fault = match dice.u32(..100) {
+pub(super) fn of_watch(rng: &mut Rng) -> (Duration, WatchFault) {
+    let peace = millis(rng, 50, 2 * WATCH_PEACE_MILLIS);
+    let fault = match rng.u32(..100) {
         0..25 => WatchFault::End,
         25..40 => WatchFault::Break,
-        40..65 => WatchFault::Pause(millis(dice, 300, 6_000)),
+        40..65 => WatchFault::Pause(millis(rng, 300, 6_000)),
         65..85 => WatchFault::DropEvent,
         _ => WatchFault::Gone,
     };
     (peace, fault)
 }
 
-fn millis(dice: &mut Rng, least: u64, most: u64) -> Duration {
-    Duration::from_millis(dice.u64(least..=most))
+fn millis(rng: &mut Rng, least: u64, most: u64) -> Duration {
+    Duration::from_millis(rng.u64(least..=most))
 }
 
 #[cfg(test)]
@@ -104,9 +102,9 @@ mod tests {
     #[test]
     fn every_fault_occurs_and_a_seed_repeats_its_faults() {
         let draw = |seed| {
-            let mut dice = Rng::with_seed(seed);
+            let mut rng = Rng::with_seed(seed);
             (0..5_000)
-                .map(|_| of_request(&mut dice, true))
+                .map(|_| of_request(&mut rng, true))
                 .collect::<Vec<_>>()
         };
         let drawn = draw(7);
@@ -131,9 +129,9 @@ mod tests {
 
     #[test]
     fn a_read_is_never_sent_twice_or_late() {
-        let mut dice = Rng::with_seed(1);
+        let mut rng = Rng::with_seed(1);
         for _ in 0..5_000 {
-            let fault = of_request(&mut dice, false);
+            let fault = of_request(&mut rng, false);
             assert!(!matches!(
                 fault,
                 Some(Fault::Late(_) | Fault::Duplicate { .. } | Fault::DuplicateLate(_))

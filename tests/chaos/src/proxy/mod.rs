@@ -63,13 +63,13 @@ impl Proxy {
         plane: &ControlPlane,
         name: &str,
         tally: Tally,
-        dice: Rng,
+        rng: Rng,
     ) -> Result<Self> {
         let bind = || Error::io("listen for a proxy");
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.map_err(bind())?;
         let address = listener.local_addr().map_err(bind())?;
         let upstream = Upstream::new(plane, name)?;
-        let state = Arc::new(State::new(name.to_owned(), upstream, tally, dice));
+        let state = Arc::new(State::new(name.to_owned(), upstream, tally, rng));
         let kubeconfig = plane.kubeconfig_through(&format!("http://{address}"))?;
         let task = tokio::spawn(accept(listener, Arc::clone(&state)));
         Ok(Self {

@@ -27,7 +27,7 @@ pub(super) struct State {
     pub(super) name: String,
     pub(super) upstream: Upstream,
     pub(super) tally: Tally,
-    dice: Mutex<Rng>,
+    rng: Mutex<Rng>,
     hurts: AtomicBool,
     pub(super) line: watch::Sender<Line>,
     /// Rises when all requests on their way have to be dropped.
@@ -44,12 +44,12 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(name: String, upstream: Upstream, tally: Tally, dice: Rng) -> Self {
+    pub(super) fn new(name: String, upstream: Upstream, tally: Tally, rng: Rng) -> Self {
         Self {
             name,
             upstream,
             tally,
-            dice: Mutex::new(dice),
+            rng: Mutex::new(rng),
             hurts: AtomicBool::new(true),
             line: watch::channel(Line::Open).0,
             era: watch::channel(0).0,
@@ -75,11 +75,11 @@ impl State {
             return scripted;
         }
         self.hurts()
-            .then(|| fault::of_request(&mut lock(&self.dice), is_write))?
+            .then(|| fault::of_request(&mut lock(&self.rng), is_write))?
     }
 
     pub(super) fn draw_watch(&self) -> (Duration, WatchFault) {
-        fault::of_watch(&mut lock(&self.dice))
+        fault::of_watch(&mut lock(&self.rng))
     }
 
     /// Notes that the watcher of this path missed an event.

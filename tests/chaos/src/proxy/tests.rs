@@ -34,8 +34,8 @@ impl Stage {
             .without_controller_manager();
         let plane = ControlPlane::start(bare).await.unwrap();
         let tally = Tally::new(plane.directory()).unwrap();
-        let dice = Rng::with_seed(1);
-        let proxy = Proxy::start(&plane, "tester", tally.clone(), dice)
+        let rng = Rng::with_seed(1);
+        let proxy = Proxy::start(&plane, "tester", tally.clone(), rng)
             .await
             .unwrap();
         let kubeconfig = Kubeconfig::read_from(proxy.kubeconfig()).unwrap();

@@ -78,7 +78,7 @@ impl Rule for Priority {
                 let is_waiting = |pod: &&Pod| pod.gated && change.place.kind == Kind::Pod;
                 let pod = change.new.as_deref().filter(is_waiting);
                 let request = pod.map(|pod| Request {
-                    reserves: !pod.may_give_up
+                    reserves: !pod.has_timeout
                         && pod.labels.contains_key(MANAGED)
                         && pod.rates.as_ref().is_ok_and(Vec::is_empty),
                     may_replace: SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it)),
@@ -92,7 +92,7 @@ impl Rule for Priority {
                     .as_deref()
                     .filter(|it| it.phase == Phase::Pending);
                 let request = claim.map(|claim| Request {
-                    reserves: !claim.may_give_up && !claim.rate,
+                    reserves: !claim.has_timeout && !claim.rate,
                     ..Request::new(&change.place, claim.priority, now)
                 });
                 self.record(change, request);

@@ -10,7 +10,7 @@ use crate::violation::{Invariant, Violation};
 /// What is wrong at this many seconds after the start.
 fn found(script: &Script, seconds: i64) -> Vec<String> {
     let history = script.history().read_at(START_SECONDS + seconds);
-    let assumptions = script.assumptions.clone().ended_claims_kept(60);
+    let assumptions = script.assumptions.clone().finished_claims_retained(60);
     let found = check_quiescent(&history, &assumptions);
     let quiescence = |it: &Violation| it.invariant == Invariant::Quiescence;
     assert!(found.iter().all(quiescence), "{}", told(&found));

@@ -11,8 +11,8 @@ use sluice_checker::{Invariant, Kind, ObjectRef};
 use super::{Fleet, earlier_folder};
 use crate::chart::claims::claim;
 use crate::chart::helm::{RELEASE, chart};
-use crate::support::tools::ended;
-use crate::support::{World, dry_run, phase_of};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, dry_run, phase_of};
 
 #[tokio::test]
 #[ignore = "needs an earlier version: tests/testenv/rollback 55de5199 builds it"]
@@ -21,68 +21,68 @@ async fn holds_from_an_earlier_version_and_back() {
     let new = fleet.site.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    fleet.site.world.limit("staging", 1).await;
+    fleet.site.fixture.limit("staging", 1).await;
     let capped = json!({"slots": 1, "leaseDurationSeconds": 7_200});
-    fleet.site.world.granting("capped", capped).await;
-    holds_fail(&fleet.site.world, "CRDs do not support holds").await;
+    fleet.site.fixture.granting("capped", capped).await;
+    holds_fail(&fleet.site.fixture, "CRDs do not support holds").await;
 
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    crds_store_end_times(&fleet.site.world, true).await;
-    holds_fail(&fleet.site.world, "controller does not support holds").await;
+    crds_store_end_times(&fleet.site.fixture, true).await;
+    holds_fail(&fleet.site.fixture, "controller does not support holds").await;
 
     fleet.replace(&new).await;
-    fleet.site.world.sluice("hold staging --for 4h --id demo");
+    fleet.site.fixture.sluice("hold staging --for 4h --id demo");
     fleet.helm(&["rollback", RELEASE]).await;
-    crds_store_end_times(&fleet.site.world, false).await;
+    crds_store_end_times(&fleet.site.fixture, false).await;
     fleet.replace(&old).await;
 
-    let world = &fleet.site.world;
-    let error = world.sluice_fails("hold claim/demo --for 5h");
+    let fixture = &fleet.site.fixture;
+    let error = fixture.sluice_fails("hold claim/demo --for 5h");
     assert!(error.contains("CRDs do not support holds"), "{error}");
-    world.holders("staging", ["demo"]).await;
+    fixture.holders("staging", ["demo"]).await;
     let mut release = Command::new(&fleet.earlier);
     release
-        .args(["release", "claim/demo", "-n", world.namespace()])
-        .env("KUBECONFIG", world.plane().kubeconfig());
-    let (code, _, stderr) = ended(&mut release);
+        .args(["release", "claim/demo", "-n", fixture.namespace()])
+        .env("KUBECONFIG", fixture.plane().kubeconfig());
+    let (code, _, stderr) = run_to_exit(&mut release);
     assert_eq!(code, Some(0), "{stderr}");
-    world.holders("staging", []).await;
+    fixture.holders("staging", []).await;
     // The old CRD stores the released claim without `until`, which no other write may remove.
-    let pruned = ObjectRef::new(Kind::Claim, world.namespace(), "demo");
-    world.assume(|it| it.except(Invariant::ClaimLife, pruned));
-    fleet.site.world.finish().await;
+    let pruned = ObjectRef::new(Kind::Claim, fixture.namespace(), "demo");
+    fixture.assume(|it| it.except(Invariant::ClaimLife, pruned));
+    fleet.site.fixture.finish().await;
 }
 
 /// The lease that an old controller grants is too short for the first hold, and reveals nothing for
 /// the others.
-async fn holds_fail(world: &World, cause: &str) {
+async fn holds_fail(fixture: &Fixture, cause: &str) {
     for line in [
         "staging --for 4h",
         "staging --for 5m --id ci-7",
         "capped --for 1h",
     ] {
-        let (code, stdout, stderr) = ended(&mut world.sluice_here(&format!("hold {line}")));
+        let (code, stdout, stderr) = run_to_exit(&mut fixture.sluice_here(&format!("hold {line}")));
         assert_eq!((code, stdout.as_str()), (Some(125), ""), "{line}: {stderr}");
         assert!(stderr.contains(cause), "{line}: {stderr}");
-        let claims = world.all_claims().await;
+        let claims = fixture.all_claims().await;
         assert!(
             claims
                 .iter()
                 .all(|it| it.spec.release || phase_of(it).is_final())
         );
-        world.holders("staging", []).await;
-        world.holders("capped", []).await;
+        fixture.holders("staging", []).await;
+        fixture.holders("capped", []).await;
     }
 }
 
 /// Waits until the API server has loaded the CRD that stores `until`, or the one that prunes it.
-async fn crds_store_end_times(world: &World, expected: bool) {
+async fn crds_store_end_times(fixture: &Fixture, expected: bool) {
     let spec = json!({"slots": [{"limit": "probe"}], "renew": {"until": "2030-01-01T00:00:00Z"}});
     let probe = claim("probe", spec);
-    world
+    fixture
         .eventually("the CRDs to be loaded", async || {
-            let stored = world.claims().create(&dry_run(), &probe).await;
+            let stored = fixture.claims().create(&dry_run(), &probe).await;
             stored.is_ok_and(|it| it.spec.is_hold() == expected)
         })
         .await;

@@ -14,44 +14,44 @@ use sluice::client::{Client, NameError};
 use super::{Fleet, earlier_folder};
 use crate::chart::claims::claim;
 use crate::chart::helm::{RELEASE, chart};
-use crate::support::tools::ended;
-use crate::support::{PodFacts as _, SLUICE, World, dry_run, name_annotations, rule_message};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, PodFacts as _, SLUICE, dry_run, name_annotations, rule_message};
 
 #[tokio::test]
 #[ignore = "needs an earlier version: tests/testenv/rollback 55de5199 builds it"]
 async fn named_limits_from_an_earlier_version_and_back() {
     let mut fleet = Fleet::of(&earlier_folder()).await;
-    crds_store_names(&fleet.site.world, false).await;
+    crds_store_names(&fleet.site.fixture, false).await;
     let new = fleet.site.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    fleet.site.world.limit("db", 1).await;
-    new_clients_receive_no_names_from_an_old_controller(&fleet.site.world).await;
+    fleet.site.fixture.limit("db", 1).await;
+    new_clients_receive_no_names_from_an_old_controller(&fleet.site.fixture).await;
 
     fleet.replace(&new).await;
-    old_crds_prune_the_names_of_a_new_limit(&fleet.site.world).await;
+    old_crds_prune_the_names_of_a_new_limit(&fleet.site.fixture).await;
 
     fleet.replace(&old).await;
     upgrade(&fleet).await;
     an_old_controller_cannot_write_a_named_limit(&fleet).await;
-    an_old_controller_grants_on_a_worker_that_has_no_names_yet(&fleet.site.world).await;
+    an_old_controller_grants_on_a_worker_that_has_no_names_yet(&fleet.site.fixture).await;
 
     fleet.replace(&new).await;
-    names_are_granted_after_the_upgrade(&fleet.site.world).await;
+    names_are_granted_after_the_upgrade(&fleet.site.fixture).await;
     an_old_command_holds_a_name_that_it_cannot_read(&fleet).await;
 
     // The manual tells operators to pause named families first. `tile` shows why.
-    fleet.site.world.sluice("pause gpu");
+    fleet.site.fixture.sluice("pause gpu");
     fleet.helm(&["rollback", RELEASE]).await;
-    crds_store_names(&fleet.site.world, false).await;
+    crds_store_names(&fleet.site.fixture, false).await;
     fleet.replace(&old).await;
-    a_rollback_quarantines_named_limits_only(&fleet.site.world).await;
-    an_old_controller_recreates_workers_without_names(&fleet.site.world).await;
+    a_rollback_quarantines_named_limits_only(&fleet.site.fixture).await;
+    an_old_controller_recreates_workers_without_names(&fleet.site.fixture).await;
 
     upgrade(&fleet).await;
     fleet.replace(&new).await;
-    pruned_limits_grant_nothing_until_their_names_are_restored(&fleet.site.world).await;
-    fleet.site.world.finish().await;
+    pruned_limits_grant_nothing_until_their_names_are_restored(&fleet.site.fixture).await;
+    fleet.site.fixture.finish().await;
 }
 
 /// Returns the spec of the limit `staging`, as in the user's manifest.
@@ -65,20 +65,20 @@ fn staging() -> Value {
 async fn upgrade(fleet: &Fleet) {
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    crds_store_names(&fleet.site.world, true).await;
+    crds_store_names(&fleet.site.fixture, true).await;
 }
 
 /// Waits until the API server has loaded the CRDs that store slot names, or those that prune them.
-async fn crds_store_names(world: &World, expected: bool) {
+async fn crds_store_names(fixture: &Fixture, expected: bool) {
     let probe = json!({
         "apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
         "metadata": {"name": "probe"}, "spec": staging(),
     });
     let probe: DynamicObject = serde_json::from_value(probe).unwrap();
-    world
+    fixture
         .eventually("the CRDs to be loaded", async || {
-            let stored = world.limits().create(&dry_run(), &probe).await;
-            let document = world.kubectl(&format!("get --raw {DOCUMENT}"));
+            let stored = fixture.limits().create(&dry_run(), &probe).await;
+            let document = fixture.kubectl(&format!("get --raw {DOCUMENT}"));
             stored.is_ok_and(|it| it.data["spec"]["slotNames"].is_array() == expected)
                 && document.contains("slotNames") == expected
         })
@@ -86,16 +86,16 @@ async fn crds_store_names(world: &World, expected: bool) {
 }
 
 /// Creates a pod as a user does; the release's admission policies add the gate.
-async fn create_pod(world: &World, name: &str, slots: &str) {
-    let pod = world.pod(name).ungated().slots(slots).create().await;
+async fn create_pod(fixture: &Fixture, name: &str, slots: &str) {
+    let pod = fixture.pod(name).ungated().slots(slots).create().await;
     assert!(pod.is_gated(), "{name}");
 }
 
 /// Runs a command under one slot of `limit`. Returns the command's variable for the slot names,
 /// followed by the `slotNames` of the claim.
-fn run_under_slot(world: &World, binary: &Path, limit: &str) -> String {
-    let (namespace, variable) = (world.namespace(), limit.to_uppercase());
-    let kubectl = world.plane().kubectl(&[]).unwrap();
+fn run_under_slot(fixture: &Fixture, binary: &Path, limit: &str) -> String {
+    let (namespace, variable) = (fixture.namespace(), limit.to_uppercase());
+    let kubectl = fixture.plane().kubectl(&[]).unwrap();
     let leases = r#"{.status.leases[?(@.kind=="Claim")].slotNames}"#;
     let script = format!(
         r#"echo "${{SLUICE_SLOT_NAMES_{variable}-unset}}"
@@ -106,176 +106,183 @@ fn run_under_slot(world: &World, binary: &Path, limit: &str) -> String {
         .args(["run", "--slots", limit, "-n", namespace, "--timeout", "60s"])
         .args(["--", "sh", "-c", &script])
         .arg(kubectl.get_program())
-        .arg(world.plane().directory().join("kubectl"))
-        .env("KUBECONFIG", world.plane().kubeconfig());
-    let (code, stdout, stderr) = ended(&mut command);
+        .arg(fixture.plane().directory().join("kubectl"))
+        .env("KUBECONFIG", fixture.plane().kubeconfig());
+    let (code, stdout, stderr) = run_to_exit(&mut command);
     assert_eq!(code, Some(0), "{stderr}");
     stdout
 }
 
 /// Verifies that the unnamed limit `db` still grants, and stays in format 1.
-async fn unnamed_limit_grants(world: &World, pod: &str) {
-    create_pod(world, pod, "db").await;
-    world.granted(pod).await;
-    assert_eq!(world.limit_now("db").await.number("schema"), 1);
-    world.end(pod).await;
-    world.holders("db", []).await;
+async fn unnamed_limit_grants(fixture: &Fixture, pod: &str) {
+    create_pod(fixture, pod, "db").await;
+    fixture.granted(pod).await;
+    assert_eq!(fixture.limit_now("db").await.number("schema"), 1);
+    fixture.end(pod).await;
+    fixture.holders("db", []).await;
 }
 
-async fn new_clients_receive_no_names_from_an_old_controller(world: &World) {
-    assert_eq!(run_under_slot(world, &SLUICE, "db"), "unset\n");
-    let client = Client::builder().config(world.plane().config());
-    let client = client.namespace(world.namespace()).connect().await.unwrap();
+async fn new_clients_receive_no_names_from_an_old_controller(fixture: &Fixture) {
+    assert_eq!(run_under_slot(fixture, &SLUICE, "db"), "unset\n");
+    let client = Client::builder().config(fixture.plane().config());
+    let client = client
+        .namespace(fixture.namespace())
+        .connect()
+        .await
+        .unwrap();
     let slots = client.request().slots("db", 1).acquire().await.unwrap();
     let name = slots.name("db");
     assert!(matches!(name, Err(NameError::Unnamed { .. })), "{name:?}");
     drop(slots);
-    world.holders("db", []).await;
+    fixture.holders("db", []).await;
 }
 
-async fn old_crds_prune_the_names_of_a_new_limit(world: &World) {
-    let error = world.sluice_fails("create pruned --names amber,birch");
+async fn old_crds_prune_the_names_of_a_new_limit(fixture: &Fixture) {
+    let error = fixture.sluice_fails("create pruned --names amber,birch");
     assert!(error.contains("do not support slot names"), "{error}");
-    assert!(world.limit_if_any("pruned").await.is_none());
+    assert!(fixture.limit_if_any("pruned").await.is_none());
 
-    world.granting("pruned", staging()).await;
-    world
+    fixture.granting("pruned", staging()).await;
+    fixture
         .limit_is("pruned", "reports the outdated CRDs", |it| {
             it.holds("Unguarded") == Some("CrdsOutdated")
         })
         .await;
-    create_pod(world, "plain", "pruned").await;
-    assert_eq!(name_annotations(&world.granted("plain").await), [""; 0]);
-    let limit = world.limit_now("pruned").await;
+    create_pod(fixture, "plain", "pruned").await;
+    assert_eq!(name_annotations(&fixture.granted("plain").await), [""; 0]);
+    let limit = fixture.limit_now("pruned").await;
     assert_eq!(limit.spec().get("slotNames"), None);
     assert_eq!(limit.number("schema"), 1);
 }
 
 async fn an_old_controller_cannot_write_a_named_limit(fleet: &Fleet) {
-    let world = &fleet.site.world;
-    world.limit_with("staging", staging()).await;
-    create_pod(world, "first", "staging").await;
+    let fixture = &fleet.site.fixture;
+    fixture.limit_with("staging", staging()).await;
+    create_pod(fixture, "first", "staging").await;
     let rule = rule_message("names-need-format");
-    world
+    fixture
         .eventually("the old controller to log a rejected write", async || {
             fleet.controllers[0].log().contains(rule)
         })
         .await;
-    unnamed_limit_grants(world, "db-upgrading").await;
-    assert!(!world.limit_now("staging").await.is_fenced());
-    world.is_gated("first").await;
+    unnamed_limit_grants(fixture, "db-upgrading").await;
+    assert!(!fixture.limit_now("staging").await.is_fenced());
+    fixture.is_gated("first").await;
 }
 
 /// This is why the manual tells users to add names only after the rollout.
-async fn an_old_controller_grants_on_a_worker_that_has_no_names_yet(world: &World) {
-    world.family("tile", 2).await;
-    create_pod(world, "before", "tile:east").await;
-    world.granted("before").await;
+async fn an_old_controller_grants_on_a_worker_that_has_no_names_yet(fixture: &Fixture) {
+    fixture.family("tile", 2).await;
+    create_pod(fixture, "before", "tile:east").await;
+    fixture.granted("before").await;
     let names = json!({"slotNames": ["0..1"]});
-    world.edit_limit("tile", names).await;
-    world.end("before").await;
-    create_pod(world, "during", "tile:east").await;
-    assert_eq!(name_annotations(&world.granted("during").await), [""; 0]);
+    fixture.edit_limit("tile", names).await;
+    fixture.end("before").await;
+    create_pod(fixture, "during", "tile:east").await;
+    assert_eq!(name_annotations(&fixture.granted("during").await), [""; 0]);
 }
 
-async fn names_are_granted_after_the_upgrade(world: &World) {
-    assert_eq!(world.pod_names("first", "staging").await, "amber");
-    world
+async fn names_are_granted_after_the_upgrade(fixture: &Fixture) {
+    assert_eq!(fixture.pod_names("first", "staging").await, "amber");
+    fixture
         .limit_is("tile--east", "in format 3", |it| it.number("schema") == 3)
         .await;
-    create_pod(world, "after", "tile:east").await;
-    world.event("after", "UnnamedHolders").await;
-    world.end("during").await;
-    assert_eq!(world.pod_names("after", "tile").await, "0");
+    create_pod(fixture, "after", "tile:east").await;
+    fixture.event("after", "UnnamedHolders").await;
+    fixture.end("during").await;
+    assert_eq!(fixture.pod_names("after", "tile").await, "0");
 
     let family = json!({"slots": 2, "slotNames": ["0..1"], "perWorker": {}});
-    world.limit_with("gpu", family).await;
-    create_pod(world, "trainer", "gpu:east").await;
-    assert_eq!(world.pod_names("trainer", "gpu").await, "0");
-    unnamed_limit_grants(world, "db-upgraded").await;
+    fixture.limit_with("gpu", family).await;
+    create_pod(fixture, "trainer", "gpu:east").await;
+    assert_eq!(fixture.pod_names("trainer", "gpu").await, "0");
+    unnamed_limit_grants(fixture, "db-upgraded").await;
 }
 
 async fn an_old_command_holds_a_name_that_it_cannot_read(fleet: &Fleet) {
-    let world = &fleet.site.world;
-    let output = run_under_slot(world, &fleet.earlier, "staging");
+    let fixture = &fleet.site.fixture;
+    let output = run_under_slot(fixture, &fleet.earlier, "staging");
     assert_eq!(output, "unset\n[\"birch\"]");
-    world.holders("staging", ["first"]).await;
+    fixture.holders("staging", ["first"]).await;
 
     // This claim holds a name throughout the rollback.
     let spec = json!({"slots": [{"limit": "staging"}], "leaseDurationSeconds": 3_600});
-    let (claims, import) = (world.claims(), claim("import", spec));
+    let (claims, import) = (fixture.claims(), claim("import", spec));
     let created = claims.create(&PostParams::default(), &import).await;
     created.unwrap();
-    assert_eq!(world.claim_names("import").await, "cedar");
+    assert_eq!(fixture.claim_names("import").await, "cedar");
 }
 
-async fn a_rollback_quarantines_named_limits_only(world: &World) {
+async fn a_rollback_quarantines_named_limits_only(fixture: &Fixture) {
     for name in ["staging", "gpu--east"] {
-        world
+        fixture
             .limit_is(name, "quarantined", |it| {
                 it.holds("Quarantined") == Some("NotUnderstood")
             })
             .await;
-        let limit = world.limit_now(name).await;
+        let limit = fixture.limit_now(name).await;
         assert_eq!(limit.number("schema"), 3, "{name}");
         assert_eq!(limit.spec().get("slotNames"), None, "{name}");
     }
-    create_pod(world, "waiter", "staging").await;
-    world.event("waiter", "LimitQuarantined").await;
-    unnamed_limit_grants(world, "db-rolled-back").await;
-    world.is_gated("waiter").await;
-    world.holders("staging", ["first", "import"]).await;
-    world.running("first").await;
-    assert_eq!(world.pod_names("first", "staging").await, "amber");
+    create_pod(fixture, "waiter", "staging").await;
+    fixture.event("waiter", "LimitQuarantined").await;
+    unnamed_limit_grants(fixture, "db-rolled-back").await;
+    fixture.is_gated("waiter").await;
+    fixture.holders("staging", ["first", "import"]).await;
+    fixture.running("first").await;
+    assert_eq!(fixture.pod_names("first", "staging").await, "amber");
     // The renewal stores the claim without its names. No other write may change a grant.
-    assert!(world.renew_claim("import", 1).await);
-    assert_eq!(world.claim_names("import").await, "");
-    let revision = world.claim_now("import").await.metadata.resource_version;
-    world.assume(|it| it.written_by_hand(revision.unwrap().parse().unwrap()));
+    assert!(fixture.renew_claim("import", 1).await);
+    assert_eq!(fixture.claim_names("import").await, "");
+    let revision = fixture.claim_now("import").await.metadata.resource_version;
+    fixture.assume(|it| it.written_by_hand(revision.unwrap().parse().unwrap()));
 }
 
 /// Tests the known gap of a rollback on `tile`, and that pausing closes it on `gpu`.
-async fn an_old_controller_recreates_workers_without_names(world: &World) {
+async fn an_old_controller_recreates_workers_without_names(fixture: &Fixture) {
     for (family, pod) in [("tile", "unpaused"), ("gpu", "paused")] {
-        create_pod(world, pod, &format!("{family}:east")).await;
-        world.event(pod, "LimitQuarantined").await;
-        world.delete_limit(&format!("{family}--east")).await;
+        create_pod(fixture, pod, &format!("{family}:east")).await;
+        fixture.event(pod, "LimitQuarantined").await;
+        fixture.delete_limit(&format!("{family}--east")).await;
     }
-    assert_eq!(name_annotations(&world.granted("unpaused").await), [""; 0]);
-    world
+    assert_eq!(
+        name_annotations(&fixture.granted("unpaused").await),
+        [""; 0]
+    );
+    fixture
         .limit_is("gpu--east", "recreated and paused", |it| {
             it.number("schema") == 1 && it.is_fenced() && it.spec()["mode"] == "Paused"
         })
         .await;
-    world.event("paused", "LimitPaused").await;
-    world.is_gated("paused").await;
+    fixture.event("paused", "LimitPaused").await;
+    fixture.is_gated("paused").await;
 }
 
-async fn pruned_limits_grant_nothing_until_their_names_are_restored(world: &World) {
-    world.event("waiter", "NamesMissing").await;
-    unnamed_limit_grants(world, "db-upgraded-again").await;
-    assert_eq!(world.limit_now("staging").await.number("schema"), 3);
-    world.is_gated("waiter").await;
+async fn pruned_limits_grant_nothing_until_their_names_are_restored(fixture: &Fixture) {
+    fixture.event("waiter", "NamesMissing").await;
+    unnamed_limit_grants(fixture, "db-upgraded-again").await;
+    assert_eq!(fixture.limit_now("staging").await.number("schema"), 3);
+    fixture.is_gated("waiter").await;
 
-    world.edit_limit("staging", staging()).await;
-    world.lease_has_names("staging", "first", "amber").await;
-    world.event("waiter", "UnnamedHolders").await;
-    world.lease_has_names("staging", "import", "").await;
-    world.is_gated("waiter").await;
-    world.release_claim("import").await;
+    fixture.edit_limit("staging", staging()).await;
+    fixture.lease_has_names("staging", "first", "amber").await;
+    fixture.event("waiter", "UnnamedHolders").await;
+    fixture.lease_has_names("staging", "import", "").await;
+    fixture.is_gated("waiter").await;
+    fixture.release_claim("import").await;
     // The rollback also pruned the cursor.
-    assert_eq!(world.pod_names("waiter", "staging").await, "birch");
-    create_pod(world, "rest", "staging=2").await;
-    assert_eq!(world.pod_names("rest", "staging").await, "cedar,elm");
+    assert_eq!(fixture.pod_names("waiter", "staging").await, "birch");
+    create_pod(fixture, "rest", "staging=2").await;
+    assert_eq!(fixture.pod_names("rest", "staging").await, "cedar,elm");
 
     // The recreated limit of the worker has lost the name of its holder, but the record has it.
-    world.sluice("resume gpu");
-    world.event("paused", "NamesMissing").await;
-    world.is_gated("paused").await;
+    fixture.sluice("resume gpu");
+    fixture.event("paused", "NamesMissing").await;
+    fixture.is_gated("paused").await;
     for family in ["gpu", "tile"] {
         let names = json!({"slotNames": ["0..1"]});
-        world.edit_limit(family, names).await;
+        fixture.edit_limit(family, names).await;
     }
-    assert_eq!(world.pod_names("paused", "gpu").await, "1");
-    world.lease_has_names("gpu--east", "trainer", "0").await;
+    assert_eq!(fixture.pod_names("paused", "gpu").await, "1");
+    fixture.lease_has_names("gpu--east", "trainer", "0").await;
 }

@@ -2,7 +2,7 @@
 
 use super::reader::{Reader, Recipe};
 use crate::cli::hold::ends_in_hours;
-use crate::support::World;
+use crate::support::Fixture;
 
 pub(super) const CI: &str = "Lock a deployment in GitHub Actions or GitLab CI";
 pub(super) const FREEZE: &str = "Freeze deployments";
@@ -34,8 +34,8 @@ async fn set_up_jobs(reader: &Reader<'_>) -> [String; 2] {
 
 #[tokio::test]
 async fn github_and_gitlab_jobs_deploy_in_turn() {
-    let world = World::new("cli-recipe-ci").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-ci").await;
+    let reader = Reader::open(&fixture).await;
     let [github, gitlab] = set_up_jobs(&reader).await;
     tokio::join!(
         reader.run_as("github", &github),
@@ -57,14 +57,14 @@ async fn github_and_gitlab_jobs_deploy_in_turn() {
     for job in [github, gitlab] {
         assert_eq!(reader.exit_code(&format!("export CODE=3\n{job}")).await, 3);
     }
-    world.lock_holders("production", []).await;
-    world.finish().await;
+    fixture.lock_holders("production", []).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn freeze_delays_new_deployments_until_it_is_lifted() {
-    let world = World::new("cli-recipe-freeze").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-freeze").await;
+    let reader = Reader::open(&fixture).await;
     let [_, job] = set_up_jobs(&reader).await;
     let [pause, resume, hold, release] = Recipe::named(FREEZE).commands();
     let waits_for = async |name: &str, lift: &str| {
@@ -80,13 +80,13 @@ async fn freeze_delays_new_deployments_until_it_is_lifted() {
         reader.started("running").await;
         reader.run(&pause).await;
         // The next claim must not reach the controller before the pause does.
-        let generation = world
+        let generation = fixture
             .lock_now("production")
             .await
             .object()
             .metadata
             .generation;
-        world
+        fixture
             .lock_is("production", "paused", |it| {
                 Some(it.number("observedGeneration")) == generation
             })
@@ -97,7 +97,7 @@ async fn freeze_delays_new_deployments_until_it_is_lifted() {
     waits_for("paused", &resume).await;
 
     reader.run(&hold).await;
-    ends_in_hours(&world, "freeze", 12).await;
+    ends_in_hours(&fixture, "freeze", 12).await;
     waits_for("held", &release).await;
-    world.finish().await;
+    fixture.finish().await;
 }

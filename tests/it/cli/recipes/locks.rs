@@ -4,7 +4,7 @@ use serde_json::json;
 use sluice::client::OnDemandLock;
 
 use super::reader::{Reader, Recipe};
-use crate::support::{World, text_of};
+use crate::support::{Fixture, read_repository_file};
 
 pub(super) const SKIP: &str = "Skip a run while the previous one is running";
 pub(super) const BRANCH: &str = "Lock a branch, table or partition by name";
@@ -12,13 +12,13 @@ pub(super) const MIGRATE: &str = "Migrate a database from one replica at a time"
 
 #[tokio::test]
 async fn overlapping_run_is_skipped_and_failures_are_reported() {
-    let world = World::new("cli-recipe-skip").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-skip").await;
+    let reader = Reader::open(&fixture).await;
     reader.install_blocking("sync-orders");
     let [create, sync] = Recipe::named(SKIP).commands();
     assert_eq!(reader.exit_code(&sync).await, 1, "the lock is missing");
     reader.run(&create).await;
-    world.lock_is("sync", "fenced", |it| it.is_fenced()).await;
+    fixture.lock_is("sync", "fenced", |it| it.is_fenced()).await;
 
     tokio::join!(reader.run_as("first", &sync), async {
         reader.started("first").await;
@@ -27,17 +27,17 @@ async fn overlapping_run_is_skipped_and_failures_are_reported() {
     });
     assert_eq!(reader.log().await, ["start first", "end first"]);
 
-    world.lock_holders("sync", []).await;
+    fixture.lock_holders("sync", []).await;
     let failing = format!("export RUN=failing CODE=124\n{sync}");
     assert_eq!(reader.exit_code(&failing).await, 1);
     assert_eq!(reader.log().await[2..], ["start failing", "end failing"]);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
 async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
-    let world = World::new("cli-recipe-branch").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-branch").await;
+    let reader = Reader::open(&fixture).await;
     reader.install_blocking("deploy-preview");
     let [deploy, role, binding] = Recipe::named(BRANCH).commands();
     let kubeconfig = reader.claimer("ci").await;
@@ -69,17 +69,17 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     let in_turn = ["start first", "end first", "start second", "end second"];
     assert_eq!(log, in_turn);
     let key = OnDemandLock::new("deploy-feature/ABC_12").key().unwrap();
-    let lock = world.lock_now(&key.replace(':', "--")).await;
+    let lock = fixture.lock_now(&key.replace(':', "--")).await;
     assert_eq!(lock.spec()["idleSeconds"], 3_600);
-    world.finish().await;
+    fixture.finish().await;
 }
 
 /// Simulated nodes run no containers, so this runs the init container's command for each replica,
 /// with the credentials of the pods' ServiceAccount.
 #[tokio::test]
 async fn replicas_migrate_in_turn() {
-    let world = World::new("cli-recipe-migrate").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-migrate").await;
+    let reader = Reader::open(&fixture).await;
     reader.install_blocking("migrate");
     reader.install_claimer_role().await;
     let recipe = Recipe::named(MIGRATE);
@@ -93,11 +93,11 @@ async fn replicas_migrate_in_turn() {
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "shop"},
         "spec": {"replicas": 3, "selector": {"matchLabels": labels}, "template": template},
     });
-    world.apply_json(deployment).await;
-    let are_created = async || world.all_pods().await.len() == 3;
-    world.eventually("three replicas", are_created).await;
+    fixture.apply_json(deployment).await;
+    let are_created = async || fixture.all_pods().await.len() == 3;
+    fixture.eventually("three replicas", are_created).await;
 
-    let pod = world.all_pods().await.remove(0).spec.unwrap();
+    let pod = fixture.all_pods().await.remove(0).spec.unwrap();
     let account = pod.service_account_name.unwrap();
     let kubeconfig = reader.kubeconfig_of(&account).await;
     let command = pod.init_containers.unwrap().remove(0).command.unwrap();
@@ -111,8 +111,8 @@ async fn replicas_migrate_in_turn() {
     let in_turn = ["start replica", "end replica"].repeat(3);
     assert_eq!(reader.log().await, in_turn);
     // The replicas keep running without the lock.
-    world.lock_holders("schema", []).await;
-    world.finish().await;
+    fixture.lock_holders("schema", []).await;
+    fixture.finish().await;
 }
 
 #[test]
@@ -121,5 +121,8 @@ fn migration_image_copies_the_binary_from_its_path_in_the_image() {
     let copy = recipe.blocks("dockerfile")[0];
     let source = copy.split_whitespace().nth(2).unwrap();
     let entrypoint = format!("ENTRYPOINT [\"{source}\"]");
-    assert!(text_of("Dockerfile").contains(&entrypoint), "{copy}");
+    assert!(
+        read_repository_file("Dockerfile").contains(&entrypoint),
+        "{copy}"
+    );
 }

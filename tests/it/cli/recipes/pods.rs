@@ -3,15 +3,15 @@
 use std::time::Instant;
 
 use super::reader::{Reader, Recipe};
-use crate::support::World;
+use crate::support::Fixture;
 
 pub(super) const PRIORITY: &str = "Run a nightly load ahead of a backfill";
 pub(super) const PACE: &str = "Pace a mass start of pods";
 
 /// Creates a gated pod with the annotations of the recipe's only manifest.
-async fn create_pod(world: &World, recipe: &Recipe, name: &str) {
+async fn create_pod(fixture: &Fixture, recipe: &Recipe, name: &str) {
     let [metadata] = recipe.manifests();
-    let mut pod = world.pod(name);
+    let mut pod = fixture.pod(name);
     for (key, value) in metadata["annotations"].as_object().unwrap() {
         pod = pod.annotation(key, value.as_str().unwrap());
     }
@@ -20,37 +20,37 @@ async fn create_pod(world: &World, recipe: &Recipe, name: &str) {
 
 #[tokio::test]
 async fn nightly_load_overtakes_a_queued_backfill() {
-    let world = World::new("cli-recipe-priority").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-priority").await;
+    let reader = Reader::open(&fixture).await;
     reader.install_blocking("backfill");
     reader.install_blocking("nightly-load");
     let recipe = Recipe::named(PRIORITY);
     let [create, backfill, load] = recipe.commands();
     reader.run(&create).await;
     for name in ["a", "b", "c", "d"] {
-        create_pod(&world, &recipe, name).await;
+        create_pod(&fixture, &recipe, name).await;
     }
-    world.holders("warehouse", ["a", "b", "c", "d"]).await;
-    create_pod(&world, &recipe, "queued").await;
+    fixture.holders("warehouse", ["a", "b", "c", "d"]).await;
+    create_pod(&fixture, &recipe, "queued").await;
 
     tokio::join!(reader.run_as("backfill", &backfill), async {
         reader.queued(1).await;
         tokio::join!(reader.run_as("load", &load), async {
             reader.queued(2).await;
             // One slot would fit either backfill request, but is reserved for the load.
-            world.end("a").await;
-            world.holders("warehouse", ["b", "c", "d"]).await;
-            world.end("b").await;
+            fixture.end("a").await;
+            fixture.holders("warehouse", ["b", "c", "d"]).await;
+            fixture.end("b").await;
             reader.started("load").await;
             assert_eq!(reader.log().await, ["start load"]);
-            world.is_gated("queued").await;
+            fixture.is_gated("queued").await;
             reader.unblock().await;
         });
     });
     let in_turn = ["start load", "end load", "start backfill", "end backfill"];
     assert_eq!(reader.log().await, in_turn);
-    world.granted("queued").await;
-    world.finish().await;
+    fixture.granted("queued").await;
+    fixture.finish().await;
 }
 
 #[tokio::test]
@@ -58,25 +58,25 @@ async fn pods_start_no_faster_than_burst_and_refill_allow() {
     const PODS: usize = 25;
     const BURST: f64 = 10.0;
     const PER_SECOND: f64 = 5.0;
-    let world = World::new("cli-recipe-pace").await;
-    let reader = Reader::open(&world).await;
+    let fixture = Fixture::new("cli-recipe-pace").await;
+    let reader = Reader::open(&fixture).await;
     let recipe = Recipe::named(PACE);
     let [create] = recipe.commands();
     // All pods queue first, so that slow pod creation cannot pass for pacing.
     reader.run(&format!("{create} --mode Paused")).await;
     for index in 0..PODS {
-        create_pod(&world, &recipe, &format!("worker-{index}")).await;
+        create_pod(&fixture, &recipe, &format!("worker-{index}")).await;
     }
     let resumed = Instant::now();
     reader.run("sluice resume starts").await;
     let all_started = async || {
-        let started = world.in_progress().await.len();
+        let started = fixture.in_progress().await.len();
         let seconds = resumed.elapsed().as_secs_f64();
         let allowed = BURST + PER_SECOND * seconds;
         assert!(started as f64 <= allowed, "{started} pods in {seconds} s");
         started == PODS
     };
     // No pod terminates, so only the refill can start the last ones.
-    world.eventually("all pods to start", all_started).await;
-    world.finish().await;
+    fixture.eventually("all pods to start", all_started).await;
+    fixture.finish().await;
 }

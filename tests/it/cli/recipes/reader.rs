@@ -6,7 +6,7 @@ use serde_json::Value;
 use sluice::api::ClaimPhase;
 
 use crate::chart::helm::rendered;
-use crate::support::{PATIENCE_SECONDS, Shell, World, phase_of, reason_of, text_of};
+use crate::support::{Fixture, Shell, TIMEOUT_SECONDS, phase_of, read_repository_file, reason_of};
 
 pub(super) const PAGE: &str = "docs/recipes.md";
 
@@ -22,7 +22,7 @@ pub(super) struct Recipe(String);
 
 impl Recipe {
     pub(super) fn named(heading: &str) -> Self {
-        let page = text_of(PAGE);
+        let page = read_repository_file(PAGE);
         let section = page.split_once(&format!("\n## {heading}\n"));
         let (_, rest) = section.unwrap_or_else(|| panic!("{PAGE} has no heading `{heading}`"));
         Self(rest.split("\n## ").next().unwrap().to_owned())
@@ -56,15 +56,15 @@ impl Recipe {
 
 /// The shell of a user who follows the page.
 pub(super) struct Reader<'a> {
-    world: &'a World,
+    fixture: &'a Fixture,
     shell: Shell,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) async fn open(world: &'a World) -> Self {
-        let shell = Shell::open(world.plane(), world.namespace()).await;
+    pub(super) async fn open(fixture: &'a Fixture) -> Self {
+        let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
         shell.run(": > ~/log").await;
-        Self { world, shell }
+        Self { fixture, shell }
     }
 
     pub(super) fn install(&self, program: &str, script: &str) {
@@ -83,10 +83,10 @@ impl<'a> Reader<'a> {
 
     /// Runs a script that must succeed, and returns its output.
     pub(super) async fn run(&self, script: &str) -> String {
-        let script = format!("NAMESPACE={}\n{script}", self.world.namespace());
-        let timeout = Duration::from_secs(PATIENCE_SECONDS);
+        let script = format!("NAMESPACE={}\n{script}", self.fixture.namespace());
+        let timeout = Duration::from_secs(TIMEOUT_SECONDS);
         let output = tokio::time::timeout(timeout, self.shell.run(&script)).await;
-        output.unwrap_or_else(|_| self.world.fail(&format!("timed out: {script}")))
+        output.unwrap_or_else(|_| self.fixture.fail(&format!("timed out: {script}")))
     }
 
     /// Runs a script that must succeed. Blocking programs log `name` as their run.
@@ -110,18 +110,18 @@ impl<'a> Reader<'a> {
     pub(super) async fn started(&self, name: &str) {
         let line = format!("start {name}");
         let is_logged = async || self.log().await.contains(&line);
-        self.world.eventually(&line, is_logged).await;
+        self.fixture.eventually(&line, is_logged).await;
     }
 
     /// Waits until the controller has reported a reason for `count` pending claims.
     pub(super) async fn queued(&self, count: usize) {
         let are_queued = async || {
-            let mut claims = self.world.all_claims().await;
+            let mut claims = self.fixture.all_claims().await;
             claims.retain(|it| phase_of(it) == ClaimPhase::Pending && !reason_of(it).is_empty());
             claims.len() == count
         };
         let what = format!("{count} queued claims");
-        self.world.eventually(&what, are_queued).await;
+        self.fixture.eventually(&what, are_queued).await;
     }
 
     /// Creates the chart's `sluice-claimer` as a Role, because other tests share the control plane.
@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
         let mut role = role.unwrap();
         assert_eq!(role["kind"], "ClusterRole");
         role["kind"] = "Role".into();
-        self.world.apply_json(role).await;
+        self.fixture.apply_json(role).await;
     }
 
     /// Creates a ServiceAccount that has only the claimer role, and returns its kubeconfig.
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
     /// Returns the path of a kubeconfig with the token and namespace that a pod of this
     /// ServiceAccount would have, once the account can create claims.
     pub(super) async fn kubeconfig_of(&self, account: &str) -> String {
-        let (plane, namespace) = (self.world.plane(), self.world.namespace());
+        let (plane, namespace) = (self.fixture.plane(), self.fixture.namespace());
         let path = plane.kubeconfig_for_service_account(namespace, account);
         let path = path.await.unwrap().display().to_string();
         let select = "config set-context --current --namespace=$NAMESPACE";
@@ -163,6 +163,6 @@ impl<'a> Reader<'a> {
         let query =
             format!("kubectl --kubeconfig '{kubeconfig}' auth can-i create {resource}.sluice.dev");
         let is_allowed = async || self.exit_code(&query).await == 0;
-        self.world.eventually(&query, is_allowed).await;
+        self.fixture.eventually(&query, is_allowed).await;
     }
 }

@@ -4,10 +4,10 @@ use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::super::grammar::cases;
-use super::super::plane::{Answer, World, create_dry, must_say, pod, refusal, world};
+use super::super::plane::{Answer, PolicyCluster, create_dry, must_say, pod, refusal, world};
 use super::{a_slot, claim};
 
-impl World {
+impl PolicyCluster {
     async fn would_claim(&self, spec: Value) -> Answer {
         create_dry(&self.dev(), &self.namespace, &claim("claim", spec)).await
     }
@@ -17,7 +17,7 @@ by_policy_and_webhook! {
     the_user_is_who_creates_it,
 }
 
-async fn the_user_is_who_creates_it(world: World) {
+async fn the_user_is_who_creates_it(world: PolicyCluster) {
     let robot = world
         .plane
         .client_for_service_account(&world.namespace, "default")

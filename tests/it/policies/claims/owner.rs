@@ -10,7 +10,7 @@ use kube::api::{Api, DeleteParams};
 use serde_json::{Value, json};
 
 use super::super::plane::{
-    World, create, create_dry, delete_at, labelled, must_say, refusal, world,
+    PolicyCluster, create, create_dry, delete_at, labelled, must_say, refusal, world,
 };
 use super::{a_slot, claim, path, phase, release, renewal};
 use crate::chart::helm::{CONTROLLER, RELEASE, eventually};
@@ -246,7 +246,7 @@ async fn the_garbage_collector_and_namespace_deletion_remove_claims() {
     world.goes().await;
 }
 
-impl World {
+impl PolicyCluster {
     /// Binds the role of claimers to a ServiceAccount of this namespace, and waits until the role is in force.
     pub(super) async fn may_claim(&self, account: &str) {
         let binding = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",

@@ -23,7 +23,7 @@ impl Player<'_> {
         let home = self.home;
         match words {
             ["nothing"] => {}
-            ["crash"] => self.world.restart_controller().await,
+            ["crash"] => self.fixture.restart_controller().await,
             ["advance", seconds] => {
                 tokio::time::sleep(Duration::from_secs(seconds.parse().unwrap())).await;
             }
@@ -128,7 +128,7 @@ impl Player<'_> {
         let refuse = ["refuse".to_owned(), name.to_owned()];
         if self
             .story
-            .scenes
+            .steps
             .iter()
             .any(|it| it.commands.contains(&refuse.to_vec()))
         {
@@ -211,7 +211,7 @@ impl Player<'_> {
             }
             "strip-gate" => {
                 let revision = space.keep_gates(name, &[]).await;
-                self.world.assume(|it| it.written_by_hand(revision));
+                self.fixture.assume(|it| it.written_by_hand(revision));
             }
             "unlabel" => {
                 let label = json!({"metadata": {"labels": {(names::MANAGED): null}}});

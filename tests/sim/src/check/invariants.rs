@@ -71,8 +71,8 @@ impl Invariants {
         self.checker.lease_intervals()
     }
 
-    pub(super) fn excuse(&mut self, uid: &Uid) {
-        self.checker.excuse(uid.as_str());
+    pub(super) fn exempt(&mut self, uid: &Uid) {
+        self.checker.exempt(uid.as_str());
     }
 
     pub(super) fn doubt_tokens(&mut self, until: u64) {
@@ -101,7 +101,7 @@ impl Invariants {
                     .filter(|now| was_managed && !now.pod.is_managed())
                 {
                     // A recount may miss a pod without our label.
-                    self.excuse(&now.pod.uid);
+                    self.exempt(&now.pod.uid);
                 }
                 let object = now.as_ref().map(|seen| seen.pod.manifest());
                 (place.clone(), Write::read(&place, object.as_ref()))

@@ -109,9 +109,9 @@ impl Checker {
 
     /// Stops judging a pod or claim whose state does not come from the controllers alone, for example because a person
     /// forged it.
-    pub fn excuse(&mut self, uid: &Uid) {
+    pub fn exempt(&mut self, uid: &Uid) {
         self.excused.insert(uid.clone());
-        self.invariants.excuse(uid);
+        self.invariants.exempt(uid);
     }
 
     /// Until this moment of true time, in microseconds, a controller may believe a wrong time. A limit that was created

@@ -67,8 +67,8 @@ impl Server {
     }
 
     /// An operator sets a limit or lock aside, or brings it back.
-    pub fn set_aside(&mut self, key: &LimitKey, aside: bool) {
-        self.on_limits(Writer::Person, |it| it.set_aside(key, aside));
+    pub fn set_quarantine(&mut self, key: &LimitKey, aside: bool) {
+        self.on_limits(Writer::Person, |it| it.set_quarantine(key, aside));
     }
 
     /// Stores a new version of a pod. A pod that is being deleted is removed once it has ended and has no finalizers.

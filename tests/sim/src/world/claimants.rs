@@ -60,7 +60,7 @@ const POISON: [Request; 4] = [
 impl World {
     /// People do something with claims.
     pub(super) fn claimants_act(&mut self) {
-        match self.dice.roll(14) {
+        match self.rng.roll(14) {
             0..=7 => self.create_claim(),
             8 => self.vanish(),
             9 | 10 => self.adopt(),
@@ -76,7 +76,7 @@ impl World {
         }
         let number = self.holders.saturating_add(1);
         let spec = self.some_request();
-        let namespace = if self.dice.one_in(10) {
+        let namespace = if self.rng.one_in(10) {
             abroad()
         } else {
             home()
@@ -97,16 +97,16 @@ impl World {
         let rate = if self.calm {
             1_000_000
         } else {
-            self.dice.between(950_000, 1_050_000)
+            self.rng.between(950_000, 1_050_000)
         };
         let clock = u128::from(self.now).saturating_mul(u128::from(rate)) / 1_000_000;
         let clock = u64::try_from(clock).unwrap_or(u64::MAX);
         let gives_up_at = self
-            .dice
+            .rng
             .one_in(3)
-            .then(|| clock.saturating_add(self.dice.between(SECOND, 40 * SECOND)));
-        let works_for = self.dice.between(SECOND, 60 * SECOND);
-        let is_stubborn = self.dice.one_in(2);
+            .then(|| clock.saturating_add(self.rng.between(SECOND, 40 * SECOND)));
+        let works_for = self.rng.between(SECOND, 60 * SECOND);
+        let is_stubborn = self.rng.one_in(2);
         self.holders = self.holders.saturating_add(1);
         let number = self.holders;
         let holder = Holder {
@@ -160,33 +160,33 @@ impl World {
     }
 
     pub(super) fn some_request(&mut self) -> SlotClaimSpec {
-        let takes = self.dice.one_in(5);
+        let takes = self.rng.one_in(5);
         let (slots, locks) = if takes {
-            self.dice.one_of(&RATES)
-        } else if self.dice.one_in(15) {
-            self.dice.one_of(&POISON)
+            self.rng.one_of(&RATES)
+        } else if self.rng.one_in(15) {
+            self.rng.one_of(&POISON)
         } else {
-            self.dice.one_of(&REQUESTS)
+            self.rng.one_of(&REQUESTS)
         };
-        let seconds = |dice: &mut crate::rng::Dice, least: u64, most: u64| {
-            i32::try_from(dice.between(least, most)).unwrap_or(i32::MAX)
+        let seconds = |rng: &mut crate::rng::Rng, least: u64, most: u64| {
+            i32::try_from(rng.between(least, most)).unwrap_or(i32::MAX)
         };
-        let lease = (!self.dice.one_in(4) && !takes).then(|| seconds(&mut self.dice, 15, 30));
-        let timeout = match self.dice.roll(6) {
+        let lease = (!self.rng.one_in(4) && !takes).then(|| seconds(&mut self.rng, 15, 30));
+        let timeout = match self.rng.roll(6) {
             0 => Some(0),
-            1 | 2 => Some(seconds(&mut self.dice, 2, 40)),
+            1 | 2 => Some(seconds(&mut self.rng, 2, 40)),
             _ => None,
         };
-        let max_hold = (self.dice.one_in(6) && !takes).then(|| seconds(&mut self.dice, 3, 40));
-        let if_missing = match self.dice.roll(4) {
+        let max_hold = (self.rng.one_in(6) && !takes).then(|| seconds(&mut self.rng, 3, 40));
+        let if_missing = match self.rng.roll(4) {
             0 => ClaimIfMissing::Wait,
             1 => ClaimIfMissing::Ignore,
             _ => ClaimIfMissing::Deny,
         };
-        let priority = i32::try_from(self.dice.roll(2)).ok().map(|it| -it);
-        let reusable = self.dice.one_in(3);
-        let copies = (reusable && !takes && locks.is_empty() && self.dice.one_in(2))
-            .then(|| seconds(&mut self.dice, 1, 4));
+        let priority = i32::try_from(self.rng.roll(2)).ok().map(|it| -it);
+        let reusable = self.rng.one_in(3);
+        let copies = (reusable && !takes && locks.is_empty() && self.rng.one_in(2))
+            .then(|| seconds(&mut self.rng, 1, 4));
         SlotClaimSpec {
             kind: if takes {
                 ClaimKind::RateLimit
@@ -219,7 +219,7 @@ impl World {
             max_hold_seconds: max_hold,
             if_missing,
             reusable,
-            takeover: !reusable && !takes && self.dice.one_in(2),
+            takeover: !reusable && !takes && self.rng.one_in(2),
             copies,
             user: "somebody".to_owned(),
             session: format!("s-{}", self.holders.saturating_add(1)),
@@ -230,7 +230,7 @@ impl World {
     fn some_claim(&mut self) -> Option<Uid> {
         let claims = self.server.claims();
         let uids: Vec<Uid> = claims.map(|it| it.claim.uid.clone()).collect();
-        self.dice.pick(&uids).cloned()
+        self.rng.pick(&uids).cloned()
     }
 
     /// A person deletes a claim with `kubectl delete`.
@@ -249,7 +249,7 @@ impl World {
         let Some(seen) = seen.filter(|it| !it.claim.spec.is_hold()) else {
             return;
         };
-        if self.dice.one_in(2) {
+        if self.rng.one_in(2) {
             let former = self
                 .processes
                 .all
@@ -277,9 +277,9 @@ impl World {
     /// The owner of a limit changes the defaults for the leases of claims. They apply to later grants only.
     fn change_terms(&mut self) {
         let keys = self.server.limits_that(|_| true);
-        let lease = self.dice.between(15, 40);
-        let delay = self.dice.between(0, 8);
-        let picked = self.dice.pick(&keys);
+        let lease = self.rng.between(15, 40);
+        let delay = self.rng.between(0, 8);
+        let picked = self.rng.pick(&keys);
         if let Some(key) = picked.filter(|key| key.parent().is_none()) {
             self.server.edit_spec(key, |spec| {
                 spec.lease = (lease < 36).then(|| Span::seconds(lease));

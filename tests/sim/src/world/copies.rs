@@ -33,18 +33,18 @@ impl World {
     /// A process starts that has something of another one.
     pub(super) fn repeat(&mut self) {
         let numbers: Vec<usize> = self.processes.all.keys().copied().collect();
-        let Some(number) = self.dice.pick(&numbers).copied() else {
+        let Some(number) = self.rng.pick(&numbers).copied() else {
             return;
         };
-        match self.dice.roll(4) {
+        match self.rng.roll(4) {
             0 => {
                 let spec = self.some_request();
                 self.fork(&spec, 2);
             }
             1 => self.use_name_of(number),
             _ => {
-                let pause = self.dice.between(0, ASLEEP_MAX);
-                let pause = if self.dice.one_in(2) { 0 } else { pause };
+                let pause = self.rng.between(0, ASLEEP_MAX);
+                let pause = if self.rng.one_in(2) { 0 } else { pause };
                 self.copy_machine(number, pause);
             }
         }
@@ -82,7 +82,7 @@ impl World {
         };
         let own = format!("claim-{}", self.holders.saturating_add(1));
         let differs = spec.slots != other.spec.slots || spec.locks != other.spec.locks;
-        let name = if differs && self.dice.one_in(2) {
+        let name = if differs && self.rng.one_in(2) {
             other.name
         } else {
             own.as_str().into()

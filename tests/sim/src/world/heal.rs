@@ -148,7 +148,7 @@ impl World {
             if !self.server.create_limit(&key, fresh.clone()) {
                 self.server.edit_spec(&key, |spec| *spec = fresh);
             }
-            self.server.set_aside(&key, false);
+            self.server.set_quarantine(&key, false);
             self.server.report(&key, None);
         }
         self.leave_name_paused();

@@ -43,7 +43,7 @@ impl World {
         }
         let spec = self.some_request();
         let uid = self.create_hold(&format!("hold-{}", self.server.log.len()), spec);
-        if self.dice.one_in(5) {
+        if self.rng.one_in(5) {
             self.reach("hold: a waiter died");
         } else {
             self.schedule(0, What::Hold(uid, Step::Read));
@@ -105,8 +105,8 @@ impl World {
         }
         let lease = claim.status.lease_duration_seconds?;
         let most = u64::try_from(lease).ok()?.min(FOR_SECONDS_MAX);
-        let seconds = self.dice.between(1, most);
-        let is_delayed = !self.calm && self.dice.per_mille(self.plan.faulty_per_mille);
+        let seconds = self.rng.between(1, most);
+        let is_delayed = !self.calm && self.rng.per_mille(self.plan.faulty_per_mille);
         let latency = if is_delayed {
             self.about_ms(15_000)
         } else {
@@ -129,9 +129,9 @@ impl World {
         }
         let end = until(&self.server.claim(&claim.uid)?.claim);
         let left = end.0.saturating_sub(self.server.clock().0);
-        let before_end = self.dice.between(0, left);
-        let at_expiry = left.max(15 * SECOND) + self.dice.roll(SECOND);
-        match self.dice.roll(8) {
+        let before_end = self.rng.between(0, left);
+        let at_expiry = left.max(15 * SECOND) + self.rng.roll(SECOND);
+        match self.rng.roll(8) {
             0 | 1 if !self.calm => Some((before_end, Step::Read)),
             2 | 3 if !self.calm => Some((at_expiry, Step::Read)),
             4 => Some((before_end, Step::Release)),

@@ -12,11 +12,11 @@ impl World {
     /// A fault hits a process that holds a claim or waits for one.
     pub(super) fn strike_holder(&mut self) {
         let numbers: Vec<usize> = self.processes.all.keys().copied().collect();
-        let Some(number) = self.dice.pick(&numbers).copied() else {
+        let Some(number) = self.rng.pick(&numbers).copied() else {
             return;
         };
-        let lasts = self.dice.between(SECOND, 60 * SECOND);
-        match self.dice.roll(5) {
+        let lasts = self.rng.between(SECOND, 60 * SECOND);
+        match self.rng.roll(5) {
             0 => self.end_holder(number),
             1 | 2 => self.hang(number, lasts),
             _ => self.cut_off(number, lasts),

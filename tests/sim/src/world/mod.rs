@@ -56,7 +56,7 @@ use self::slot_names::NameOwners;
 use self::tenant::Tenant;
 pub use self::watches::shown;
 use crate::check::{Checker, Truth, Violation};
-use crate::rng::Dice;
+use crate::rng::Rng;
 use crate::run::Outcome;
 use crate::server::{SeenClaim, Server, Snapshot};
 
@@ -128,9 +128,9 @@ pub struct World {
     pub tale: Option<Vec<String>>,
     /// The history lines of all controllers, in the order in which they were logged.
     pub history: Vec<HistoryLine>,
-    dice: Dice,
-    /// Dice for troubles alone, so that a seed without troubles runs as if there were none.
-    luck: Dice,
+    rng: Rng,
+    /// Rng for troubles alone, so that a seed without troubles runs as if there were none.
+    luck: Rng,
     name_owners: NameOwners,
     now: u64,
     /// What will happen, by its time and by the order in which it was scheduled.
@@ -195,8 +195,8 @@ impl World {
                 trace: 0xcbf2_9ce4_8422_2325,
                 ..Outcome::default()
             },
-            dice: Dice::new(plan.seed),
-            luck: Dice::new(plan.seed ^ 0x10c4),
+            rng: Rng::new(plan.seed),
+            luck: Rng::new(plan.seed ^ 0x10c4),
             plan,
             ..Self::default()
         };
@@ -207,7 +207,7 @@ impl World {
         world.furnish();
         for place in 0..world.plan.controllers {
             world.replicas.push(Replica::default());
-            let at = world.dice.roll(SECOND);
+            let at = world.rng.roll(SECOND);
             world.schedule(at, What::Start(place));
         }
         for what in [What::People, What::Nodes, What::Collect] {
@@ -331,7 +331,7 @@ impl World {
     /// A random time of this length on average, roughly: between a tenth and twice of it, in microseconds.
     fn about_ms(&mut self, milliseconds: u64) -> u64 {
         let us = milliseconds.saturating_mul(1_000);
-        self.dice.between(us / 10, us.saturating_mul(2))
+        self.rng.between(us / 10, us.saturating_mul(2))
     }
 
     fn collect_orphans(&mut self) {

@@ -14,8 +14,8 @@ impl World {
             return;
         }
         self.note(8, 0);
-        let place = self.dice.index(self.replicas.len());
-        match self.dice.roll(22) {
+        let place = self.rng.index(self.replicas.len());
+        match self.rng.roll(22) {
             0..=2 => self.strike_crash(place),
             3 | 4 => self.strike_freeze(place),
             5 | 6 => self.strike_cut(place),
@@ -47,7 +47,7 @@ impl World {
 
     fn strike_crash(&mut self, place: usize) {
         if self.replicas[place].process.is_some() {
-            let pause = self.dice.between(0, 20 * SECOND);
+            let pause = self.rng.between(0, 20 * SECOND);
             self.fault("crash", || {
                 format!("controller {place}, back after {pause} us")
             });
@@ -67,7 +67,7 @@ impl World {
     }
 
     fn strike_freeze(&mut self, place: usize) {
-        let lasts = self.dice.between(SECOND, 300 * SECOND);
+        let lasts = self.rng.between(SECOND, 300 * SECOND);
         let until = self.now.saturating_add(lasts);
         let replica = &mut self.replicas[place];
         replica.frozen_until = replica.frozen_until.max(until);
@@ -75,7 +75,7 @@ impl World {
     }
 
     fn strike_cut(&mut self, place: usize) {
-        let lasts = self.dice.between(SECOND, 90 * SECOND);
+        let lasts = self.rng.between(SECOND, 90 * SECOND);
         let until = self.now.saturating_add(lasts);
         let replica = &mut self.replicas[place];
         replica.cut_until = replica.cut_until.max(until);
@@ -84,12 +84,12 @@ impl World {
 
     /// The server's wall clock jumps ahead, or a machine is suspended and its monotonic clock stands still.
     fn strike_clock(&mut self, place: usize) {
-        if self.dice.one_in(2) {
-            let jump = self.dice.between(SECOND, 600 * SECOND);
+        if self.rng.one_in(2) {
+            let jump = self.rng.between(SECOND, 600 * SECOND);
             self.jump_server_clock(jump);
             return;
         }
-        let lasts = self.dice.between(SECOND, 300 * SECOND);
+        let lasts = self.rng.between(SECOND, 300 * SECOND);
         let until = self.now.saturating_add(lasts);
         self.checker.doubt_tokens(until.saturating_add(TIME_AGREED));
         let replica = &mut self.replicas[place];
@@ -119,10 +119,10 @@ impl World {
     }
 
     fn strike_silence(&mut self, place: usize) {
-        let lasts = self.dice.between(SECOND, 60 * SECOND);
+        let lasts = self.rng.between(SECOND, 60 * SECOND);
         let until = self.now.saturating_add(lasts);
         let watches = &mut self.replicas[place].watches;
-        let index = self.dice.index(watches.len());
+        let index = self.rng.index(watches.len());
         if let Some(watch) = watches.get_mut(index) {
             watch.silent_until = until;
             self.fault("watch: silent", || {
@@ -133,7 +133,7 @@ impl World {
 
     fn strike_skip(&mut self, place: usize) {
         let watches = &mut self.replicas[place].watches;
-        let index = self.dice.index(watches.len());
+        let index = self.rng.index(watches.len());
         if let Some(watch) = watches.get_mut(index) {
             watch.skips_next = true;
             self.fault("watch: loses an event", || {
@@ -146,17 +146,17 @@ impl World {
     fn strike_policy(&mut self) {
         let until = self
             .now
-            .saturating_add(self.dice.between(SECOND, 200 * SECOND));
-        if self.dice.one_in(3) {
+            .saturating_add(self.rng.between(SECOND, 200 * SECOND));
+        if self.rng.one_in(3) {
             let keys = self.server.limits_that(|_| true);
-            if let Some(key) = self.dice.pick(&keys).cloned() {
+            if let Some(key) = self.rng.pick(&keys).cloned() {
                 self.fault("policy: denies writes of a limit", || key.to_string());
                 self.denied_limits.insert(key, until);
             }
         } else {
             let mut uids = self.server.pods_that(|_| true);
             uids.extend(self.server.claims().map(|seen| seen.claim.uid.clone()));
-            if let Some(uid) = self.dice.pick(&uids).cloned() {
+            if let Some(uid) = self.rng.pick(&uids).cloned() {
                 self.fault("policy: denies writes of a pod", || uid.to_string());
                 self.denied_pods.insert(uid, until);
             }
@@ -165,10 +165,10 @@ impl World {
 
     /// A machine is off. An operator marks its node as out of service with a taint, or removes the node.
     fn strike_node(&mut self) {
-        let node = nodes::node_name(self.dice.any());
+        let node = nodes::node_name(self.rng.any());
         if self.server.node(&node) == Some(false) {
             self.nodes.power_off(&node);
-            if self.dice.one_in(2) {
+            if self.rng.one_in(2) {
                 self.server.set_node(&node, true);
                 self.fault("node: out of service", || node.to_string());
             } else {
@@ -183,7 +183,7 @@ impl World {
     /// The pod garbage collector ends a pod although its kubelet said nothing.
     fn strike_collection(&mut self) {
         let running: Vec<Uid> = self.nodes.running().map(|(uid, _)| uid.clone()).collect();
-        if let Some(uid) = self.dice.pick(&running).cloned() {
+        if let Some(uid) = self.rng.pick(&running).cloned() {
             self.server.node_writes(&uid, Pod::end_by_gc);
             self.fault("node: PodGC ended a pod that runs", || uid.to_string());
         }
@@ -196,14 +196,14 @@ impl World {
 
     /// The server's disk is restored from an earlier snapshot. Kubelets stop pods that the snapshot does not have.
     fn strike_restore(&mut self) {
-        if self.snapshots.is_empty() || !self.dice.one_in(3) {
+        if self.snapshots.is_empty() || !self.rng.one_in(3) {
             return;
         }
-        let index = self.dice.index(self.snapshots.len());
+        let index = self.rng.index(self.snapshots.len());
         let snapshot = self.snapshots.swap_remove(index);
         // Without `bump` the server gives versions twice. Only the rule about batches notices that, so without this rule
         // `bump` is always set.
-        let bump = self.server.setup.rules != crate::server::Rules::All || self.dice.one_in(2);
+        let bump = self.server.setup.rules != crate::server::Rules::All || self.rng.one_in(2);
         self.restore(snapshot, bump);
         self.snapshots.clear();
         self.fault("server: restored from a snapshot", || {

@@ -95,7 +95,7 @@ impl World {
         } else {
             self.plan.latency_max_us
         };
-        self.dice.between(300, most)
+        self.rng.between(300, most)
     }
 
     /// A request leaves its process.
@@ -122,7 +122,7 @@ impl World {
     pub(super) fn set_out(&mut self, from: Sender, call: Call, back: Back, fate: Fate) {
         let mut latency = self.latency();
         if self.is_faulty(4) {
-            latency = self.dice.between(SECOND / 2, 60 * SECOND);
+            latency = self.rng.between(SECOND / 2, 60 * SECOND);
             self.fault("request: delayed", || {
                 format!("{latency} us: {}", call.told())
             });
@@ -148,7 +148,7 @@ impl World {
     }
 
     fn is_faulty(&mut self, rarer: u64) -> bool {
-        !self.calm && self.dice.per_mille(self.plan.faulty_per_mille) && self.dice.one_in(rarer)
+        !self.calm && self.rng.per_mille(self.plan.faulty_per_mille) && self.rng.one_in(rarer)
     }
 
     /// What has to happen to this write, if it is in the script.
@@ -166,20 +166,20 @@ impl World {
         if !self.is_faulty(1) {
             return Fate::Plain;
         }
-        let (fate, what) = match (self.dice.roll(6), call.is_write()) {
+        let (fate, what) = match (self.rng.roll(6), call.is_write()) {
             (0, _) => (Fate::LostBefore, "request: lost before the server"),
             (1, true) => (Fate::LostAfter, "request: applied, answer lost"),
             (2, true) => {
-                let late = self.dice.between(SECOND, 300 * SECOND);
+                let late = self.rng.between(SECOND, 300 * SECOND);
                 (Fate::Late(late), "request: unanswered, applied later")
             }
             (3, true) => {
-                let late = self.dice.between(1_000, 30 * SECOND);
+                let late = self.rng.between(1_000, 30 * SECOND);
                 (Fate::Twice(late), "request: delivered twice")
             }
             (4, true) => {
                 let said = "a proxy on the way says so".to_owned();
-                let (failure, what) = match self.dice.roll(4) {
+                let (failure, what) = match self.rng.roll(4) {
                     0 => (Failure::Conflict(said), "answer: 409"),
                     1 => (Failure::Invalid(said), "answer: 422"),
                     2 => (Failure::Busy(said), "answer: 429"),
@@ -331,7 +331,7 @@ impl World {
         if let Some(uid) = claim()
             && self.server.limits().any(|it| it.released.contains(&uid))
         {
-            self.checker.excuse(&uid);
+            self.checker.exempt(&uid);
         }
     }
 

@@ -87,7 +87,7 @@ impl World {
     pub(super) fn nodes_act(&mut self) {
         self.note(6, 0);
         for uid in self.server.pods_that(|_| true) {
-            if self.calm || self.dice.one_in(2) {
+            if self.calm || self.rng.one_in(2) {
                 self.tend_pod(&uid);
             }
         }
@@ -149,7 +149,7 @@ impl World {
         let lasts = if self.calm {
             2 * SECOND
         } else {
-            self.dice.between(SECOND, 40 * SECOND)
+            self.rng.between(SECOND, 40 * SECOND)
         };
         let init = if pod.has_init() {
             self.luck.between(SECOND, 10 * SECOND)
@@ -204,7 +204,7 @@ impl World {
                 (None, _) if pod.deleting => Step::Fail,
                 (None, _) if !pod.gates.is_empty() => Step::Nothing,
                 (None, _) => {
-                    let node = node_name(self.dice.any());
+                    let node = node_name(self.rng.any());
                     if self.server.node(&node) == Some(false) {
                         Step::Bind(node)
                     } else {
@@ -235,7 +235,7 @@ impl World {
             };
         }
         if running.ends <= self.now {
-            let phase = if self.dice.one_in(4) {
+            let phase = if self.rng.one_in(4) {
                 Phase::Failed
             } else {
                 Phase::Succeeded
@@ -260,7 +260,7 @@ impl World {
             .collect();
         for uid in ghosts {
             let lasts = self
-                .dice
+                .rng
                 .between(0, if self.calm { SECOND } else { GHOST_MAX });
             let until = self.now.saturating_add(lasts);
             let now = self.now;

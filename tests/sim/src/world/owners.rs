@@ -95,11 +95,11 @@ pub(super) fn furniture() -> Vec<(LimitKey, LimitSpec)> {
 impl World {
     fn some_limit(&mut self) -> Option<LimitKey> {
         let keys: Vec<LimitKey> = furniture().into_iter().map(|it| it.0).collect();
-        self.dice.pick(&keys).cloned()
+        self.rng.pick(&keys).cloned()
     }
 
     pub(super) fn resize(&mut self) {
-        let slots = self.dice.roll(5);
+        let slots = self.rng.roll(5);
         if let Some(key) = self.some_limit().filter(|key| key.kind == LimitKind::Limit) {
             self.server.edit_spec(&key, |spec| spec.capacity = slots);
             self.reach("people: resized a limit");
@@ -108,7 +108,7 @@ impl World {
 
     /// People at their desks use some slots, and report that.
     pub(super) fn report_outside(&mut self) {
-        let units = self.dice.roll(5);
+        let units = self.rng.roll(5);
         if let Some(key) = self.some_limit() {
             self.server.report(&key, Some(units).filter(|it| *it < 4));
             self.reach("people: reported uses outside Sluice");
@@ -117,10 +117,10 @@ impl World {
 
     /// Makes slots of a limit come back faster, slower, or not at all.
     pub(super) fn change_decay(&mut self) {
-        let key = limit(self.dice.one_of(&["api", "trickle"]));
-        let slots = u32::try_from(self.dice.between(1, 4)).unwrap_or(1);
-        let seconds = self.dice.between(1, 12);
-        let none = self.dice.one_in(4);
+        let key = limit(self.rng.one_of(&["api", "trickle"]));
+        let slots = u32::try_from(self.rng.between(1, 4)).unwrap_or(1);
+        let seconds = self.rng.between(1, 12);
+        let none = self.rng.one_in(4);
         self.server.edit_spec(&key, |spec| {
             spec.decay = decay(slots, seconds).filter(|_| !none);
         });
@@ -129,7 +129,7 @@ impl World {
 
     pub(super) fn flip_mode(&mut self) {
         let modes = [Mode::Active, Mode::Active, Mode::Paused, Mode::Disabled];
-        let mode = self.dice.one_of(&modes);
+        let mode = self.rng.one_of(&modes);
         if let Some(key) = self.some_limit() {
             let is_accepted = self.server.edit_spec(&key, |spec| spec.mode = mode);
             self.reach(if is_accepted {
@@ -145,7 +145,7 @@ impl World {
             && self.server.delete_limit(&key)
         {
             self.reach("people: deleted a limit or lock");
-            if self.dice.one_in(2) {
+            if self.rng.one_in(2) {
                 self.create_limits();
             }
         }
@@ -162,7 +162,7 @@ impl World {
     /// Replaces a whole object, as `kubectl replace` does. The server keeps the status.
     pub(super) fn replace_limit(&mut self) {
         let all = self.manifests();
-        if let Some((key, fresh)) = self.dice.pick(&all).cloned() {
+        if let Some((key, fresh)) = self.rng.pick(&all).cloned() {
             self.server.edit_spec(&key, |spec| *spec = fresh);
             self.reach("people: replaced a limit or lock");
         }
@@ -170,7 +170,7 @@ impl World {
 
     pub(super) fn touch(&mut self) {
         if let Some(key) = self.some_limit() {
-            for _ in 0..self.dice.between(1, 4) {
+            for _ in 0..self.rng.between(1, 4) {
                 self.server.touch_limit(&key, []);
             }
             self.reach("people: touched a limit or lock");
@@ -184,14 +184,14 @@ impl World {
             return;
         };
         let holders: Vec<Uid> = entries(limit).map(|lease| lease.uid.clone()).collect();
-        if let Some(uid) = self.dice.pick(&holders).cloned() {
+        if let Some(uid) = self.rng.pick(&holders).cloned() {
             self.server.touch_limit(&key, [uid]);
             self.reach("people: an operator released a holder");
         }
     }
 
     pub(super) fn change_namespace(&mut self) {
-        let labels = if self.dice.one_in(2) {
+        let labels = if self.rng.one_in(2) {
             BTreeMap::new()
         } else {
             BTreeMap::from([("team".into(), "a".into())])
@@ -201,13 +201,13 @@ impl World {
     }
 
     pub(super) fn meddle_with_family(&mut self) {
-        let child = limit("fam").child(&format!("w{}", 1 + self.dice.roll(3)).as_str().into());
+        let child = limit("fam").child(&format!("w{}", 1 + self.rng.roll(3)).as_str().into());
         if self.server.limit(&child).is_none() {
-            if self.dice.one_in(4) {
+            if self.rng.one_in(4) {
                 self.server.create_limit(&child, plain(1));
                 self.reach("people: took the name of a derived limit");
             }
-        } else if self.dice.one_in(2) {
+        } else if self.rng.one_in(2) {
             self.server.edit_spec(&child, |spec| spec.capacity = 3);
             self.reach("people: edited a derived limit");
         } else {
@@ -223,7 +223,7 @@ impl World {
             return;
         };
         let is_aside = limit.set_aside.is_some();
-        self.server.set_aside(&key, !is_aside);
+        self.server.set_quarantine(&key, !is_aside);
         self.reach(if is_aside {
             "people: ended a quarantine"
         } else {

@@ -5,7 +5,7 @@
 //! continue, and unaffected requests must be served normally. Each kind is named so that a run can
 //! enable it alone. They are selected with a separate random number generator.
 
-use crate::rng::Dice;
+use crate::rng::Rng;
 
 /// A kind of trouble.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, clap::ValueEnum)]
@@ -41,10 +41,10 @@ impl PersistentFault {
     /// The troubles of a seed. Every fourth seed has some, each with a chance of one in three, because they make a run three
     /// times as long.
     pub(super) fn of(seed: u64) -> Vec<Self> {
-        let mut dice = Dice::new(seed ^ 0x7a0b_1e55);
+        let mut rng = Rng::new(seed ^ 0x7a0b_1e55);
         if !seed.is_multiple_of(4) {
             return Vec::new();
         }
-        Self::ALL.into_iter().filter(|_| dice.one_in(3)).collect()
+        Self::ALL.into_iter().filter(|_| rng.one_in(3)).collect()
     }
 }

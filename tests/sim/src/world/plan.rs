@@ -2,7 +2,7 @@
 
 use super::persistent_faults::PersistentFault;
 use crate::bugs::Bug;
-use crate::rng::Dice;
+use crate::rng::Rng;
 use crate::server::{Rules, Setup};
 
 /// Parameters of one simulation.
@@ -50,7 +50,7 @@ pub const EVENTS: u64 = 2_000;
 impl Plan {
     /// The plan of a seed.
     pub fn of(seed: u64) -> Self {
-        let mut dice = Dice::new(seed ^ 0x51_0b_1c_e5);
+        let mut rng = Rng::new(seed ^ 0x51_0b_1c_e5);
         // Rules hide wrong writes. So a third of all seeds has no epoch rule, and a third has no rules at all.
         let rules = match seed % 3 {
             0 => Rules::All,
@@ -59,21 +59,21 @@ impl Plan {
         };
         let setup = Setup {
             rules,
-            guards: !dice.one_in(4),
-            raises: !dice.one_in(3),
+            guards: !rng.one_in(4),
+            raises: !rng.one_in(3),
         };
         Self {
             seed,
             events: EVENTS,
             setup,
-            controllers: if dice.one_in(4) { 3 } else { 1 + dice.index(2) },
-            elects: dice.one_in(2),
-            scoped: dice.one_in(5),
-            faulty_per_mille: dice.one_of(&[5, 20, 50, 120]),
-            nemesis_every_ms: dice.one_of(&[2_000, 8_000, 20_000]),
-            people_every_ms: dice.one_of(&[150, 500, 1_500]),
-            latency_max_us: dice.one_of(&[3_000, 20_000, 200_000]),
-            lag_max_us: dice.one_of(&[2_000, 50_000, 2_000_000]),
+            controllers: if rng.one_in(4) { 3 } else { 1 + rng.index(2) },
+            elects: rng.one_in(2),
+            scoped: rng.one_in(5),
+            faulty_per_mille: rng.one_of(&[5, 20, 50, 120]),
+            nemesis_every_ms: rng.one_of(&[2_000, 8_000, 20_000]),
+            people_every_ms: rng.one_of(&[150, 500, 1_500]),
+            latency_max_us: rng.one_of(&[3_000, 20_000, 200_000]),
+            lag_max_us: rng.one_of(&[2_000, 50_000, 2_000_000]),
             troubles: PersistentFault::of(seed),
             // A quarter of all seeds, in blocks of four, so that some also have persistent faults.
             has_names: seed / 4 % 4 == 1,

@@ -90,7 +90,7 @@ impl World {
         let rate = if self.calm {
             1_000_000
         } else {
-            self.dice.between(950_000, 1_050_000)
+            self.rng.between(950_000, 1_050_000)
         };
         let life = self.replicas[place].life + 1;
         self.replicas[place] = Replica {
@@ -172,7 +172,7 @@ impl World {
         }
         self.run_process(place);
         let (least, most) = CLOCK_EVERY_US;
-        let pause = self.dice.between(least, most);
+        let pause = self.rng.between(least, most);
         self.schedule(pause, What::Clock(place, life));
     }
 

@@ -11,7 +11,7 @@ use sluice::ledger::{LimitKey, LimitSpec, Name, Uid};
 
 use super::owners::furniture;
 use super::{SECOND, World};
-use crate::rng::Dice;
+use crate::rng::Rng;
 
 /// The limits that may have names. Rate limits and locks cannot.
 const NAMEABLE: [&str; 7] = ["gpu", "db", "net", "strict", "fam", "proof", "wide"];
@@ -23,7 +23,7 @@ const ALL_NAMES: [&str; 6] = ["amber", "birch", "cedar", "dune", "elm", "fir"];
 /// The owners' state.
 #[derive(Debug, Default)]
 pub(super) struct NameOwners {
-    dice: Dice,
+    rng: Rng,
     /// The limits whose manifest lists names.
     named: BTreeSet<Name>,
 }
@@ -31,10 +31,10 @@ pub(super) struct NameOwners {
 impl NameOwners {
     /// Creates the owners for a seed. About two thirds of the nameable limits start with names.
     pub(super) fn new(seed: u64) -> Self {
-        let mut dice = Dice::new(seed ^ 0x6e61_6d65);
-        let named = NAMEABLE.into_iter().filter(|_| !dice.one_in(3));
+        let mut rng = Rng::new(seed ^ 0x6e61_6d65);
+        let named = NAMEABLE.into_iter().filter(|_| !rng.one_in(3));
         let named = named.map(Name::from).collect();
-        Self { dice, named }
+        Self { rng, named }
     }
 }
 
@@ -52,15 +52,15 @@ impl World {
 
     /// Performs a random action on a nameable limit, in one of three calls.
     pub(super) fn name_owners_act(&mut self) {
-        if !self.plan.has_names || !self.name_owners.dice.one_in(3) {
+        if !self.plan.has_names || !self.name_owners.rng.one_in(3) {
             return;
         }
-        let name = self.name_owners.dice.one_of(&NAMEABLE);
+        let name = self.name_owners.rng.one_of(&NAMEABLE);
         let mut keys = furniture().into_iter().map(|(key, _)| key);
         let Some(key) = keys.find(|key| key.name.as_str() == name) else {
             crate::bug("a nameable limit has no manifest");
         };
-        match self.name_owners.dice.roll(40) {
+        match self.name_owners.rng.roll(40) {
             0..=7 => self.pause_name(&key),
             8..=14 => self.resume_names(&key),
             15..=18 => self.replace_names(&key),
@@ -85,7 +85,7 @@ impl World {
     /// In half of the seeds, pauses a name for the whole healing phase. Requests for all slots of
     /// that limit then wait forever, and must not block the others.
     pub(super) fn leave_name_paused(&mut self) {
-        if self.plan.has_names && self.name_owners.dice.one_in(2) {
+        if self.plan.has_names && self.name_owners.rng.one_in(2) {
             let what = "names: one stays paused while the cluster heals";
             self.edit_named(&limit("net"), what, |spec| {
                 set_paused(spec, "birch", Some("broken"));
@@ -116,10 +116,10 @@ impl World {
 
     fn pause_name(&mut self, key: &LimitKey) {
         let is_family = self.spec(key).is_some_and(|spec| spec.family.is_some());
-        let dice = &mut self.name_owners.dice;
-        let name = dice.one_of(&["amber", "amber", "birch", "cedar"]);
-        let (paused, what) = if is_family && dice.one_in(2) {
-            let paused = format!("w{}:{name}", dice.between(1, 3));
+        let rng = &mut self.name_owners.rng;
+        let name = rng.one_of(&["amber", "amber", "birch", "cedar"]);
+        let (paused, what) = if is_family && rng.one_in(2) {
+            let paused = format!("w{}:{name}", rng.between(1, 3));
             (paused, "names: a user paused one for a worker")
         } else {
             (name.to_owned(), "names: a user paused one")
@@ -139,10 +139,10 @@ impl World {
     /// Replaces the list with a random selection in random order. A family's list may become shorter
     /// than the slots of a worker that was scaled up.
     fn replace_names(&mut self, key: &LimitKey) {
-        let dice = &mut self.name_owners.dice;
+        let rng = &mut self.name_owners.rng;
         let mut names = ALL_NAMES.to_vec();
-        names.sort_by_cached_key(|_| dice.any());
-        names.truncate(2 + dice.index(ALL_NAMES.len() - 1));
+        names.sort_by_cached_key(|_| rng.any());
+        names.truncate(2 + rng.index(ALL_NAMES.len() - 1));
         self.edit_named(key, "names: a user reordered or replaced them", |spec| {
             set_names(spec, &names.join(","));
         });
@@ -150,9 +150,9 @@ impl World {
 
     /// Scales a named limit or one of its workers, sometimes beyond its names.
     fn scale_named(&mut self, key: &LimitKey) {
-        let dice = &mut self.name_owners.dice;
-        let slots = dice.between(1, 6);
-        let worker = key.child(&format!("w{}", dice.between(1, 3)).into());
+        let rng = &mut self.name_owners.rng;
+        let slots = rng.between(1, 6);
+        let worker = key.child(&format!("w{}", rng.between(1, 3)).into());
         let is_worker = self.server.limit(&worker).is_some();
         let key = if is_worker { &worker } else { key };
         self.edit_named(key, "names: a user scaled a named limit", |spec| {
@@ -169,7 +169,7 @@ impl World {
     }
 
     fn recreate_with_or_without_names(&mut self, key: &LimitKey) {
-        if self.name_owners.dice.one_in(4) {
+        if self.name_owners.rng.one_in(4) {
             self.name_owners.named.remove(&key.name);
         } else {
             self.name_owners.named.insert(key.name.clone());
@@ -191,11 +191,11 @@ impl World {
         let leases = server.limit(key).into_iter().flat_map(entries);
         let named = leases.filter(|lease| !lease.names().is_empty() && is_running(&lease.uid));
         let holders: Vec<Uid> = named.map(|lease| lease.uid.clone()).collect();
-        let picked = self.name_owners.dice.pick(&holders);
+        let picked = self.name_owners.rng.pick(&holders);
         let Some(uid) = picked.filter(|_| !server.setup.guards) else {
             return;
         };
-        self.checker.excuse(uid);
+        self.checker.exempt(uid);
         self.server.edit_status(key, |status| {
             status.leases.retain(|lease| lease.uid != *uid);
             status.adopted.retain(|lease| lease.uid != *uid);
@@ -207,19 +207,19 @@ impl World {
     /// limits and claims that were written in between have lost their names.
     fn roll_back_crds(&mut self) {
         for key in self.server.limits_that(|_| true) {
-            if !self.name_owners.dice.one_in(4) {
+            if !self.name_owners.rng.one_in(4) {
                 self.server.prune_limit(&key);
             }
         }
         let claims = self.server.claims().map(|seen| seen.claim.uid.clone());
         for uid in claims.collect::<Vec<_>>() {
-            if !self.name_owners.dice.one_in(4) {
+            if !self.name_owners.rng.one_in(4) {
                 self.server.prune_claim(&uid);
             }
         }
         for place in 0..self.replicas.len() {
             if self.replicas[place].process.is_some() {
-                let delay = self.name_owners.dice.roll(2 * SECOND);
+                let delay = self.name_owners.rng.roll(2 * SECOND);
                 self.crash(place, delay);
             }
         }

@@ -78,7 +78,7 @@ impl World {
             return;
         }
         self.note(7, 0);
-        match self.dice.roll(54) {
+        match self.rng.roll(54) {
             0..=17 => self.create_pod(false),
             18 => self.delete_pod(),
             19 | 20 => self.edit_request(),
@@ -104,7 +104,7 @@ impl World {
             _ => self.clean_up(),
         }
         self.name_owners_act();
-        if self.plan.has_holds && self.dice.one_in(8) {
+        if self.plan.has_holds && self.rng.one_in(8) {
             self.start_hold();
         }
         let pause = self.about_ms(self.plan.people_every_ms);
@@ -131,7 +131,7 @@ impl World {
         // Pods of tenants are left out: they take no patch, so slots of others would stay taken for them (`AbortRefused`).
         let is_tenants = |pod: &Pod| self.tenants().any(|it| it == pod.namespace);
         let found = self.server.pods_that(|pod| which(pod) && !is_tenants(pod));
-        self.dice.pick(&found).cloned()
+        self.rng.pick(&found).cloned()
     }
 
     fn create_pod(&mut self, poison: bool) {
@@ -142,30 +142,26 @@ impl World {
             return;
         }
         self.pods = self.pods.saturating_add(1);
-        let poison = poison || self.dice.one_in(30);
+        let poison = poison || self.rng.one_in(30);
         let (slots, locks) = if poison {
-            self.dice.one_of(&POISON)
+            self.rng.one_of(&POISON)
         } else {
-            self.dice.one_of(&REQUESTS)
+            self.rng.one_of(&REQUESTS)
         };
         let rates = self.some_rates(slots);
         // Half of the pods with a rate hold no slots. A pod that asks for a rate of `net` never runs, so it must not keep
         // the limit of a worker from others.
-        let holds = rates.is_empty() || rates != "net" && self.dice.one_in(2);
-        let namespace = if self.dice.one_in(8) {
-            abroad()
-        } else {
-            home()
-        };
+        let holds = rates.is_empty() || rates != "net" && self.rng.one_in(2);
+        let namespace = if self.rng.one_in(8) { abroad() } else { home() };
         // Some names are used again.
-        let number = if self.dice.one_in(6) {
-            self.dice.roll(8)
+        let number = if self.rng.one_in(6) {
+            self.rng.roll(8)
         } else {
             100 + self.pods
         };
         let mut pod = Pod {
             created: self.server.clock(),
-            priority: i32::try_from(self.dice.roll(3)).unwrap_or(0),
+            priority: i32::try_from(self.rng.roll(3)).unwrap_or(0),
             ..Pod::new(namespace, format!("pod-{number}").into())
         };
         let asks = [
@@ -178,27 +174,27 @@ impl World {
                 pod.note(annotation, text);
             }
         }
-        if !self.dice.one_in(10) {
-            let worker = format!("w{}", 1 + self.dice.roll(3));
+        if !self.rng.one_in(10) {
+            let worker = format!("w{}", 1 + self.rng.roll(3));
             pod.labels.insert(names::WORKER.to_owned(), worker);
         }
-        if self.dice.one_in(10) {
-            let timeout = format!("{}s", self.dice.between(2, 60));
+        if self.rng.one_in(10) {
+            let timeout = format!("{}s", self.rng.between(2, 60));
             pod.note(names::TIMEOUT, &timeout);
-            let on_timeout = if self.dice.one_in(3) { "Wait" } else { "Fail" };
+            let on_timeout = if self.rng.one_in(3) { "Wait" } else { "Fail" };
             pod.note(names::ON_TIMEOUT, on_timeout);
         }
-        if self.dice.one_in(6) {
+        if self.rng.one_in(6) {
             pod.note(names::IF_MISSING, "Ignore");
         }
-        if self.dice.one_in(15) {
+        if self.rng.one_in(15) {
             pod.gates.push("example.com/other".to_owned());
         }
-        if self.dice.one_in(12) {
+        if self.rng.one_in(12) {
             pod.finalizers.push("example.com/theirs".to_owned());
         }
         pod.course = self.some_course();
-        let past = self.dice.one_in(20);
+        let past = self.rng.one_in(20);
         if past {
             self.reach("people: a pod came past admission");
         }
@@ -207,9 +203,9 @@ impl World {
 
     /// Sometimes a rate besides these slots, but of another limit: no pod may both hold slots of a limit and take from it.
     fn some_rates(&mut self, slots: &str) -> &'static str {
-        let rates = self.dice.one_of(&RATES);
+        let rates = self.rng.one_of(&RATES);
         let other = !slots.contains("api") && !slots.contains("trickle") && !slots.contains("net");
-        if self.dice.one_in(4) && other {
+        if self.rng.one_in(4) && other {
             rates
         } else {
             ""
@@ -237,7 +233,7 @@ impl World {
             return;
         };
         let number = self.pods;
-        let (mut slots, mut locks) = self.dice.one_of(&REQUESTS);
+        let (mut slots, mut locks) = self.rng.one_of(&REQUESTS);
         let rates = self.some_rates(slots);
         if rates == "net" {
             (slots, locks) = ("", "");
@@ -268,7 +264,7 @@ impl World {
     fn edit_labels(&mut self) {
         // The same gap: without the policy, an earlier worker must not come back.
         let worker = match self.server.setup.raises {
-            true => format!("w{}", 1 + self.dice.roll(3)),
+            true => format!("w{}", 1 + self.rng.roll(3)),
             false => format!("w{}", 10 + self.outcome.events),
         };
         if let Some(uid) = self.some_pod(|pod| pod.asks()) {
@@ -284,7 +280,7 @@ impl World {
         let Some(uid) = self.some_pod(|pod| pod.asks()) else {
             return;
         };
-        let what = self.dice.roll(3);
+        let what = self.rng.roll(3);
         let done = self.server.person_writes(&uid, |pod| match what {
             0 => {
                 pod.labels.remove(names::MANAGED);
@@ -299,7 +295,7 @@ impl World {
         });
         // A pod that has only lost our label still has to be counted, so it is still judged.
         if done && what > 0 {
-            self.checker.excuse(&uid);
+            self.checker.exempt(&uid);
         }
     }
 

@@ -100,7 +100,7 @@ pub fn shown(
 
 impl World {
     pub(super) fn open_watch(&mut self, place: usize, life: u64, opened: OpenedWatch) {
-        let lag = self.dice.between(500, self.plan.latency_max_us);
+        let lag = self.rng.between(500, self.plan.latency_max_us);
         let watches = &mut self.replicas[place].watches;
         watches.push(Watching {
             kind: opened.kind,
@@ -141,7 +141,7 @@ impl World {
                     && watch.shown.is_none_or(|shown| shown < length)
                 {
                     watch.scheduled = true;
-                    let lag = self.dice.between(500, lag_max);
+                    let lag = self.rng.between(500, lag_max);
                     self.schedule(lag, What::Show(place, life, index));
                 }
             }
@@ -206,7 +206,7 @@ impl World {
     }
 
     fn show_changes(&mut self, place: usize, index: usize, shown: usize) -> usize {
-        let most = usize::try_from(self.dice.between(1, CHUNK_MAX)).unwrap_or(1);
+        let most = usize::try_from(self.rng.between(1, CHUNK_MAX)).unwrap_or(1);
         let watch = &mut self.replicas[place].watches[index];
         let mut told = 0;
         let mut at = shown;

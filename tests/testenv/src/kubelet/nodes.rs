@@ -143,7 +143,7 @@ impl FakeNodes {
     ///
     /// # Errors
     /// When the node does not exist.
-    pub async fn stop_answering(&self, name: &str) -> Result<()> {
+    pub async fn stop_responding(&self, name: &str) -> Result<()> {
         self.answers.set(name, false);
         let status = json!({"status": {"conditions": [ready("Unknown", "NodeStatusUnknown")]}});
         self.patch_status(name, &status).await?;
@@ -168,7 +168,7 @@ impl FakeNodes {
     /// # Errors
     /// When the node does not exist.
     pub async fn mark_out_of_service(&self, name: &str) -> Result<()> {
-        self.stop_answering(name).await?;
+        self.stop_responding(name).await?;
         self.taint(
             name,
             &[(UNREACHABLE, "NoSchedule"), (OUT_OF_SERVICE, "NoExecute")],

@@ -3,178 +3,181 @@
 
 use crate::data::bounds::{BACKOFF_MAX, LEASES_MAX};
 use crate::server::set_attempt;
+use crate::testing::harness::Harness;
 use crate::testing::helpers::{
-    has_terminated, is_gate_open, state, status, submit, terminate, world,
+    harness, has_terminated, is_gate_open, state, status, submit, terminate,
 };
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, options, pod};
 use crate::*;
 
-fn create(world: &mut World, name: &str) -> Uid {
-    submit(world, "ns", name, "gpu=1")
+fn create(harness: &mut Harness, name: &str) -> Uid {
+    submit(harness, "ns", name, "gpu=1")
 }
 
-fn has_event(world: &World, reason: &str) -> bool {
+fn has_event(harness: &Harness, reason: &str) -> bool {
     let prefix = format!("{reason} ");
-    world.events.iter().any(|event| event.starts_with(&prefix))
+    harness
+        .events
+        .iter()
+        .any(|event| event.starts_with(&prefix))
 }
 
 #[test]
 fn one_holder_more_than_a_status_can_list_waits_and_is_told_why() {
-    let mut world = world(&[("gpu", LEASES_MAX as u64 + 1)]);
+    let mut harness = harness(&[("gpu", LEASES_MAX as u64 + 1)]);
     let uids: Vec<Uid> = (0..=LEASES_MAX)
-        .map(|number| create(&mut world, &format!("p{number}")))
+        .map(|number| create(&mut harness, &format!("p{number}")))
         .collect();
-    world.settle(4);
-    assert_eq!(status(&world, "gpu").leases.len(), LEASES_MAX);
+    harness.settle(4);
+    assert_eq!(status(&harness, "gpu").leases.len(), LEASES_MAX);
     let last = &uids[LEASES_MAX];
-    assert!(!is_gate_open(&world, last));
+    assert!(!is_gate_open(&harness, last));
     let full = RequestState::Waiting(Some(Cause::LeasesFull(limit("gpu"))));
-    assert_eq!(state(&world, last), Some(full));
-    assert!(has_event(&world, "LeasesFull"), "{:?}", world.events);
-    terminate(&mut world, &uids[0]);
-    world.settle(2);
-    assert!(is_gate_open(&world, last));
+    assert_eq!(state(&harness, last), Some(full));
+    assert!(has_event(&harness, "LeasesFull"), "{:?}", harness.events);
+    terminate(&mut harness, &uids[0]);
+    harness.settle(2);
+    assert!(is_gate_open(&harness, last));
 }
 
 #[test]
 fn more_running_holders_than_a_status_can_list_keep_a_limit_from_granting() {
-    let mut world = World::new(1, 0, 1);
+    let mut harness = Harness::new(1, 0, 1);
     let uids: Vec<Uid> = (0..=LEASES_MAX)
         .map(|number| {
             let mut view = pod(&format!("p{number}"), "gpu=1");
             view.gates.ours = None;
-            world.server.put_pod(view).uid
+            harness.server.put_pod(view).uid
         })
         .collect();
-    world.settle(1);
-    world.server.create_limit(limit("gpu"), limit_spec(5_000));
-    world.settle(2);
-    let uid = create(&mut world, "late");
-    world.settle(2);
-    let ready = status(&world, "gpu").conditions["Ready"].clone();
+    harness.settle(1);
+    harness.server.create_limit(limit("gpu"), limit_spec(5_000));
+    harness.settle(2);
+    let uid = create(&mut harness, "late");
+    harness.settle(2);
+    let ready = status(&harness, "gpu").conditions["Ready"].clone();
     assert_eq!((ready.holds, &*ready.reason), (false, "TooManyHolders"));
-    assert!(!is_gate_open(&world, &uid));
+    assert!(!is_gate_open(&harness, &uid));
     // The remaining holders fit into the status.
-    terminate(&mut world, &uids[0]);
-    terminate(&mut world, &uids[1]);
-    world.settle(3);
-    assert!(status(&world, "gpu").fenced);
-    assert!(is_gate_open(&world, &uid));
-    assert_eq!(status(&world, "gpu").entries().count(), LEASES_MAX);
+    terminate(&mut harness, &uids[0]);
+    terminate(&mut harness, &uids[1]);
+    harness.settle(3);
+    assert!(status(&harness, "gpu").fenced);
+    assert!(is_gate_open(&harness, &uid));
+    assert_eq!(status(&harness, "gpu").entries().count(), LEASES_MAX);
 }
 
 #[test]
 fn a_status_refused_for_one_request_is_written_for_the_others() {
-    let mut world = world(&[("gpu", 8)]);
-    world.rejected_holders.push("uid-bad".into());
+    let mut harness = harness(&[("gpu", 8)]);
+    harness.rejected_holders.push("uid-bad".into());
     let uids: Vec<Uid> = ["a", "b", "bad", "c", "d"]
-        .map(|name| create(&mut world, name))
+        .map(|name| create(&mut harness, name))
         .into();
-    world.settle(60);
+    harness.settle(60);
     for uid in &uids {
         assert_eq!(
-            is_gate_open(&world, uid),
+            is_gate_open(&harness, uid),
             uid.as_str() != "uid-bad",
             "{uid}"
         );
     }
-    assert!(has_event(&world, "RevealRefused"), "{:?}", world.events);
-    world.rejected_holders.clear();
-    world.settle(150);
-    assert!(is_gate_open(&world, &uids[2]));
+    assert!(has_event(&harness, "RevealRefused"), "{:?}", harness.events);
+    harness.rejected_holders.clear();
+    harness.settle(150);
+    assert!(is_gate_open(&harness, &uids[2]));
 }
 
 #[test]
 fn a_start_that_is_denied_gives_its_slots_to_the_next_request() {
-    let mut world = world(&[("gpu", 1)]);
-    world.denied.push(PatchKind::OpenGate);
-    let uid = create(&mut world, "a");
-    world.settle(2);
-    assert_eq!(status(&world, "gpu").leases.len(), 0);
-    world.settle(10);
-    assert!(has_event(&world, "RevealRefused"), "{:?}", world.events);
+    let mut harness = harness(&[("gpu", 1)]);
+    harness.denied.push(PatchKind::OpenGate);
+    let uid = create(&mut harness, "a");
+    harness.settle(2);
+    assert_eq!(status(&harness, "gpu").leases.len(), 0);
+    harness.settle(10);
+    assert!(has_event(&harness, "RevealRefused"), "{:?}", harness.events);
     // The controller retries after two minutes.
-    world.denied.clear();
-    let next = create(&mut world, "b");
-    world.settle(2);
-    assert!(is_gate_open(&world, &next));
-    terminate(&mut world, &next);
-    world.settle(180);
-    assert!(is_gate_open(&world, &uid));
+    harness.denied.clear();
+    let next = create(&mut harness, "b");
+    harness.settle(2);
+    assert!(is_gate_open(&harness, &next));
+    terminate(&mut harness, &next);
+    harness.settle(180);
+    assert!(is_gate_open(&harness, &uid));
 }
 
 #[test]
 fn a_pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
-    let mut world = world(&[("gpu", 1)]);
-    world
+    let mut harness = harness(&[("gpu", 1)]);
+    harness
         .denied
         .extend([PatchKind::OpenGate, PatchKind::RaiseAttempt]);
-    let uid = create(&mut world, "a");
-    world.settle(200);
-    assert_eq!(status(&world, "gpu").leases.len(), 1);
-    assert!(has_event(&world, "AbortRefused"), "{:?}", world.events);
+    let uid = create(&mut harness, "a");
+    harness.settle(200);
+    assert_eq!(status(&harness, "gpu").leases.len(), 1);
+    assert!(has_event(&harness, "AbortRefused"), "{:?}", harness.events);
     // A webhook recovers after minutes of downtime. The next retry raises the attempt, and the pod
     // starts immediately.
-    world.denied.clear();
-    world.settle(BACKOFF_MAX.0.div_ceil(1_000) + 2);
-    assert!(is_gate_open(&world, &uid));
+    harness.denied.clear();
+    harness.settle(BACKOFF_MAX.0.div_ceil(1_000) + 2);
+    assert!(is_gate_open(&harness, &uid));
 }
 
 #[test]
 fn a_pod_restored_with_its_gate_ends_if_its_lease_has_the_last_attempt() {
-    let mut world = world(&[("gpu", 1)]);
+    let mut harness = harness(&[("gpu", 1)]);
     let mut running = pod("a", "gpu=1");
     running.gates.ours = None;
     set_attempt(&mut running, Attempt::TimedOut);
-    let a = world.server.put_pod(running).uid;
-    world.settle(1);
-    let attempts = |world: &World| -> Vec<Attempt> {
-        let status = status(world, "gpu");
+    let a = harness.server.put_pod(running).uid;
+    harness.settle(1);
+    let attempts = |harness: &Harness| -> Vec<Attempt> {
+        let status = status(harness, "gpu");
         status.leases.iter().map(|lease| lease.attempt).collect()
     };
-    assert_eq!(attempts(&world), [Attempt::TimedOut]);
+    assert_eq!(attempts(&harness), [Attempt::TimedOut]);
     // No attempt is higher than the last one, so the controller writes it directly instead of
     // counting up to it.
-    world.server.put_pod(pod("a", "gpu=1"));
-    let b = create(&mut world, "b");
-    world.settle(5);
-    let restored = &world.server.pods[&a];
+    harness.server.put_pod(pod("a", "gpu=1"));
+    let b = create(&mut harness, "b");
+    harness.settle(5);
+    let restored = &harness.server.pods[&a];
     assert_eq!(restored.attempt, Some(Attempt::TimedOut));
-    assert!(has_terminated(&world, &a));
-    assert!(is_gate_open(&world, &b));
-    assert_eq!(attempts(&world), [Attempt::Number(0)]);
+    assert!(has_terminated(&harness, &a));
+    assert!(is_gate_open(&harness, &b));
+    assert_eq!(attempts(&harness), [Attempt::Number(0)]);
 }
 
 #[test]
 fn after_the_highest_number_comes_the_last_attempt() {
-    let mut world = world(&[("gpu", 1)]);
-    world.denied.push(PatchKind::OpenGate);
+    let mut harness = harness(&[("gpu", 1)]);
+    harness.denied.push(PatchKind::OpenGate);
     let mut view = pod("a", "gpu=1");
     set_attempt(&mut view, Attempt::Number(u32::MAX));
-    let a = world.server.put_pod(view).uid;
-    world.settle(70);
-    assert_eq!(world.server.pods[&a].attempt, Some(Attempt::TimedOut));
-    assert!(status(&world, "gpu").leases.is_empty());
+    let a = harness.server.put_pod(view).uid;
+    harness.settle(70);
+    assert_eq!(harness.server.pods[&a].attempt, Some(Attempt::TimedOut));
+    assert!(status(&harness, "gpu").leases.is_empty());
 }
 
 #[test]
 fn too_many_waiting_pods_are_reported_together_by_one_event() {
-    let mut world = world(&[("gpu", 0)]);
+    let mut harness = harness(&[("gpu", 0)]);
     for number in 0..300 {
-        create(&mut world, &format!("p{number}"));
+        create(&mut harness, &format!("p{number}"));
     }
-    world.settle(60);
-    let many = world
+    harness.settle(60);
+    let many = harness
         .events
         .iter()
         .find(|it| it.starts_with("ManyWaiting "));
     let many = many.unwrap_or_else(|| {
         panic!(
             "{} events: {:?}",
-            world.events.len(),
-            &world.events[world.events.len() - 3..]
+            harness.events.len(),
+            &harness.events[harness.events.len() - 3..]
         )
     });
     assert!(many.contains("300 pods and claims are waiting"), "{many}");

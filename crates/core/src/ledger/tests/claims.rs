@@ -2,157 +2,161 @@
 //! vanish.
 
 use crate::testing::claim_helpers::{claim, claim_with_timeout, phase, release, renew};
+use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
-use crate::testing::helpers::{edit, holders, is_gate_open, status, world, world_of};
+use crate::testing::helpers::{edit, harness, holders, is_gate_open, status, world_of};
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
-fn gpu_world(spec: LimitSpec) -> World {
+fn gpu_world(spec: LimitSpec) -> Harness {
     world_of([("gpu", spec)])
 }
 
 #[test]
 fn a_claim_is_granted_released_and_deleted_when_nothing_is_held_any_more() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 60));
-    let two = create(&mut world, pod("two", "gpu=1"));
-    world.settle(1);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    let granted = world.server.pods[&one].granted.clone().unwrap();
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 60));
+    let two = create(&mut harness, pod("two", "gpu=1"));
+    harness.settle(1);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
+    let granted = harness.server.pods[&one].granted.clone().unwrap();
     assert!(granted.leases[0].token > Token(0));
-    let lease = &status(&world, "gpu").leases[0];
+    let lease = &status(&harness, "gpu").leases[0];
     assert_eq!(
         (lease.kind, lease.linger),
         (HolderKind::Claim, Some(Span::seconds(63)))
     );
-    release(&mut world, &one);
-    world.settle(1);
-    assert_eq!(phase(&world, &one), None, "the claim is deleted");
-    assert_eq!(holders(&world, "gpu"), ["two"]);
-    assert!(is_gate_open(&world, &two));
-    let ledger = &world.controllers[0].ledger;
+    release(&mut harness, &one);
+    harness.settle(1);
+    assert_eq!(phase(&harness, &one), None, "the claim is deleted");
+    assert_eq!(holders(&harness, "gpu"), ["two"]);
+    assert!(is_gate_open(&harness, &two));
+    let ledger = &harness.controllers[0].ledger;
     assert_eq!(ledger.requests_len(), 1, "the claim is forgotten");
 }
 
 #[test]
 fn renewals_keep_a_claim_and_their_absence_ends_it() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 20));
-    world.settle(1);
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 20));
+    harness.settle(1);
     for _ in 0..5 {
-        world.settle(15);
-        renew(&mut world, &one);
+        harness.settle(15);
+        renew(&mut harness, &one);
     }
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    world.settle(20);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
+    harness.settle(20);
     assert_eq!(
-        phase(&world, &one),
+        phase(&harness, &one),
         Some(ClaimPhase::Granted),
         "not revoked before 1.05 times the lease"
     );
-    world.settle(2);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
-    world.settle(301);
-    assert_eq!(phase(&world, &one), None, "the claim is eventually deleted");
+    harness.settle(2);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
+    harness.settle(301);
+    assert_eq!(
+        phase(&harness, &one),
+        None,
+        "the claim is eventually deleted"
+    );
 }
 
 #[test]
 fn a_limit_shortens_a_lease_that_is_longer_than_it_allows() {
-    let mut world = gpu_world(LimitSpec {
+    let mut harness = gpu_world(LimitSpec {
         lease: Some(Span::seconds(30)),
         ..limit_spec(2)
     });
-    create(&mut world, claim("long", "gpu=1", 600));
-    create(&mut world, claim("short", "gpu=1", 20));
-    world.settle(1);
-    assert_eq!(holders(&world, "gpu"), ["long", "short"]);
-    let stats = world.controllers[0].ledger.take_stats();
+    create(&mut harness, claim("long", "gpu=1", 600));
+    create(&mut harness, claim("short", "gpu=1", 20));
+    harness.settle(1);
+    assert_eq!(holders(&harness, "gpu"), ["long", "short"]);
+    let stats = harness.controllers[0].ledger.take_stats();
     assert_eq!((stats.grants, stats.leases_shortened), (2, 1));
 }
 
 #[test]
 fn a_claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
-    let mut world = gpu_world(LimitSpec {
+    let mut harness = gpu_world(LimitSpec {
         mode: Mode::Disabled,
         ..limit_spec(1)
     });
-    let one = create(&mut world, claim("one", "gpu=1", 20));
-    world.settle(1);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
+    let one = create(&mut harness, claim("one", "gpu=1", 20));
+    harness.settle(1);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     assert_eq!(
-        holders(&world, "gpu"),
+        holders(&harness, "gpu"),
         [""; 0],
         "a Disabled limit counts no holders"
     );
-    world.server.delete_pod(&one);
-    world.settle(2);
-    edit(&mut world, "gpu", |spec| spec.mode = Mode::Active);
-    let two = create(&mut world, claim("two", "gpu=1", 600));
-    world.settle(10);
+    harness.server.delete_pod(&one);
+    harness.settle(2);
+    edit(&mut harness, "gpu", |spec| spec.mode = Mode::Active);
+    let two = create(&mut harness, claim("two", "gpu=1", 600));
+    harness.settle(10);
     assert_eq!(
-        holders(&world, "gpu"),
+        holders(&harness, "gpu"),
         ["one"],
         "the holder may still consider its lease valid"
     );
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Pending));
-    world.settle(12);
-    assert_eq!(holders(&world, "gpu"), ["two"]);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Pending));
+    harness.settle(12);
+    assert_eq!(holders(&harness, "gpu"), ["two"]);
 }
 
 #[test]
 fn a_new_controller_lets_the_lease_of_an_unknown_claim_linger() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 20));
-    world.settle(1);
-    world.server.delete_pod(&one);
-    world.crash(0);
-    world.settle(20);
-    assert_eq!(holders(&world, "gpu"), ["one"]);
-    world.settle(3);
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 20));
+    harness.settle(1);
+    harness.server.delete_pod(&one);
+    harness.crash(0);
+    harness.settle(20);
+    assert_eq!(holders(&harness, "gpu"), ["one"]);
+    harness.settle(3);
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
 
 #[test]
 fn a_claim_released_before_its_deletion_frees_its_slots_immediately() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 600));
-    world.settle(1);
-    release(&mut world, &one);
-    world.server.delete_pod(&one);
-    world.settle(2);
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 600));
+    harness.settle(1);
+    release(&mut harness, &one);
+    harness.server.delete_pod(&one);
+    harness.settle(2);
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
 
 #[test]
 fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
-    let mut world = world(&[("gpu", 1)]);
-    let missing = create(&mut world, claim("missing", "nothing=1", 60));
-    let large = create(&mut world, claim("large", "gpu=2", 60));
+    let mut harness = harness(&[("gpu", 1)]);
+    let missing = create(&mut harness, claim("missing", "nothing=1", 60));
+    let large = create(&mut harness, claim("large", "gpu=2", 60));
     let mut lenient = claim("patient", "nothing=1", 60);
     if let Ask::Wants(wants) = &mut lenient.ask {
         wants.deny_missing = false;
     }
-    let lenient = create(&mut world, lenient);
-    world.settle(2);
-    assert_eq!(phase(&world, &missing), Some(ClaimPhase::Denied));
-    assert_eq!(phase(&world, &large), Some(ClaimPhase::Denied));
-    assert_eq!(phase(&world, &lenient), Some(ClaimPhase::Pending));
-    edit(&mut world, "gpu", |spec| spec.capacity = 0);
-    world.settle(1);
-    let waits = create(&mut world, claim("waits", "gpu=1", 60));
-    world.settle(2);
+    let lenient = create(&mut harness, lenient);
+    harness.settle(2);
+    assert_eq!(phase(&harness, &missing), Some(ClaimPhase::Denied));
+    assert_eq!(phase(&harness, &large), Some(ClaimPhase::Denied));
+    assert_eq!(phase(&harness, &lenient), Some(ClaimPhase::Pending));
+    edit(&mut harness, "gpu", |spec| spec.capacity = 0);
+    harness.settle(1);
+    let waits = create(&mut harness, claim("waits", "gpu=1", 60));
+    harness.settle(2);
     assert_eq!(
-        phase(&world, &waits),
+        phase(&harness, &waits),
         Some(ClaimPhase::Pending),
         "the limit is scaled to zero"
     );
-    world.server.delete_limit(&limit("gpu"));
-    world.settle(2);
+    harness.server.delete_limit(&limit("gpu"));
+    harness.settle(2);
     assert_eq!(
-        phase(&world, &waits),
+        phase(&harness, &waits),
         Some(ClaimPhase::Pending),
         "the limit existed when the claim was created"
     );
@@ -160,29 +164,29 @@ fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
 
 #[test]
 fn a_request_with_a_timeout_of_zero_is_tried_once() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim_with_timeout("one", 0));
-    world.settle(1);
-    let two = create(&mut world, claim_with_timeout("two", 0));
-    world.settle(2);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::TimedOut));
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim_with_timeout("one", 0));
+    harness.settle(1);
+    let two = create(&mut harness, claim_with_timeout("two", 0));
+    harness.settle(2);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::TimedOut));
 }
 
 #[test]
 fn a_request_with_a_timeout_of_zero_is_decided_on_a_new_limit_too() {
-    let mut world = World::new(1, 0, 1);
-    world.server.create_limit(limit("gpu"), limit_spec(2));
+    let mut harness = Harness::new(1, 0, 1);
+    harness.server.create_limit(limit("gpu"), limit_spec(2));
     // The limit is not fenced yet, but requests that fit are still granted.
-    let one = create(&mut world, claim_with_timeout("one", 0));
-    let two = create(&mut world, claim_with_timeout("two", 0));
-    world.settle(1);
+    let one = create(&mut harness, claim_with_timeout("one", 0));
+    let two = create(&mut harness, claim_with_timeout("two", 0));
+    harness.settle(1);
     for uid in [&one, &two] {
-        assert_eq!(phase(&world, uid), Some(ClaimPhase::Granted));
+        assert_eq!(phase(&harness, uid), Some(ClaimPhase::Granted));
     }
-    let waits = create(&mut world, claim("waits", "gpu=1", 60));
-    let three = create(&mut world, claim_with_timeout("three", 0));
-    world.settle(1);
-    assert_eq!(phase(&world, &waits), Some(ClaimPhase::Pending));
-    assert_eq!(phase(&world, &three), Some(ClaimPhase::TimedOut));
+    let waits = create(&mut harness, claim("waits", "gpu=1", 60));
+    let three = create(&mut harness, claim_with_timeout("three", 0));
+    harness.settle(1);
+    assert_eq!(phase(&harness, &waits), Some(ClaimPhase::Pending));
+    assert_eq!(phase(&harness, &three), Some(ClaimPhase::TimedOut));
 }

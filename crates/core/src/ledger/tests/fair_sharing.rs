@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use crate::testing::harness::Harness;
 use crate::testing::helpers::{create, is_gate_open, status, submit, terminate, world_of};
-use crate::testing::rng::Dice;
+use crate::testing::rng::Rng;
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
@@ -18,19 +18,19 @@ fn fair(slots: u64) -> LimitSpec {
     }
 }
 
-fn world(limits: &[(&str, u64)]) -> World {
+fn harness(limits: &[(&str, u64)]) -> Harness {
     world_of(limits.iter().map(|it| (it.0, fair(it.1))))
 }
 
-fn submit_many(world: &mut World, namespace: &str, count: usize, slots: &str) {
+fn submit_many(harness: &mut Harness, namespace: &str, count: usize, slots: &str) {
     for number in 0..count {
-        submit(world, namespace, &format!("{namespace}-{number}"), slots);
+        submit(harness, namespace, &format!("{namespace}-{number}"), slots);
     }
-    world.settle(1);
+    harness.settle(1);
 }
 
 fn running<'a>(
-    world: &'a World,
+    harness: &'a Harness,
     namespace: &'a str,
 ) -> impl DoubleEndedIterator<Item = &'a RequestView> {
     let runs = move |pod: &&RequestView| {
@@ -38,129 +38,129 @@ fn running<'a>(
             && pod.is_gate_open()
             && pod.progress.phase == PodPhase::Live
     };
-    world.server.pods.values().filter(runs)
+    harness.server.pods.values().filter(runs)
 }
 
-fn count(world: &World, namespace: &str) -> usize {
-    running(world, namespace).count()
+fn count(harness: &Harness, namespace: &str) -> usize {
+    running(harness, namespace).count()
 }
 
-fn terminate_one(world: &mut World, namespace: &str) {
-    let first = running(world, namespace).next();
+fn terminate_one(harness: &mut Harness, namespace: &str) {
+    let first = running(harness, namespace).next();
     if let Some(uid) = first.map(|pod| pod.uid.clone()) {
-        terminate(world, &uid);
+        terminate(harness, &uid);
     }
-    world.settle(1);
+    harness.settle(1);
 }
 
-fn status_message(world: &World, uid: &str) -> String {
-    let ledger = &world.controllers[0].ledger;
+fn status_message(harness: &Harness, uid: &str) -> String {
+    let ledger = &harness.controllers[0].ledger;
     ledger.told(&uid.into(), |_| true).unwrap().message
 }
 
 #[test]
 fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() {
-    let mut world = world(&[("gpu", 10)]);
-    submit_many(&mut world, "a", 200, "gpu=1");
-    assert_eq!(count(&world, "a"), 10, "a lone namespace gets all slots");
-    submit_many(&mut world, "b", 10, "gpu=1");
+    let mut harness = harness(&[("gpu", 10)]);
+    submit_many(&mut harness, "a", 200, "gpu=1");
+    assert_eq!(count(&harness, "a"), 10, "a lone namespace gets all slots");
+    submit_many(&mut harness, "b", 10, "gpu=1");
     for number in 1..=5 {
-        terminate_one(&mut world, "a");
+        terminate_one(&mut harness, "a");
         assert_eq!(
-            (count(&world, "a"), count(&world, "b")),
+            (count(&harness, "a"), count(&harness, "b")),
             (10 - number, number)
         );
     }
     for namespace in ["a", "b", "b", "a", "a", "b"] {
-        terminate_one(&mut world, namespace);
-        assert_eq!((count(&world, "a"), count(&world, "b")), (5, 5));
+        terminate_one(&mut harness, namespace);
+        assert_eq!((count(&harness, "a"), count(&harness, "b")), (5, 5));
     }
 }
 
 #[test]
 fn slots_that_are_granted_together_are_shared_fairly_too() {
-    let mut world = world(&[]);
-    submit_many(&mut world, "a", 6, "gpu=1");
-    submit(&mut world, "a", "other-shape", "gpu=2");
-    submit_many(&mut world, "b", 6, "gpu=1");
-    world.server.create_limit(limit("gpu"), fair(6));
-    world.settle(5);
-    assert_eq!((count(&world, "a"), count(&world, "b")), (3, 3));
+    let mut harness = harness(&[]);
+    submit_many(&mut harness, "a", 6, "gpu=1");
+    submit(&mut harness, "a", "other-shape", "gpu=2");
+    submit_many(&mut harness, "b", 6, "gpu=1");
+    harness.server.create_limit(limit("gpu"), fair(6));
+    harness.settle(5);
+    assert_eq!((count(&harness, "a"), count(&harness, "b")), (3, 3));
 }
 
 #[test]
 fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
-    let mut world = world(&[("gpu", 4)]);
-    submit_many(&mut world, "a", 7, "gpu=1");
-    submit_many(&mut world, "b", 3, "gpu=1");
-    terminate_one(&mut world, "a");
-    assert_eq!((count(&world, "a"), count(&world, "b")), (3, 1));
-    let waiters = world.controllers[0].ledger.waiters(&limit("gpu"));
+    let mut harness = harness(&[("gpu", 4)]);
+    submit_many(&mut harness, "a", 7, "gpu=1");
+    submit_many(&mut harness, "b", 3, "gpu=1");
+    terminate_one(&mut harness, "a");
+    assert_eq!((count(&harness, "a"), count(&harness, "b")), (3, 1));
+    let waiters = harness.controllers[0].ledger.waiters(&limit("gpu"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["b-1", "b-2", "a-4", "a-5", "a-6"]);
     assert_eq!(
-        status_message(&world, "uid-a-5"),
+        status_message(&harness, "uid-a-5"),
         "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them from namespaces that hold fewer slots; held in this namespace by a-1, a-2, a-3"
     );
     assert_eq!(
-        status_message(&world, "uid-b-2"),
+        status_message(&harness, "uid-b-2"),
         "limit ns/gpu is full; 4 of 4 slots are held, 1 by this namespace; 1 ahead; held in this namespace by b-0"
     );
 }
 
 #[test]
 fn priority_counts_more_than_what_a_namespace_holds() {
-    let mut world = world(&[("gpu", 2)]);
-    submit_many(&mut world, "a", 2, "gpu=1");
-    submit(&mut world, "b", "humble", "gpu=1");
+    let mut harness = harness(&[("gpu", 2)]);
+    submit_many(&mut harness, "a", 2, "gpu=1");
+    submit(&mut harness, "b", "humble", "gpu=1");
     let mut urgent = pod("urgent", "gpu=1");
     (urgent.namespace, urgent.priority) = ("a".into(), 1);
-    world.server.put_pod(urgent);
-    world.settle(1);
-    terminate_one(&mut world, "a");
-    assert_eq!((count(&world, "a"), count(&world, "b")), (2, 0));
+    harness.server.put_pod(urgent);
+    harness.settle(1);
+    terminate_one(&mut harness, "a");
+    assert_eq!((count(&harness, "a"), count(&harness, "b")), (2, 0));
 }
 
 #[test]
 fn a_large_request_keeps_its_turn_when_another_namespace_holds_fewer() {
-    let mut world = world(&[("gpu", 6)]);
-    submit(&mut world, "a", "stays", "gpu=1");
-    world.settle(1);
-    submit_many(&mut world, "b", 40, "gpu=1");
+    let mut harness = harness(&[("gpu", 6)]);
+    submit(&mut harness, "a", "stays", "gpu=1");
+    harness.settle(1);
+    submit_many(&mut harness, "b", 40, "gpu=1");
     // `large` needs all the slots that `b` holds. Unless it kept its queue position, `b` would go
     // first as soon as `b` held nothing.
-    let large = submit(&mut world, "a", "large", "gpu=5");
-    world.settle(61);
+    let large = submit(&mut harness, "a", "large", "gpu=5");
+    harness.settle(61);
     for _ in 0..5 {
-        terminate_one(&mut world, "b");
+        terminate_one(&mut harness, "b");
     }
-    assert!(is_gate_open(&world, &large));
+    assert!(is_gate_open(&harness, &large));
 }
 
 #[test]
 fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
     for crashes in [false, true] {
-        let mut world = world(&[("gpu", 6)]);
+        let mut harness = harness(&[("gpu", 6)]);
         for namespace in ["a", "b", "c"] {
-            submit_many(&mut world, namespace, 40, "gpu=1");
+            submit_many(&mut harness, namespace, 40, "gpu=1");
         }
         // `large` is older than all other waiting requests in its namespace.
         let mut large = pod("large", "gpu=6");
         (large.namespace, large.arrival) = ("a".into(), Micros(1_000_000_000_001));
-        let large = world.server.put_pod(large).uid;
-        let mut rng = Dice::new(7);
+        let large = harness.server.put_pod(large).uid;
+        let mut rng = Rng::new(7);
         let mut rounds = 0;
-        while !is_gate_open(&world, &large) {
+        while !is_gate_open(&harness, &large) {
             rounds += 1;
             assert!(
                 rounds < 60,
                 "still waiting after {rounds} others terminated"
             );
             let namespace = ["a", "b", "c"][rng.roll(3) as usize];
-            terminate_one(&mut world, namespace);
-            world.settle(4);
+            terminate_one(&mut harness, namespace);
+            harness.settle(4);
             if crashes && rounds == 16 {
-                world.crash(0);
+                harness.crash(0);
             }
         }
     }
@@ -170,18 +170,18 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
 /// `is_mixed`, and otherwise for exactly `largest`. Returns the slots that each holds after each of
 /// the final rounds.
 fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
-    let mut world = World::new(seed, 0, 1);
+    let mut harness = Harness::new(seed, 0, 1);
     let spec = LimitSpec {
         order: Order::Backfill {
             reserve_after: Span(0),
         },
         ..fair(12)
     };
-    world.server.create_limit(limit("gpu"), spec);
-    let mut rng = Dice::new(seed);
+    harness.server.create_limit(limit("gpu"), spec);
+    let mut rng = Rng::new(seed);
     let mut number = 0;
-    let held = |world: &World, namespace: &str| -> u64 {
-        let entries = status(world, "gpu").entries();
+    let held = |harness: &Harness, namespace: &str| -> u64 {
+        let entries = status(harness, "gpu").entries();
         let theirs = entries.filter(|it| it.namespace.as_str() == namespace);
         theirs.map(|it| it.amount.units()).sum()
     };
@@ -189,7 +189,7 @@ fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
     for round in 0..120 {
         // `b` joins after 20 rounds.
         for namespace in ["a", "b"].iter().take(if round < 20 { 1 } else { 2 }) {
-            let pods = world.server.pods.values();
+            let pods = harness.server.pods.values();
             let theirs = pods.filter(|it| it.namespace.as_str() == *namespace);
             for _ in theirs.filter(|it| !it.is_gate_open()).count()..4 {
                 number += 1;
@@ -199,13 +199,13 @@ fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
                     largest
                 };
                 let (name, slots) = (format!("p{number}"), format!("gpu={slots}"));
-                submit(&mut world, namespace, &name, &slots);
+                submit(&mut harness, namespace, &name, &slots);
             }
         }
         let victim = ["a", "b"][rng.roll(2) as usize];
-        terminate_one(&mut world, victim);
+        terminate_one(&mut harness, victim);
         if round >= 60 {
-            rounds.push((held(&world, "a"), held(&world, "b")));
+            rounds.push((held(&harness, "a"), held(&harness, "b")));
         }
     }
     rounds
@@ -231,43 +231,43 @@ fn under_any_load_two_namespaces_that_wait_hold_about_the_same() {
 
 #[test]
 fn among_several_fair_limits_the_one_with_the_largest_share_counts() {
-    let mut world = world(&[("gpu", 10), ("net", 2)]);
+    let mut harness = harness(&[("gpu", 10), ("net", 2)]);
     let free = LimitSpec {
         admits: Admits::All,
         ..limit_spec(1)
     };
-    world.server.create_limit(limit("door"), free);
+    harness.server.create_limit(limit("door"), free);
     // Half of `net` is more than four tenths of `gpu`.
-    submit(&mut world, "a", "a-net", "net=1");
-    submit(&mut world, "b", "b-gpu", "gpu=4");
-    submit(&mut world, "c", "holder", "door=1");
-    world.settle(1);
-    submit(&mut world, "a", "a-both", "gpu=1, net=1, door=1");
-    submit(&mut world, "b", "b-one", "gpu=1, door=1");
+    submit(&mut harness, "a", "a-net", "net=1");
+    submit(&mut harness, "b", "b-gpu", "gpu=4");
+    submit(&mut harness, "c", "holder", "door=1");
+    harness.settle(1);
+    submit(&mut harness, "a", "a-both", "gpu=1, net=1, door=1");
+    submit(&mut harness, "b", "b-one", "gpu=1, door=1");
     // A request that names no fair limit is ordered as if its namespace held no slots.
-    submit(&mut world, "b", "b-none", "door=1");
-    world.settle(1);
-    let waiters = world.controllers[0].ledger.waiters(&limit("door"));
+    submit(&mut harness, "b", "b-none", "door=1");
+    harness.settle(1);
+    let waiters = harness.controllers[0].ledger.waiters(&limit("door"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["b-none", "b-one", "a-both"]);
 }
 
 #[test]
 fn the_limits_of_a_familys_workers_share_fairly_too() {
-    let mut world = World::new(1, 0, 1);
+    let mut harness = Harness::new(1, 0, 1);
     let family = LimitSpec {
         family: Some(crate::testing::random::family("worker")),
         ..fair(2)
     };
-    world.server.create_limit(limit("fam"), family);
-    world.settle(1);
+    harness.server.create_limit(limit("fam"), family);
+    harness.settle(1);
     for (namespace, name) in [("a", "a1"), ("a", "a2"), ("a", "a3"), ("b", "b1")] {
         let mut view = pod(name, "fam=1");
         view.namespace = namespace.into();
         view.labels = Arc::new([("worker".into(), "w1".into())].into());
-        create(&mut world, view);
-        world.settle(1);
+        create(&mut harness, view);
+        harness.settle(1);
     }
-    terminate_one(&mut world, "a");
-    assert_eq!((count(&world, "a"), count(&world, "b")), (1, 1));
+    terminate_one(&mut harness, "a");
+    assert_eq!((count(&harness, "a"), count(&harness, "b")), (1, 1));
 }

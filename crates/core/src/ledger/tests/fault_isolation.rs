@@ -3,12 +3,12 @@
 //! Covers unpatchable pods, continuously edited limits, incorrect clocks and full holder lists.
 
 use crate::data::bounds::{CLOCK_SETTLES_AFTER, LEASES_MAX, RECOUNT_RAISES_IN_FLIGHT};
+use crate::testing::harness::Harness;
 use crate::testing::helpers::{
-    create, edit, has_terminated, is_gate_open, operator_release, state, status, submit, terminate,
-    world,
+    create, edit, harness, has_terminated, is_gate_open, operator_release, state, status, submit,
+    terminate,
 };
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
@@ -19,7 +19,7 @@ fn key_in(namespace: &str, name: &str) -> LimitKey {
 }
 
 /// Creates a gated pod that requests slots of limits in its own namespace.
-fn pod_in(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
+fn pod_in(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Uid {
     let mut view = pod(&format!("{namespace}-{name}"), slots);
     view.namespace = namespace.into();
     if let Ask::Wants(wants) = &mut view.ask {
@@ -29,67 +29,67 @@ fn pod_in(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
         });
         wants.mentions = own.collect();
     }
-    create(world, view)
+    create(harness, view)
 }
 
 #[test]
 fn a_misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
-    let mut world = world(&[("gpu", 1)]);
+    let mut harness = harness(&[("gpu", 1)]);
     let mut view = pod("typo", "");
     view.gates.ours = None;
     view.ask = Ask::Bad("no request".into());
     view.unknown_annotation = Some("did you mean sluice.dev/slots?".into());
-    world.server.put_pod(view.clone());
-    world.settle(3);
-    let last = world.server.put_pod(view);
-    world.settle(3);
+    harness.server.put_pod(view.clone());
+    harness.settle(3);
+    let last = harness.server.put_pod(view);
+    harness.settle(3);
     let expected = ["UnknownAnnotation did you mean sluice.dev/slots?"];
-    assert_eq!(world.events, expected);
-    assert_eq!(world.server.pods[&last.uid], last);
+    assert_eq!(harness.events, expected);
+    assert_eq!(harness.server.pods[&last.uid], last);
 }
 
 #[test]
 fn pods_that_cannot_be_patched_hold_up_no_limit_of_another_namespace() {
-    let mut world = World::new(1, 0, 1);
+    let mut harness = Harness::new(1, 0, 1);
     for number in 0..2 * RECOUNT_RAISES_IN_FLIGHT {
-        let uid = pod_in(&mut world, "evil", &format!("p{number}"), "own=1");
-        world.unpatchable.push(uid);
+        let uid = pod_in(&mut harness, "evil", &format!("p{number}"), "own=1");
+        harness.unpatchable.push(uid);
     }
-    let victim = pod_in(&mut world, "good", "a", "gpu=1");
-    world.settle(1);
-    world
+    let victim = pod_in(&mut harness, "good", "a", "gpu=1");
+    harness.settle(1);
+    harness
         .server
         .create_limit(key_in("evil", "own"), limit_spec(1));
-    world.settle(1);
-    world
+    harness.settle(1);
+    harness
         .server
         .create_limit(key_in("good", "gpu"), limit_spec(1));
-    world.settle(1);
-    assert!(is_gate_open(&world, &victim));
+    harness.settle(1);
+    assert!(is_gate_open(&harness, &victim));
 }
 
 #[test]
 fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
-    let mut world = World::new(1, 0, 1);
+    let mut harness = Harness::new(1, 0, 1);
     let stuck: Vec<Uid> = (0..3 * RECOUNT_RAISES_IN_FLIGHT)
-        .map(|number| submit(&mut world, "ns", &format!("stuck{number}"), "gpu=1"))
+        .map(|number| submit(&mut harness, "ns", &format!("stuck{number}"), "gpu=1"))
         .collect();
-    world.unpatchable.clone_from(&stuck);
-    let other = submit(&mut world, "ns", "other", "gpu=1");
-    world.settle(1);
-    world.server.create_limit(limit("gpu"), limit_spec(1));
-    world.settle(3);
-    assert!(!status(&world, "gpu").fenced);
-    world.settle(7);
-    assert!(status(&world, "gpu").fenced);
-    assert!(is_gate_open(&world, &other));
-    assert_eq!(state(&world, &stuck[0]), Some(RequestState::Aborting));
+    harness.unpatchable.clone_from(&stuck);
+    let other = submit(&mut harness, "ns", "other", "gpu=1");
+    harness.settle(1);
+    harness.server.create_limit(limit("gpu"), limit_spec(1));
+    harness.settle(3);
+    assert!(!status(&harness, "gpu").fenced);
+    harness.settle(7);
+    assert!(status(&harness, "gpu").fenced);
+    assert!(is_gate_open(&harness, &other));
+    assert_eq!(state(&harness, &stuck[0]), Some(RequestState::Aborting));
     // The stuck pods proceed as soon as they can be patched.
-    world.unpatchable.clear();
-    terminate(&mut world, &other);
-    world.settle(60);
+    harness.unpatchable.clear();
+    terminate(&mut harness, &other);
+    harness.settle(60);
     assert_eq!(
-        stuck.iter().filter(|it| is_gate_open(&world, it)).count(),
+        stuck.iter().filter(|it| is_gate_open(&harness, it)).count(),
         1,
         "exactly one pod gets the slot"
     );
@@ -97,122 +97,122 @@ fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
 
 #[test]
 fn an_operator_frees_the_slots_of_a_waiting_pod_that_cannot_be_patched() {
-    let mut world = world(&[("gpu", 1)]);
-    let stuck = submit(&mut world, "ns", "stuck", "gpu=1");
-    world.unpatchable.push(stuck.clone());
-    world.settle(80);
-    let next = submit(&mut world, "ns", "next", "gpu=1");
-    world.settle(5);
-    assert!(!is_gate_open(&world, &next));
-    operator_release(&mut world, "gpu", &stuck);
-    world.settle(35);
-    assert!(is_gate_open(&world, &next));
+    let mut harness = harness(&[("gpu", 1)]);
+    let stuck = submit(&mut harness, "ns", "stuck", "gpu=1");
+    harness.unpatchable.push(stuck.clone());
+    harness.settle(80);
+    let next = submit(&mut harness, "ns", "next", "gpu=1");
+    harness.settle(5);
+    assert!(!is_gate_open(&harness, &next));
+    operator_release(&mut harness, "gpu", &stuck);
+    harness.settle(35);
+    assert!(is_gate_open(&harness, &next));
 }
 
 #[test]
 fn a_limit_that_is_edited_every_two_seconds_grants() {
-    let mut world = World::new(1, 0, 1);
+    let mut harness = Harness::new(1, 0, 1);
     let pods: Vec<Uid> = (0..100)
-        .map(|number| submit(&mut world, "ns", &format!("p{number}"), "gpu=1"))
+        .map(|number| submit(&mut harness, "ns", &format!("p{number}"), "gpu=1"))
         .collect();
-    world.settle(1);
-    world.server.create_limit(limit("gpu"), limit_spec(50));
+    harness.settle(1);
+    harness.server.create_limit(limit("gpu"), limit_spec(50));
     // Deliver messages slowly, so that no recount completes between two edits.
     for round in 0..40 {
-        edit(&mut world, "gpu", |spec| spec.capacity = 50 + round % 2);
+        edit(&mut harness, "gpu", |spec| spec.capacity = 50 + round % 2);
         for _ in 0..60 {
-            world.step();
+            harness.step();
         }
-        world.advance(2_000);
+        harness.advance(2_000);
     }
-    assert!(pods.iter().any(|uid| is_gate_open(&world, uid)));
+    assert!(pods.iter().any(|uid| is_gate_open(&harness, uid)));
 }
 
-fn pod_with_timeout(world: &mut World, name: &str, timeout: Span) -> Uid {
+fn pod_with_timeout(harness: &mut Harness, name: &str, timeout: Span) -> Uid {
     let mut view = pod(name, "gpu=1");
     // Timestamps have a resolution of one second.
-    view.arrival = Micros(world.server.clock.0 / 1_000_000 * 1_000_000);
+    view.arrival = Micros(harness.server.clock.0 / 1_000_000 * 1_000_000);
     if let Ask::Wants(wants) = &mut view.ask {
         wants.timeout = Some(timeout);
         wants.fail_on_timeout = true;
     }
-    world.server.put_pod(view).uid
+    harness.server.put_pod(view).uid
 }
 
 #[test]
 fn a_pod_gives_up_after_its_time_and_never_before() {
-    let mut world = world(&[("gpu", 0)]);
-    world.advance(900);
-    let uid = pod_with_timeout(&mut world, "a", Span::seconds(1));
-    world.drain();
-    world.advance(950);
-    world.drain();
-    assert!(!has_terminated(&world, &uid));
-    world.settle(1);
-    assert!(has_terminated(&world, &uid));
+    let mut harness = harness(&[("gpu", 0)]);
+    harness.advance(900);
+    let uid = pod_with_timeout(&mut harness, "a", Span::seconds(1));
+    harness.drain();
+    harness.advance(950);
+    harness.drain();
+    assert!(!has_terminated(&harness, &uid));
+    harness.settle(1);
+    assert!(has_terminated(&harness, &uid));
 }
 
 #[test]
 fn a_clock_that_steps_ahead_fails_no_pod() {
-    let mut world = World::new(1, 0, 1);
-    world.server.create_limit(limit("gpu"), limit_spec(0));
-    let before = pod_with_timeout(&mut world, "before", Span::seconds(3_600));
-    world.settle(1);
-    world.server.clock.0 += 2 * HOUR;
-    world.settle(60);
-    assert!(!has_terminated(&world, &before));
+    let mut harness = Harness::new(1, 0, 1);
+    harness.server.create_limit(limit("gpu"), limit_spec(0));
+    let before = pod_with_timeout(&mut harness, "before", Span::seconds(3_600));
+    harness.settle(1);
+    harness.server.clock.0 += 2 * HOUR;
+    harness.settle(60);
+    assert!(!has_terminated(&harness, &before));
     // The server's clock is correct when it timestamps this pod.
-    world.server.clock.0 -= 2 * HOUR;
-    let during = pod_with_timeout(&mut world, "during", Span::seconds(3_600));
-    world.server.clock.0 += 2 * HOUR;
-    world.settle(60);
-    assert!(!has_terminated(&world, &during));
-    world.server.clock.0 -= 2 * HOUR;
-    world.settle(3_500);
-    let after = pod_with_timeout(&mut world, "after", Span::seconds(3_600));
-    world.settle(200);
-    let failed = [&before, &during, &after].map(|uid| has_terminated(&world, uid));
+    harness.server.clock.0 -= 2 * HOUR;
+    let during = pod_with_timeout(&mut harness, "during", Span::seconds(3_600));
+    harness.server.clock.0 += 2 * HOUR;
+    harness.settle(60);
+    assert!(!has_terminated(&harness, &during));
+    harness.server.clock.0 -= 2 * HOUR;
+    harness.settle(3_500);
+    let after = pod_with_timeout(&mut harness, "after", Span::seconds(3_600));
+    harness.settle(200);
+    let failed = [&before, &during, &after].map(|uid| has_terminated(&harness, uid));
     assert_eq!(failed, [true, true, false]);
 }
 
 #[test]
 fn a_controller_that_starts_counts_what_a_pod_has_waited_before() {
-    let mut world = World::new(1, 0, 1);
-    world.server.create_limit(limit("gpu"), limit_spec(0));
-    let uid = pod_with_timeout(&mut world, "a", Span::seconds(600));
-    world.settle(590);
-    world.crash(0);
-    world.settle(9);
-    assert!(!has_terminated(&world, &uid));
-    world.settle(CLOCK_SETTLES_AFTER.0 / 1000);
-    assert!(has_terminated(&world, &uid));
+    let mut harness = Harness::new(1, 0, 1);
+    harness.server.create_limit(limit("gpu"), limit_spec(0));
+    let uid = pod_with_timeout(&mut harness, "a", Span::seconds(600));
+    harness.settle(590);
+    harness.crash(0);
+    harness.settle(9);
+    assert!(!has_terminated(&harness, &uid));
+    harness.settle(CLOCK_SETTLES_AFTER.0 / 1000);
+    assert!(has_terminated(&harness, &uid));
 }
 
 #[test]
 fn a_request_keeps_its_place_while_a_limit_has_all_holders_it_can_list() {
-    let mut world = world(&[("big", LEASES_MAX as u64 + 50), ("small", 4)]);
+    let mut harness = harness(&[("big", LEASES_MAX as u64 + 50), ("small", 4)]);
     let big: Vec<Uid> = (0..LEASES_MAX)
-        .map(|number| submit(&mut world, "ns", &format!("big{number}"), "big=1"))
+        .map(|number| submit(&mut harness, "ns", &format!("big{number}"), "big=1"))
         .collect();
-    world.settle(4);
-    let mut running = vec![submit(&mut world, "ns", "small-first", "small=1")];
-    world.settle(1);
-    let both = submit(&mut world, "ns", "both", "big=1, small=4");
+    harness.settle(4);
+    let mut running = vec![submit(&mut harness, "ns", "small-first", "small=1")];
+    harness.settle(1);
+    let both = submit(&mut harness, "ns", "both", "big=1, small=4");
     // Both limits have steady turnover: each terminated holder is replaced by a new request.
     for (round, holder) in big.iter().take(90).enumerate() {
-        terminate(&mut world, holder);
-        submit(&mut world, "ns", &format!("more{round}"), "big=1");
+        terminate(&mut harness, holder);
+        submit(&mut harness, "ns", &format!("more{round}"), "big=1");
         running.push(submit(
-            &mut world,
+            &mut harness,
             "ns",
             &format!("small{round}"),
             "small=1",
         ));
-        let runs = running.iter().position(|uid| is_gate_open(&world, uid));
+        let runs = running.iter().position(|uid| is_gate_open(&harness, uid));
         if let Some(index) = runs {
-            terminate(&mut world, &running.remove(index));
+            terminate(&mut harness, &running.remove(index));
         }
-        world.settle(1);
+        harness.settle(1);
     }
-    assert!(is_gate_open(&world, &both));
+    assert!(is_gate_open(&harness, &both));
 }

@@ -1,9 +1,9 @@
 //! Tests for holds: claims that end at a time on the API server's clock.
 
 use crate::testing::claim_helpers::{claim, phase, release};
-use crate::testing::helpers::{create, edit, holders, operator_release, status, world, world_of};
+use crate::testing::harness::Harness;
+use crate::testing::helpers::{create, edit, harness, holders, operator_release, status, world_of};
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
@@ -11,297 +11,301 @@ const HOUR: u64 = 3_600;
 const DAY: u64 = 24 * HOUR;
 
 /// Creates a hold as `sluice hold` does: with the longest lease, and an end that has passed.
-fn request_hold(world: &mut World, slots: &str) -> Uid {
+fn request_hold(harness: &mut Harness, slots: &str) -> Uid {
     let mut view = claim("hold", slots, DAY);
-    view.claim.as_mut().unwrap().until = Some(world.server.clock);
-    let uid = create(world, view);
-    world.drain();
+    view.claim.as_mut().unwrap().until = Some(harness.server.clock);
+    let uid = create(harness, view);
+    harness.drain();
     uid
 }
 
 /// Returns a granted hold on `gpu` that ends in `seconds`.
-fn hold(world: &mut World, seconds: u64) -> Uid {
-    let uid = request_hold(world, "gpu=1");
-    extend(world, &uid, seconds);
-    world.drain();
+fn hold(harness: &mut Harness, seconds: u64) -> Uid {
+    let uid = request_hold(harness, "gpu=1");
+    extend(harness, &uid, seconds);
+    harness.drain();
     uid
 }
 
-fn extend(world: &mut World, uid: &Uid, seconds: u64) {
-    set_until(world, uid, world.server.clock.after(Span::seconds(seconds)));
+fn extend(harness: &mut Harness, uid: &Uid, seconds: u64) {
+    set_until(
+        harness,
+        uid,
+        harness.server.clock.after(Span::seconds(seconds)),
+    );
 }
 
-fn set_until(world: &mut World, uid: &Uid, until: Micros) {
-    let mut view = world.server.pods[uid].clone();
+fn set_until(harness: &mut Harness, uid: &Uid, until: Micros) {
+    let mut view = harness.server.pods[uid].clone();
     let claim = view.claim.as_mut().unwrap();
     assert_eq!(claim.phase, ClaimPhase::Granted);
     claim.seq += 1;
     claim.until = Some(until);
-    world.server.put_pod(view);
+    harness.server.put_pod(view);
 }
 
 /// Advances time in steps of up to ten seconds.
-fn wait(world: &mut World, seconds: u64) {
-    world.drain();
+fn wait(harness: &mut Harness, seconds: u64) {
+    harness.drain();
     for _ in 0..seconds / 10 {
-        world.advance(10_000);
-        world.drain();
+        harness.advance(10_000);
+        harness.drain();
     }
-    world.settle(seconds % 10);
+    harness.settle(seconds % 10);
 }
 
 /// Asserts that `gpu` is freed in `seconds`, to within a second.
 #[track_caller]
-fn assert_freed_in(world: &mut World, seconds: u64) {
-    wait(world, seconds - 1);
-    assert_eq!(holders(world, "gpu"), ["hold"], "freed early");
-    wait(world, 2);
-    assert_eq!(holders(world, "gpu"), [""; 0], "freed late");
+fn assert_freed_in(harness: &mut Harness, seconds: u64) {
+    wait(harness, seconds - 1);
+    assert_eq!(holders(harness, "gpu"), ["hold"], "freed early");
+    wait(harness, 2);
+    assert_eq!(holders(harness, "gpu"), [""; 0], "freed late");
 }
 
-fn world_with_lock_delay(seconds: u64) -> World {
+fn world_with_lock_delay(seconds: u64) -> Harness {
     let mut spec = limit_spec(1);
     spec.lock_delay = Span::seconds(seconds);
     world_of([("gpu", spec)])
 }
 
-fn lease_of(world: &World, uid: &Uid) -> Span {
-    let claim = world.server.pods[uid].claim.as_ref().unwrap();
+fn lease_of(harness: &Harness, uid: &Uid) -> Span {
+    let claim = harness.server.pods[uid].claim.as_ref().unwrap();
     claim.terms.unwrap().lease
 }
 
-fn linger(world: &World) -> Span {
-    status(world, "gpu").leases[0].linger.unwrap()
+fn linger(harness: &Harness) -> Span {
+    status(harness, "gpu").leases[0].linger.unwrap()
 }
 
 #[test]
 fn a_hold_expires_at_its_end_and_the_lock_delay_follows() {
-    let mut world = world_with_lock_delay(30);
-    let uid = hold(&mut world, 4 * HOUR);
-    wait(&mut world, 4 * HOUR - 1);
-    world.advance(999);
-    world.drain();
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Granted));
-    world.advance(1);
-    world.drain();
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Revoked));
-    assert!(world.server.pods[&uid].claim.as_ref().unwrap().expired);
-    assert_freed_in(&mut world, 30);
+    let mut harness = world_with_lock_delay(30);
+    let uid = hold(&mut harness, 4 * HOUR);
+    wait(&mut harness, 4 * HOUR - 1);
+    harness.advance(999);
+    harness.drain();
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Granted));
+    harness.advance(1);
+    harness.drain();
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Revoked));
+    assert!(harness.server.pods[&uid].claim.as_ref().unwrap().expired);
+    assert_freed_in(&mut harness, 30);
 }
 
 #[test]
 fn a_waiter_that_died_costs_fifteen_seconds() {
-    let mut world = world(&[("gpu", 1)]);
-    let first = create(&mut world, claim("first", "gpu=1", 600));
-    world.drain();
-    let uid = request_hold(&mut world, "gpu=1");
-    wait(&mut world, 100);
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Pending));
-    release(&mut world, &first);
-    assert_freed_in(&mut world, 15);
+    let mut harness = harness(&[("gpu", 1)]);
+    let first = create(&mut harness, claim("first", "gpu=1", 600));
+    harness.drain();
+    let uid = request_hold(&mut harness, "gpu=1");
+    wait(&mut harness, 100);
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Pending));
+    release(&mut harness, &first);
+    assert_freed_in(&mut harness, 15);
 }
 
 #[test]
 fn a_failover_does_not_move_the_end() {
-    let mut world = world(&[("gpu", 1)]);
-    hold(&mut world, 600);
-    wait(&mut world, 500);
-    world.crash(0);
-    assert_freed_in(&mut world, 100);
+    let mut harness = harness(&[("gpu", 1)]);
+    hold(&mut harness, 600);
+    wait(&mut harness, 500);
+    harness.crash(0);
+    assert_freed_in(&mut harness, 100);
 }
 
 #[test]
 fn a_new_leader_revokes_an_overdue_hold_after_fifteen_seconds() {
-    let mut world = world(&[("gpu", 1)]);
-    hold(&mut world, 600);
-    world.controllers.clear();
-    world.advance(700_000);
-    let controller = world.start();
-    world.controllers.push(controller);
-    assert_freed_in(&mut world, 15);
+    let mut harness = harness(&[("gpu", 1)]);
+    hold(&mut harness, 600);
+    harness.controllers.clear();
+    harness.advance(700_000);
+    let controller = harness.start();
+    harness.controllers.push(controller);
+    assert_freed_in(&mut harness, 15);
 }
 
 #[test]
 fn an_extension_that_overtakes_the_revocation_wins() {
-    let mut world = world(&[("gpu", 1)]);
-    let uid = hold(&mut world, 60);
-    wait(&mut world, 59);
+    let mut harness = harness(&[("gpu", 1)]);
+    let uid = hold(&mut harness, 60);
+    wait(&mut harness, 59);
     // The revocation is in flight.
-    world.advance(1_000);
-    extend(&mut world, &uid, 120);
-    assert_freed_in(&mut world, 120);
+    harness.advance(1_000);
+    extend(&mut harness, &uid, 120);
+    assert_freed_in(&mut harness, 120);
 }
 
 #[test]
 fn the_end_follows_jumps_of_the_servers_clock() {
-    let mut world = world(&[("gpu", 1)]);
-    let uid = hold(&mut world, HOUR);
-    wait(&mut world, 100);
-    world.server.clock.0 -= 600_000_000;
-    wait(&mut world, HOUR);
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Granted));
-    world.server.clock.0 += 600_000_000;
-    wait(&mut world, 60);
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Revoked));
+    let mut harness = harness(&[("gpu", 1)]);
+    let uid = hold(&mut harness, HOUR);
+    wait(&mut harness, 100);
+    harness.server.clock.0 -= 600_000_000;
+    wait(&mut harness, HOUR);
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Granted));
+    harness.server.clock.0 += 600_000_000;
+    wait(&mut harness, 60);
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Revoked));
 }
 
 #[test]
 fn a_wrong_clock_at_startup_neither_ends_a_hold_nor_shortens_its_linger() {
     for is_deleted in [false, true] {
-        let mut world = world(&[("gpu", 1)]);
-        let uid = hold(&mut world, 600);
-        world.server.clock.0 += DAY * 1_000_000;
-        world.crash(0);
+        let mut harness = harness(&[("gpu", 1)]);
+        let uid = hold(&mut harness, 600);
+        harness.server.clock.0 += DAY * 1_000_000;
+        harness.crash(0);
         if is_deleted {
-            world.server.delete_pod(&uid);
+            harness.server.delete_pod(&uid);
         }
-        wait(&mut world, 10);
-        world.server.clock.0 -= DAY * 1_000_000;
-        assert!(linger(&world) >= Span::seconds(590));
-        assert_freed_in(&mut world, 590);
+        wait(&mut harness, 10);
+        harness.server.clock.0 -= DAY * 1_000_000;
+        assert!(linger(&harness) >= Span::seconds(590));
+        assert_freed_in(&mut harness, 590);
     }
 }
 
 #[test]
 fn reconciling_a_hold_adds_no_periodic_timers() {
-    let mut world = world(&[("gpu", 1)]);
-    let uid = hold(&mut world, HOUR);
+    let mut harness = harness(&[("gpu", 1)]);
+    let uid = hold(&mut harness, HOUR);
     for _ in 0..20 {
-        wait(&mut world, 1);
-        extend(&mut world, &uid, HOUR);
+        wait(&mut harness, 1);
+        extend(&mut harness, &uid, HOUR);
     }
-    wait(&mut world, 120);
-    let deadline = |world: &World| world.controllers[0].ledger.poll_deadline().unwrap().0;
-    let first = deadline(&world);
-    world.advance(first - world.tick);
-    assert_eq!(deadline(&world), first + bounds::HOLD_CHECK_EVERY.0);
+    wait(&mut harness, 120);
+    let deadline = |harness: &Harness| harness.controllers[0].ledger.poll_deadline().unwrap().0;
+    let first = deadline(&harness);
+    harness.advance(first - harness.tick);
+    assert_eq!(deadline(&harness), first + bounds::HOLD_CHECK_EVERY.0);
 }
 
 #[test]
 fn a_deleted_hold_is_freed_at_its_end_plus_the_lock_delay() {
     for fails_over in [false, true] {
-        let mut world = world_with_lock_delay(30);
-        let uid = hold(&mut world, 600);
-        wait(&mut world, 100);
-        world.server.delete_pod(&uid);
-        world.drain();
-        assert_eq!(linger(&world), Span::seconds(530));
+        let mut harness = world_with_lock_delay(30);
+        let uid = hold(&mut harness, 600);
+        wait(&mut harness, 100);
+        harness.server.delete_pod(&uid);
+        harness.drain();
+        assert_eq!(linger(&harness), Span::seconds(530));
         if fails_over {
-            world.crash(0);
+            harness.crash(0);
         }
-        assert_freed_in(&mut world, 530);
-        assert_eq!(world.controllers[0].ledger.requests_len(), 0);
+        assert_freed_in(&mut harness, 530);
+        assert_eq!(harness.controllers[0].ledger.requests_len(), 0);
     }
 }
 
 #[test]
 fn a_shortened_linger_time_takes_effect_if_it_arrives_after_a_failover() {
     for knew_the_claim in [false, true] {
-        let mut world = world(&[("gpu", 1)]);
-        let uid = hold(&mut world, 600);
-        let suspended = world.start();
-        world.controllers.clear();
-        world.server.delete_pod(&uid);
+        let mut harness = harness(&[("gpu", 1)]);
+        let uid = hold(&mut harness, 600);
+        let suspended = harness.start();
+        harness.controllers.clear();
+        harness.server.delete_pod(&uid);
         if knew_the_claim {
-            world.wake(suspended);
+            harness.wake(suspended);
         } else {
-            let controller = world.start();
-            world.controllers.push(controller);
+            let controller = harness.start();
+            harness.controllers.push(controller);
         }
-        wait(&mut world, 5);
+        wait(&mut harness, 5);
         // The write of a previous leader that had watched the deletion.
-        let mut shortened = status(&world, "gpu").clone();
+        let mut shortened = status(&harness, "gpu").clone();
         shortened.leases[0].linger = Some(Span::seconds(595));
-        let mut object = world.server.limits[&limit("gpu")].clone();
+        let mut object = harness.server.limits[&limit("gpu")].clone();
         object.status = Parsed::Read(shortened.into());
-        world.server.put_limit(object);
-        assert_freed_in(&mut world, 595);
+        harness.server.put_limit(object);
+        assert_freed_in(&mut harness, 595);
     }
 }
 
 #[test]
 fn a_hold_that_is_deleted_during_its_lock_delay_does_not_linger_after_a_failover() {
-    let mut world = world_with_lock_delay(30);
-    let uid = hold(&mut world, 60);
-    wait(&mut world, 70);
-    world.server.delete_pod(&uid);
-    world.drain();
-    world.crash(0);
-    assert_freed_in(&mut world, 20);
+    let mut harness = world_with_lock_delay(30);
+    let uid = hold(&mut harness, 60);
+    wait(&mut harness, 70);
+    harness.server.delete_pod(&uid);
+    harness.drain();
+    harness.crash(0);
+    assert_freed_in(&mut harness, 20);
 }
 
 #[test]
 fn a_hold_that_was_deleted_unobserved_lingers_until_an_operator_releases_it() {
-    let mut world = world(&[("gpu", 1)]);
-    let uid = hold(&mut world, 60);
-    let suspended = world.controllers.remove(0);
+    let mut harness = harness(&[("gpu", 1)]);
+    let uid = hold(&mut harness, 60);
+    let suspended = harness.controllers.remove(0);
     // The controller misses this extension, so it cannot trust the end that it knows.
-    extend(&mut world, &uid, DAY);
-    world.server.delete_pod(&uid);
-    world.wake(suspended);
-    wait(&mut world, HOUR);
-    assert!(linger(&world) >= Span::seconds(DAY + DAY / 20 - HOUR));
-    operator_release(&mut world, "gpu", &uid);
-    world.drain();
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
+    extend(&mut harness, &uid, DAY);
+    harness.server.delete_pod(&uid);
+    harness.wake(suspended);
+    wait(&mut harness, HOUR);
+    assert!(linger(&harness) >= Span::seconds(DAY + DAY / 20 - HOUR));
+    operator_release(&mut harness, "gpu", &uid);
+    harness.drain();
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
 
 #[test]
 fn a_hold_that_is_revoked_early_retains_its_other_slots_until_its_end() {
-    let mut world = world(&[("gpu", 1), ("db", 1)]);
-    let uid = request_hold(&mut world, "gpu=1,db=1");
-    extend(&mut world, &uid, 200);
-    operator_release(&mut world, "db", &uid);
-    world.drain();
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Revoked));
-    assert_freed_in(&mut world, 200);
+    let mut harness = harness(&[("gpu", 1), ("db", 1)]);
+    let uid = request_hold(&mut harness, "gpu=1,db=1");
+    extend(&mut harness, &uid, 200);
+    operator_release(&mut harness, "db", &uid);
+    harness.drain();
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Revoked));
+    assert_freed_in(&mut harness, 200);
 }
 
 #[test]
 fn a_hold_outlasts_changes_of_its_limit_and_can_be_extended() {
-    let changes: [fn(&mut World); 3] = [
-        |world| edit(world, "gpu", |spec| spec.mode = Mode::Paused),
-        |world| edit(world, "gpu", |spec| spec.capacity = 0),
-        |world| {
-            world.server.delete_limit(&limit("gpu"));
-            world.settle(5);
-            world.server.create_limit(limit("gpu"), limit_spec(1));
+    let changes: [fn(&mut Harness); 3] = [
+        |harness| edit(harness, "gpu", |spec| spec.mode = Mode::Paused),
+        |harness| edit(harness, "gpu", |spec| spec.capacity = 0),
+        |harness| {
+            harness.server.delete_limit(&limit("gpu"));
+            harness.settle(5);
+            harness.server.create_limit(limit("gpu"), limit_spec(1));
         },
     ];
     for change in changes {
-        let mut world = world(&[("gpu", 1)]);
-        let uid = hold(&mut world, 60);
-        change(&mut world);
-        wait(&mut world, 30);
-        extend(&mut world, &uid, 120);
-        assert_freed_in(&mut world, 120);
+        let mut harness = harness(&[("gpu", 1)]);
+        let uid = hold(&mut harness, 60);
+        change(&mut harness);
+        wait(&mut harness, 30);
+        extend(&mut harness, &uid, 120);
+        assert_freed_in(&mut harness, 120);
     }
 }
 
 #[test]
 fn a_deleted_hold_counts_in_a_recreated_limit_until_its_end() {
-    let mut world = world(&[("gpu", 1)]);
-    let uid = hold(&mut world, 200);
-    world.server.delete_limit(&limit("gpu"));
-    world.server.delete_pod(&uid);
-    wait(&mut world, 50);
-    world.server.create_limit(limit("gpu"), limit_spec(1));
-    let next = world.server.put_pod(pod("next", "gpu=1")).uid;
-    wait(&mut world, 149);
-    assert_eq!(holders(&world, "gpu"), ["hold"]);
-    wait(&mut world, 2);
-    assert!(world.server.pods[&next].is_gate_open());
+    let mut harness = harness(&[("gpu", 1)]);
+    let uid = hold(&mut harness, 200);
+    harness.server.delete_limit(&limit("gpu"));
+    harness.server.delete_pod(&uid);
+    wait(&mut harness, 50);
+    harness.server.create_limit(limit("gpu"), limit_spec(1));
+    let next = harness.server.put_pod(pod("next", "gpu=1")).uid;
+    wait(&mut harness, 149);
+    assert_eq!(holders(&harness, "gpu"), ["hold"]);
+    wait(&mut harness, 2);
+    assert!(harness.server.pods[&next].is_gate_open());
 }
 
 #[test]
 fn a_distant_or_invalid_end_leaves_a_plain_lease_of_a_day() {
     for until in [Micros(4_000_000_000_000_000), Micros::NEVER] {
-        let mut world = world(&[("gpu", 1)]);
-        let uid = request_hold(&mut world, "gpu=1");
-        set_until(&mut world, &uid, until);
-        let claim = world.server.pods[&uid].claim.as_ref().unwrap();
-        assert_eq!(claim.hold_end(world.server.clock), None);
-        assert_freed_in(&mut world, DAY + DAY / 20);
+        let mut harness = harness(&[("gpu", 1)]);
+        let uid = request_hold(&mut harness, "gpu=1");
+        set_until(&mut harness, &uid, until);
+        let claim = harness.server.pods[&uid].claim.as_ref().unwrap();
+        assert_eq!(claim.hold_end(harness.server.clock), None);
+        assert_freed_in(&mut harness, DAY + DAY / 20);
     }
 }
 
@@ -309,14 +313,14 @@ fn a_distant_or_invalid_end_leaves_a_plain_lease_of_a_day() {
 fn only_a_hold_gets_a_lease_of_a_day_and_a_limit_still_caps_it() {
     let mut capped = limit_spec(1);
     capped.lease = Some(Span::seconds(600));
-    let mut world = world_of([("gpu", limit_spec(2)), ("db", capped.clone())]);
-    let plain = create(&mut world, claim("plain", "gpu=1", DAY));
-    let uid = hold(&mut world, 60);
-    assert_eq!(lease_of(&world, &plain), Span::seconds(HOUR));
-    assert_eq!(lease_of(&world, &uid), Span::seconds(DAY));
+    let mut harness = world_of([("gpu", limit_spec(2)), ("db", capped.clone())]);
+    let plain = create(&mut harness, claim("plain", "gpu=1", DAY));
+    let uid = hold(&mut harness, 60);
+    assert_eq!(lease_of(&harness, &plain), Span::seconds(HOUR));
+    assert_eq!(lease_of(&harness, &uid), Span::seconds(DAY));
 
-    let mut world = world_of([("gpu", capped)]);
-    let uid = hold(&mut world, HOUR);
-    assert_eq!(lease_of(&world, &uid), Span::seconds(600));
-    assert_freed_in(&mut world, 630);
+    let mut harness = world_of([("gpu", capped)]);
+    let uid = hold(&mut harness, HOUR);
+    assert_eq!(lease_of(&harness, &uid), Span::seconds(600));
+    assert_freed_in(&mut harness, 630);
 }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::collections::BTreeSet;
 
 use crate::data::bounds::{RAISES_PER_SECOND, RESERVE_IN_VAIN_MAX};
-use crate::testing::helpers::{holders, is_gate_open, state, submit, terminate, world, world_of};
+use crate::testing::harness::Harness;
+use crate::testing::helpers::{harness, holders, is_gate_open, state, submit, terminate, world_of};
 use crate::testing::random::family;
-use crate::testing::rng::Dice;
+use crate::testing::rng::Rng;
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{claim, limit_spec, lock, pod};
 use crate::*;
 
@@ -25,7 +25,7 @@ const ROUNDS: u64 = 12;
 /// The state of a limit or lock, without the fields that only distinguish versions.
 type State = (LimitKey, Vec<(String, Amount)>, i64, BTreeSet<Name>, bool);
 
-fn states(world: &World) -> Vec<State> {
+fn states(harness: &Harness) -> Vec<State> {
     let state = |limit: &LimitObject| {
         let status = limit.status.read().unwrap();
         let held = |lease: &Lease| (lease.name.to_string(), lease.amount);
@@ -40,11 +40,11 @@ fn states(world: &World) -> Vec<State> {
             status.fenced,
         )
     };
-    world.server.limits.values().map(state).collect()
+    harness.server.limits.values().map(state).collect()
 }
 
 /// Performs a random action in the namespace that owns the limits.
-fn owners_act(world: &mut World, rng: &mut Dice, number: usize) {
+fn owners_act(harness: &mut Harness, rng: &mut Rng, number: usize) {
     let late = limit("late");
     match rng.roll(10) {
         0..=4 => {
@@ -53,8 +53,8 @@ fn owners_act(world: &mut World, rng: &mut Dice, number: usize) {
             let mut view = pod(&format!("own{number}"), slots);
             let worker = format!("w{}", 1 + rng.roll(2));
             view.labels = Arc::new([("worker".into(), worker.as_str().into())].into());
-            view.arrival = world.server.clock;
-            world.server.put_pod(view);
+            view.arrival = harness.server.clock;
+            harness.server.put_pod(view);
         }
         5..=7 => {
             let runs = |pod: &&RequestView| {
@@ -62,22 +62,22 @@ fn owners_act(world: &mut World, rng: &mut Dice, number: usize) {
                     && pod.is_gate_open()
                     && pod.progress.phase == PodPhase::Live
             };
-            let first = world.server.pods.values().find(runs);
+            let first = harness.server.pods.values().find(runs);
             if let Some(uid) = first.map(|pod| pod.uid.clone()) {
-                terminate(world, &uid);
+                terminate(harness, &uid);
             }
         }
-        _ if world.server.limits.contains_key(&late) => {
-            world.server.delete_limit(&late);
+        _ if harness.server.limits.contains_key(&late) => {
+            harness.server.delete_limit(&late);
         }
         _ => {
-            world.server.create_limit(late, limit_spec(1));
+            harness.server.create_limit(late, limit_spec(1));
         }
     }
 }
 
 /// Performs a random action as an attacker who can create pods and claims in another namespace.
-fn attacker_acts(world: &mut World, rng: &mut Dice, number: usize) {
+fn attacker_acts(harness: &mut Harness, rng: &mut Rng, number: usize) {
     let name = format!("evil{number}");
     let wants = ["gpu=1", "late=2", "fam=1", "fam:x1=1, fam:x2=1", "gpu=1000"];
     let slots = wants[rng.roll(5) as usize];
@@ -109,33 +109,33 @@ fn attacker_acts(world: &mut World, rng: &mut Dice, number: usize) {
             leases: [lease].into(),
         });
     }
-    let uid = world.server.put_pod(view).uid;
+    let uid = harness.server.put_pod(view).uid;
     if rng.one_in(2) {
-        world.unpatchable.push(uid);
+        harness.unpatchable.push(uid);
     }
 }
 
 fn history(seed: u64, with_attackers: bool) -> Vec<Vec<State>> {
-    let mut world = World::new(seed, 0, 1);
-    world.server.create_limit(limit("gpu"), limit_spec(2));
+    let mut harness = Harness::new(seed, 0, 1);
+    harness.server.create_limit(limit("gpu"), limit_spec(2));
     let per_worker = LimitSpec {
         family: Some(family("worker")),
         ..limit_spec(1)
     };
-    world.server.create_limit(limit("fam"), per_worker);
-    world
+    harness.server.create_limit(limit("fam"), per_worker);
+    harness
         .server
         .create_limit(lock("deploy"), limit_spec(LOCK_UNITS));
-    world.settle(1);
-    let (mut owners, mut attackers) = (Dice::new(seed), Dice::new(seed ^ 0xbad));
+    harness.settle(1);
+    let (mut owners, mut attackers) = (Rng::new(seed), Rng::new(seed ^ 0xbad));
     let mut seen = Vec::new();
     for number in 0..STEPS {
         if with_attackers {
-            attacker_acts(&mut world, &mut attackers, number);
+            attacker_acts(&mut harness, &mut attackers, number);
         }
-        owners_act(&mut world, &mut owners, number);
-        world.settle(2);
-        seen.push(states(&world));
+        owners_act(&mut harness, &mut owners, number);
+        harness.settle(2);
+        seen.push(states(&harness));
     }
     seen
 }
@@ -163,85 +163,85 @@ fn a_namespace_gets_its_share_of_a_limit_and_others_the_rest() {
         namespace_max: Some(2),
         ..limit_spec(4)
     };
-    let mut world = world_of([("gpu", shared)]);
+    let mut harness = world_of([("gpu", shared)]);
     let greedy: Vec<Uid> = (0..5)
-        .map(|number| submit(&mut world, "greedy", &format!("g{number}"), "gpu=1"))
+        .map(|number| submit(&mut harness, "greedy", &format!("g{number}"), "gpu=1"))
         .collect();
-    world.settle(3);
-    let runs = |world: &World| greedy.iter().filter(|it| is_gate_open(world, it)).count();
-    assert_eq!(runs(&world), 2);
+    harness.settle(3);
+    let runs = |harness: &Harness| greedy.iter().filter(|it| is_gate_open(harness, it)).count();
+    assert_eq!(runs(&harness), 2);
     let full = RequestState::Waiting(Some(Cause::NamespaceFull(limit("gpu"))));
-    assert_eq!(state(&world, &greedy[4]), Some(full));
-    submit(&mut world, "other", "lost", "nowhere=1");
-    world.settle(1);
-    let reasons = world.controllers[0].ledger.waiting_by_reason();
+    assert_eq!(state(&harness, &greedy[4]), Some(full));
+    submit(&mut harness, "other", "lost", "nowhere=1");
+    harness.settle(1);
+    let reasons = harness.controllers[0].ledger.waiting_by_reason();
     assert_eq!(reasons, [("LimitNotFound", 1), ("NamespaceFull", 3)].into());
-    let other = submit(&mut world, "other", "o", "gpu=2");
-    world.settle(1);
+    let other = submit(&mut harness, "other", "o", "gpu=2");
+    harness.settle(1);
     assert!(
-        is_gate_open(&world, &other),
+        is_gate_open(&harness, &other),
         "granted although it arrived last"
     );
-    terminate(&mut world, &greedy[0]);
-    world.settle(2);
-    assert_eq!(runs(&world), 3, "one has terminated, two are running");
+    terminate(&mut harness, &greedy[0]);
+    harness.settle(2);
+    assert_eq!(runs(&harness), 3, "one has terminated, two are running");
 }
 
 #[test]
 fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
-    let mut world = world(&[("gpu", 4), ("never", 1)]);
-    submit(&mut world, "ns", "stays", "never=1");
-    world.settle(1);
-    let both = submit(&mut world, "ns", "both", "gpu=4, never=1");
-    world.settle(70);
-    let next = submit(&mut world, "ns", "next", "gpu=1");
-    world.settle(2);
-    assert!(!is_gate_open(&world, &next), "the slots are reserved");
-    world.settle(RESERVE_IN_VAIN_MAX.0 / 1000);
-    assert!(is_gate_open(&world, &next));
-    assert!(!is_gate_open(&world, &both));
+    let mut harness = harness(&[("gpu", 4), ("never", 1)]);
+    submit(&mut harness, "ns", "stays", "never=1");
+    harness.settle(1);
+    let both = submit(&mut harness, "ns", "both", "gpu=4, never=1");
+    harness.settle(70);
+    let next = submit(&mut harness, "ns", "next", "gpu=1");
+    harness.settle(2);
+    assert!(!is_gate_open(&harness, &next), "the slots are reserved");
+    harness.settle(RESERVE_IN_VAIN_MAX.0 / 1000);
+    assert!(is_gate_open(&harness, &next));
+    assert!(!is_gate_open(&harness, &both));
 }
 
 #[test]
 fn a_lease_that_was_edited_away_is_restored_before_anything_is_granted() {
-    let mut world = world(&[("gpu", 1)]);
-    submit(&mut world, "ns", "runs", "gpu=1");
-    world.settle(1);
-    let waits = submit(&mut world, "ns", "waits", "gpu=1");
-    world.settle(1);
-    let mut object = world.server.limits[&limit("gpu")].clone();
+    let mut harness = harness(&[("gpu", 1)]);
+    submit(&mut harness, "ns", "runs", "gpu=1");
+    harness.settle(1);
+    let waits = submit(&mut harness, "ns", "waits", "gpu=1");
+    harness.settle(1);
+    let mut object = harness.server.limits[&limit("gpu")].clone();
     let mut status = LimitState::clone(object.status.read().unwrap());
     status.leases.clear();
     status.previous_batch = status.batch.replace("by-hand".into());
     object.status = Parsed::Read(status.into());
-    world.server.put_limit(object);
-    world.settle(5);
-    assert!(!is_gate_open(&world, &waits));
-    assert_eq!(holders(&world, "gpu"), ["runs"]);
+    harness.server.put_limit(object);
+    harness.settle(5);
+    assert!(!is_gate_open(&harness, &waits));
+    assert_eq!(holders(&harness, "gpu"), ["runs"]);
 }
 
 #[test]
 fn an_owner_who_begins_many_recounts_causes_few_writes_to_requests() {
-    let mut world = world(&[("gpu", 0)]);
+    let mut harness = harness(&[("gpu", 0)]);
     for number in 0..400 {
-        submit(&mut world, "ns", &format!("p{number}"), "gpu=1");
+        submit(&mut harness, "ns", &format!("p{number}"), "gpu=1");
     }
-    world.settle(1);
-    let raised = |world: &World| -> u64 {
-        let attempts = world.server.pods.values().map(|pod| match pod.attempt {
+    harness.settle(1);
+    let raised = |harness: &Harness| -> u64 {
+        let attempts = harness.server.pods.values().map(|pod| match pod.attempt {
             Some(Attempt::Number(number)) => u64::from(number),
             _ => 0,
         });
         attempts.sum()
     };
-    let before = raised(&world);
+    let before = raised(&harness);
     for _ in 0..ROUNDS {
-        world.server.set_aside(&limit("gpu"), true);
-        world.settle(1);
-        world.server.set_aside(&limit("gpu"), false);
-        world.settle(1);
+        harness.server.set_quarantine(&limit("gpu"), true);
+        harness.settle(1);
+        harness.server.set_quarantine(&limit("gpu"), false);
+        harness.settle(1);
     }
-    let writes = raised(&world) - before;
+    let writes = raised(&harness) - before;
     let max = 2 * ROUNDS * RAISES_PER_SECOND + 400;
     assert!((1..=max).contains(&writes), "{writes} of {max}");
 }

@@ -187,7 +187,7 @@ fn edited(server: &mut Server) -> (Ledger, LimitObject, RequestView) {
     let write = emitted
         .iter()
         .find(|it| matches!(it, Effect::WriteStatus(_)));
-    let written = server.answer(write.unwrap()).unwrap();
+    let written = server.execute(write.unwrap()).unwrap();
     ledger.handle(now(2), written);
     // The patch that opens the gate is in flight. The server will reject it because of the
     // concurrent edit.

@@ -1,79 +1,79 @@
 //! Tests for when a new limit needs its own list of all requests, and how few writes it costs
 //! otherwise.
 
+use crate::testing::harness::Harness;
 use crate::testing::helpers::follower;
 use crate::testing::helpers::{edit, holders, is_gate_open};
 use crate::testing::server::limit;
 use crate::testing::server::{Change, Entry, Server};
-use crate::testing::world::World;
 use crate::testing::{claim, limit_spec, pod};
 use crate::*;
 
 /// Returns a fault-free cluster whose controller has recounted one limit, and therefore has a list
 /// of all requests.
-fn world() -> World {
-    let mut world = World::new(1, 0, 1);
-    create(&mut world, "first");
-    assert_eq!(world.lists, 1);
-    world
+fn harness() -> Harness {
+    let mut harness = Harness::new(1, 0, 1);
+    create(&mut harness, "first");
+    assert_eq!(harness.lists, 1);
+    harness
 }
 
-fn create(world: &mut World, name: &str) {
-    world.server.create_limit(limit(name), limit_spec(1));
-    world.settle(1);
+fn create(harness: &mut Harness, name: &str) {
+    harness.server.create_limit(limit(name), limit_spec(1));
+    harness.settle(1);
 }
 
 /// Creates a pod that requests these slots, and asserts that it starts.
-fn holder(world: &mut World, name: &str, slots: &str) -> Uid {
-    let uid = world.server.put_pod(pod(name, slots)).uid;
-    world.settle(1);
-    assert!(is_gate_open(world, &uid), "{name} is still waiting");
+fn holder(harness: &mut Harness, name: &str, slots: &str) -> Uid {
+    let uid = harness.server.put_pod(pod(name, slots)).uid;
+    harness.settle(1);
+    assert!(is_gate_open(harness, &uid), "{name} is still waiting");
     uid
 }
 
-fn writes_of(world: &World, name: &str) -> usize {
+fn writes_of(harness: &Harness, name: &str) -> usize {
     let of_limit =
         |entry: &&Entry| matches!(&entry.change, Change::Limit { key, .. } if *key == limit(name));
-    world.server.log.iter().filter(of_limit).count()
+    harness.server.log.iter().filter(of_limit).count()
 }
 
 #[test]
 fn a_limit_with_a_new_name_uses_the_last_list_and_costs_one_write() {
-    let mut world = world();
+    let mut harness = harness();
     for number in 0..20 {
-        create(&mut world, &format!("next-{number}"));
+        create(&mut harness, &format!("next-{number}"));
     }
-    assert_eq!(world.lists, 1);
+    assert_eq!(harness.lists, 1);
     // The creation of the limit, and the status write that fences it.
-    assert_eq!(writes_of(&world, "next-7"), 2);
-    holder(&mut world, "a", "next-7=1");
+    assert_eq!(writes_of(&harness, "next-7"), 2);
+    holder(&mut harness, "a", "next-7=1");
 }
 
 #[test]
 fn a_limit_that_was_deleted_while_it_was_held_needs_a_list_and_counts_its_holder() {
-    let mut world = world();
-    create(&mut world, "gpu");
-    holder(&mut world, "runs", "gpu=1");
-    world.server.delete_limit(&limit("gpu"));
-    world.settle(1);
-    create(&mut world, "gpu");
-    world.settle(10);
-    assert_eq!(world.lists, 2);
-    assert_eq!(holders(&world, "gpu"), ["runs"]);
+    let mut harness = harness();
+    create(&mut harness, "gpu");
+    holder(&mut harness, "runs", "gpu=1");
+    harness.server.delete_limit(&limit("gpu"));
+    harness.settle(1);
+    create(&mut harness, "gpu");
+    harness.settle(10);
+    assert_eq!(harness.lists, 2);
+    assert_eq!(holders(&harness, "gpu"), ["runs"]);
 }
 
 #[test]
 fn a_limit_that_let_pods_through_uncounted_needs_a_list() {
-    let mut world = world();
-    create(&mut world, "gpu");
-    edit(&mut world, "gpu", |spec| spec.mode = Mode::Disabled);
-    world.settle(1);
-    holder(&mut world, "runs", "gpu=1");
-    world.server.delete_limit(&limit("gpu"));
-    create(&mut world, "gpu");
-    world.settle(10);
-    assert_eq!(world.lists, 2);
-    assert_eq!(holders(&world, "gpu"), ["runs"]);
+    let mut harness = harness();
+    create(&mut harness, "gpu");
+    edit(&mut harness, "gpu", |spec| spec.mode = Mode::Disabled);
+    harness.settle(1);
+    holder(&mut harness, "runs", "gpu=1");
+    harness.server.delete_limit(&limit("gpu"));
+    create(&mut harness, "gpu");
+    harness.settle(10);
+    assert_eq!(harness.lists, 2);
+    assert_eq!(holders(&harness, "gpu"), ["runs"]);
 }
 
 /// Executes the ledger's effects and delivers all changes until it requests a list. Returns the
@@ -90,12 +90,12 @@ fn until_listed(
     loop {
         if let Some(entry) = server.log.get(*delivered) {
             *delivered += 1;
-            if let Some(event) = entry.change.news() {
+            if let Some(event) = entry.change.watch_event() {
                 ledger.handle(now, event);
             }
         } else {
             let effect = ledger.poll_effect()?;
-            let response = server.answer(&effect);
+            let response = server.execute(&effect);
             if matches!(effect, Effect::ListRequests { .. }) {
                 return response;
             }

@@ -2,56 +2,56 @@
 //! that could apply to the core.
 
 use crate::testing::claim_helpers::{claim, claim_with_timeout, phase, release, renew};
+use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
-use crate::testing::helpers::{edit, holders, is_gate_open, operator_release, world};
+use crate::testing::helpers::{edit, harness, holders, is_gate_open, operator_release};
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
-fn set_mode(world: &mut World, mode: Mode) {
-    edit(world, "gpu", |spec| spec.mode = mode);
-    world.settle(1);
+fn set_mode(harness: &mut Harness, mode: Mode) {
+    edit(harness, "gpu", |spec| spec.mode = mode);
+    harness.settle(1);
 }
 
 #[test]
 fn a_claim_takes_all_its_limits_or_none() {
-    let mut world = world(&[("gpu", 1), ("db", 1)]);
-    let first = create(&mut world, claim("first", "db=1", 600));
-    world.settle(1);
-    let both = create(&mut world, claim("both", "gpu=1, db=1", 600));
-    world.settle(2);
-    assert_eq!(phase(&world, &both), Some(ClaimPhase::Pending));
+    let mut harness = harness(&[("gpu", 1), ("db", 1)]);
+    let first = create(&mut harness, claim("first", "db=1", 600));
+    harness.settle(1);
+    let both = create(&mut harness, claim("both", "gpu=1, db=1", 600));
+    harness.settle(2);
+    assert_eq!(phase(&harness, &both), Some(ClaimPhase::Pending));
     assert_eq!(
-        holders(&world, "gpu"),
+        holders(&harness, "gpu"),
         [""; 0],
         "nothing is held while waiting"
     );
-    release(&mut world, &first);
-    world.settle(1);
-    assert_eq!(phase(&world, &both), Some(ClaimPhase::Granted));
-    assert_eq!(holders(&world, "gpu"), ["both"]);
-    assert_eq!(holders(&world, "db"), ["both"]);
+    release(&mut harness, &first);
+    harness.settle(1);
+    assert_eq!(phase(&harness, &both), Some(ClaimPhase::Granted));
+    assert_eq!(holders(&harness, "gpu"), ["both"]);
+    assert_eq!(holders(&harness, "db"), ["both"]);
 }
 
 #[test]
 fn a_claim_with_one_missing_limit_is_denied_and_takes_nothing() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1, nothing=1", 60));
-    world.settle(2);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Denied));
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1, nothing=1", 60));
+    harness.settle(2);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Denied));
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
     // A claim that ignores missing limits skips `nothing` and holds `gpu`.
     let mut view = claim("two", "gpu=1, nothing=1", 60);
     if let Ask::Wants(wants) = &mut view.ask {
         wants.deny_missing = false;
         wants.ignore_missing = true;
     }
-    let two = create(&mut world, view);
-    world.settle(2);
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Granted));
-    assert_eq!(holders(&world, "gpu"), ["two"]);
-    let granted = world.server.pods[&two].granted.clone().unwrap();
+    let two = create(&mut harness, view);
+    harness.settle(2);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Granted));
+    assert_eq!(holders(&harness, "gpu"), ["two"]);
+    let granted = harness.server.pods[&two].granted.clone().unwrap();
     assert_eq!(
         granted.leases.len(),
         1,
@@ -61,49 +61,49 @@ fn a_claim_with_one_missing_limit_is_denied_and_takes_nothing() {
 
 #[test]
 fn a_large_request_that_waits_holds_up_no_small_one() {
-    let mut world = world(&[("gpu", 3)]);
-    create(&mut world, claim("one", "gpu=1", 600));
-    world.settle(1);
-    let large = create(&mut world, claim("large", "gpu=3", 600));
-    let small = create(&mut world, claim("small", "gpu=1", 600));
-    world.settle(1);
-    assert_eq!(phase(&world, &large), Some(ClaimPhase::Pending));
-    assert_eq!(phase(&world, &small), Some(ClaimPhase::Granted));
+    let mut harness = harness(&[("gpu", 3)]);
+    create(&mut harness, claim("one", "gpu=1", 600));
+    harness.settle(1);
+    let large = create(&mut harness, claim("large", "gpu=3", 600));
+    let small = create(&mut harness, claim("small", "gpu=1", 600));
+    harness.settle(1);
+    assert_eq!(phase(&harness, &large), Some(ClaimPhase::Pending));
+    assert_eq!(phase(&harness, &small), Some(ClaimPhase::Granted));
 }
 
 #[test]
 fn a_timeout_counts_from_the_creation_and_not_from_the_head_of_the_queue() {
-    let mut world = world(&[("gpu", 1)]);
-    create(&mut world, claim("one", "gpu=1", 600));
-    world.settle(1);
-    create(&mut world, claim("patient", "gpu=1", 600));
-    let hasty = create(&mut world, claim_with_timeout("hasty", 1));
-    world.settle(3);
-    assert_eq!(phase(&world, &hasty), Some(ClaimPhase::TimedOut));
+    let mut harness = harness(&[("gpu", 1)]);
+    create(&mut harness, claim("one", "gpu=1", 600));
+    harness.settle(1);
+    create(&mut harness, claim("patient", "gpu=1", 600));
+    let hasty = create(&mut harness, claim_with_timeout("hasty", 1));
+    harness.settle(3);
+    assert_eq!(phase(&harness, &hasty), Some(ClaimPhase::TimedOut));
 }
 
 #[test]
 fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
-    let mut world = world(&[("gpu", 2)]);
-    let one = create(&mut world, claim("one", "gpu=1", 600));
-    let two = create(&mut world, claim("two", "gpu=1", 600));
-    world.settle(1);
+    let mut harness = harness(&[("gpu", 2)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 600));
+    let two = create(&mut harness, claim("two", "gpu=1", 600));
+    harness.settle(1);
     // The claim is released by its holder, by an operator, and by its holder again while a response
     // is lost. It is then deleted.
-    release(&mut world, &one);
-    operator_release(&mut world, "gpu", &one);
-    world.lose_next = true;
-    release(&mut world, &one);
-    world.step();
-    world.server.delete_pod(&one);
-    world.settle(5);
-    world.lose_next = false;
-    assert_eq!(holders(&world, "gpu"), ["two"]);
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Granted));
-    let waits = create(&mut world, claim("three", "gpu=2", 600));
-    world.settle(2);
+    release(&mut harness, &one);
+    operator_release(&mut harness, "gpu", &one);
+    harness.lose_next = true;
+    release(&mut harness, &one);
+    harness.step();
+    harness.server.delete_pod(&one);
+    harness.settle(5);
+    harness.lose_next = false;
+    assert_eq!(holders(&harness, "gpu"), ["two"]);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Granted));
+    let waits = create(&mut harness, claim("three", "gpu=2", 600));
+    harness.settle(2);
     assert_eq!(
-        phase(&world, &waits),
+        phase(&harness, &waits),
         Some(ClaimPhase::Pending),
         "only one slot is free"
     );
@@ -111,122 +111,125 @@ fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
 
 #[test]
 fn a_claim_that_is_released_while_its_limit_is_disabled_is_counted_nowhere_afterwards() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 600));
-    world.settle(1);
-    set_mode(&mut world, Mode::Disabled);
-    release(&mut world, &one);
-    world.settle(2);
-    set_mode(&mut world, Mode::Active);
-    world.settle(2);
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
-    let two = create(&mut world, claim("two", "gpu=1", 600));
-    world.settle(1);
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Granted));
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 600));
+    harness.settle(1);
+    set_mode(&mut harness, Mode::Disabled);
+    release(&mut harness, &one);
+    harness.settle(2);
+    set_mode(&mut harness, Mode::Active);
+    harness.settle(2);
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
+    let two = create(&mut harness, claim("two", "gpu=1", 600));
+    harness.settle(1);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Granted));
 }
 
 #[test]
 fn a_claim_that_held_before_and_while_its_limit_was_disabled_counts_afterwards() {
-    let mut world = world(&[("gpu", 1)]);
-    let before = create(&mut world, claim("before", "gpu=1", 600));
-    world.settle(1);
-    set_mode(&mut world, Mode::Disabled);
-    let meanwhile = create(&mut world, claim("meanwhile", "gpu=1", 600));
-    world.settle(2);
-    assert_eq!(phase(&world, &meanwhile), Some(ClaimPhase::Granted));
-    set_mode(&mut world, Mode::Active);
-    let after = create(&mut world, claim("after", "gpu=1", 600));
-    world.settle(2);
-    assert_eq!(phase(&world, &after), Some(ClaimPhase::Pending));
-    release(&mut world, &before);
-    world.settle(2);
+    let mut harness = harness(&[("gpu", 1)]);
+    let before = create(&mut harness, claim("before", "gpu=1", 600));
+    harness.settle(1);
+    set_mode(&mut harness, Mode::Disabled);
+    let meanwhile = create(&mut harness, claim("meanwhile", "gpu=1", 600));
+    harness.settle(2);
+    assert_eq!(phase(&harness, &meanwhile), Some(ClaimPhase::Granted));
+    set_mode(&mut harness, Mode::Active);
+    let after = create(&mut harness, claim("after", "gpu=1", 600));
+    harness.settle(2);
+    assert_eq!(phase(&harness, &after), Some(ClaimPhase::Pending));
+    release(&mut harness, &before);
+    harness.settle(2);
     assert_eq!(
-        phase(&world, &after),
+        phase(&harness, &after),
         Some(ClaimPhase::Pending),
         "the claim that was let through is counted too"
     );
-    release(&mut world, &meanwhile);
-    world.settle(2);
-    assert_eq!(phase(&world, &after), Some(ClaimPhase::Granted));
+    release(&mut harness, &meanwhile);
+    harness.settle(2);
+    assert_eq!(phase(&harness, &after), Some(ClaimPhase::Granted));
 }
 
 #[test]
 fn a_limit_that_is_deleted_and_created_again_counts_the_claim_that_holds() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 600));
-    world.settle(1);
-    world.server.delete_limit(&limit("gpu"));
-    world.settle(1);
-    world.server.create_limit(limit("gpu"), limit_spec(1));
-    let two = create(&mut world, claim("two", "gpu=1", 600));
-    world.settle(3);
-    assert_eq!(holders(&world, "gpu"), ["one"]);
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Pending));
-    renew(&mut world, &one);
-    world.settle(1);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    release(&mut world, &one);
-    world.settle(1);
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Granted));
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 600));
+    harness.settle(1);
+    harness.server.delete_limit(&limit("gpu"));
+    harness.settle(1);
+    harness.server.create_limit(limit("gpu"), limit_spec(1));
+    let two = create(&mut harness, claim("two", "gpu=1", 600));
+    harness.settle(3);
+    assert_eq!(holders(&harness, "gpu"), ["one"]);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Pending));
+    renew(&mut harness, &one);
+    harness.settle(1);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
+    release(&mut harness, &one);
+    harness.settle(1);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Granted));
 }
 
 #[test]
 fn leases_that_run_out_together_are_all_ended_at_once() {
-    let mut world = world(&[("gpu", 150)]);
+    let mut harness = harness(&[("gpu", 150)]);
     let names: Vec<String> = (0..150).map(|number| format!("c{number}")).collect();
     for name in &names {
-        create(&mut world, claim(name, "gpu=1", 60));
+        create(&mut harness, claim(name, "gpu=1", 60));
     }
-    world.settle(3);
-    assert_eq!(holders(&world, "gpu").len(), 150);
-    world.settle(64);
-    assert_eq!(holders(&world, "gpu"), [""; 0]);
+    harness.settle(3);
+    assert_eq!(holders(&harness, "gpu").len(), 150);
+    harness.settle(64);
+    assert_eq!(holders(&harness, "gpu"), [""; 0]);
     // All 150 slots are free again, so one request gets all of them.
-    let all = create(&mut world, claim("all", "gpu=150", 60));
-    world.settle(1);
-    assert_eq!(phase(&world, &all), Some(ClaimPhase::Granted));
+    let all = create(&mut harness, claim("all", "gpu=150", 60));
+    harness.settle(1);
+    assert_eq!(phase(&harness, &all), Some(ClaimPhase::Granted));
 }
 
 #[test]
 fn a_renewal_that_arrives_after_the_end_brings_nothing_back() {
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 20));
-    let two = create(&mut world, claim("two", "gpu=1", 600));
-    world.settle(23);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
-    renew(&mut world, &one);
-    world.settle(2);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
-    assert_eq!(holders(&world, "gpu"), ["two"]);
-    assert_eq!(phase(&world, &two), Some(ClaimPhase::Granted));
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 20));
+    let two = create(&mut harness, claim("two", "gpu=1", 600));
+    harness.settle(23);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
+    renew(&mut harness, &one);
+    harness.settle(2);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
+    assert_eq!(holders(&harness, "gpu"), ["two"]);
+    assert_eq!(phase(&harness, &two), Some(ClaimPhase::Granted));
 }
 
 #[test]
 fn a_renewal_in_the_last_moment_keeps_the_lease() {
     // Unlike Prefect, the controller rechecks the claim before expiring the lease.
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 20));
-    world.settle(20);
-    renew(&mut world, &one);
-    world.settle(10);
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    assert_eq!(holders(&world, "gpu"), ["one"]);
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 20));
+    harness.settle(20);
+    renew(&mut harness, &one);
+    harness.settle(10);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
+    assert_eq!(holders(&harness, "gpu"), ["one"]);
 }
 
 #[test]
 fn twelve_failed_tries_do_not_make_the_next_request_wait_longer() {
     // In Prefect, waiting clients poll, with delays that depend on averages and on the number of
     // denied requests.
-    let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, claim("one", "gpu=1", 600));
-    world.settle(1);
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 600));
+    harness.settle(1);
     for number in 0..12 {
-        create(&mut world, claim_with_timeout(&format!("hasty{number}"), 0));
+        create(
+            &mut harness,
+            claim_with_timeout(&format!("hasty{number}"), 0),
+        );
     }
-    world.settle(2);
-    let next = create(&mut world, pod("next", "gpu=1"));
-    world.settle(1);
-    release(&mut world, &one);
-    world.drain();
-    assert!(is_gate_open(&world, &next), "granted without delay");
+    harness.settle(2);
+    let next = create(&mut harness, pod("next", "gpu=1"));
+    harness.settle(1);
+    release(&mut harness, &one);
+    harness.drain();
+    assert!(is_gate_open(&harness, &next), "granted without delay");
 }

@@ -2,15 +2,15 @@
 //! within a limit, and a request waiting for its share withholds no slots from other namespaces.
 
 use crate::testing::claim_helpers::phase;
+use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
 use crate::testing::helpers::{edit, is_gate_open, submit, terminate, world_of};
-use crate::testing::world::World;
 use crate::testing::{claim, limit_spec, pod};
 use crate::*;
 
-/// Returns a world in which `gpu` has four slots, at most two per namespace, and `net` has `net`
+/// Returns a harness in which `gpu` has four slots, at most two per namespace, and `net` has `net`
 /// slots.
-fn world(order: Order, net: u64) -> World {
+fn harness(order: Order, net: u64) -> Harness {
     let shared = LimitSpec {
         admits: Admits::All,
         namespace_max: Some(2),
@@ -25,9 +25,9 @@ fn world(order: Order, net: u64) -> World {
     world_of([("gpu", shared), ("net", open)])
 }
 
-fn submit_and_settle(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
-    let uid = submit(world, namespace, name, slots);
-    world.settle(1);
+fn submit_and_settle(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Uid {
+    let uid = submit(harness, namespace, name, slots);
+    harness.settle(1);
     uid
 }
 
@@ -37,72 +37,72 @@ const BACKFILL: Order = Order::Backfill {
 
 #[test]
 fn a_large_request_gets_its_turn_among_small_ones_of_its_namespace() {
-    let mut world = world(BACKFILL, 1);
+    let mut harness = harness(BACKFILL, 1);
     let mut holders = vec![
-        submit_and_settle(&mut world, "team", "a", "gpu=1"),
-        submit_and_settle(&mut world, "team", "b", "gpu=1"),
+        submit_and_settle(&mut harness, "team", "a", "gpu=1"),
+        submit_and_settle(&mut harness, "team", "b", "gpu=1"),
     ];
-    let large = submit_and_settle(&mut world, "team", "large", "gpu=2");
+    let large = submit_and_settle(&mut harness, "team", "large", "gpu=2");
     for number in 0..100 {
-        let small = submit_and_settle(&mut world, "team", &format!("s{number}"), "gpu=1");
+        let small = submit_and_settle(&mut harness, "team", &format!("s{number}"), "gpu=1");
         holders.push(small);
-        let next = holders.iter().position(|uid| is_gate_open(&world, uid));
+        let next = holders.iter().position(|uid| is_gate_open(&harness, uid));
         let Some(next) = next else { break };
         let next = holders.remove(next);
-        terminate(&mut world, &next);
-        world.settle(1);
+        terminate(&mut harness, &next);
+        harness.settle(1);
     }
-    assert!(is_gate_open(&world, &large));
+    assert!(is_gate_open(&harness, &large));
 }
 
 #[test]
 fn a_request_that_waits_for_its_share_keeps_no_slots_from_others() {
     for order in [BACKFILL, Order::Strict] {
-        let mut world = world(order, 1);
-        submit_and_settle(&mut world, "team", "a", "gpu=2");
-        let waits = submit_and_settle(&mut world, "team", "waits", "gpu=2, net=1");
-        world.settle(70);
-        let guest = submit_and_settle(&mut world, "other", "guest", "gpu=2, net=1");
-        assert!(is_gate_open(&world, &guest), "{order:?}");
-        assert!(!is_gate_open(&world, &waits), "{order:?}");
+        let mut harness = harness(order, 1);
+        submit_and_settle(&mut harness, "team", "a", "gpu=2");
+        let waits = submit_and_settle(&mut harness, "team", "waits", "gpu=2, net=1");
+        harness.settle(70);
+        let guest = submit_and_settle(&mut harness, "other", "guest", "gpu=2, net=1");
+        assert!(is_gate_open(&harness, &guest), "{order:?}");
+        assert!(!is_gate_open(&harness, &waits), "{order:?}");
     }
 }
 
 #[test]
 fn strict_order_in_a_share_holds_on_all_limits_that_the_head_asks_for() {
-    let mut world = world(Order::Strict, 2);
-    let holder = submit_and_settle(&mut world, "team", "a", "gpu=2");
-    let head = submit_and_settle(&mut world, "team", "head", "gpu=1, net=1");
-    let later = submit_and_settle(&mut world, "team", "later", "net=1");
-    assert!(!is_gate_open(&world, &later));
-    terminate(&mut world, &holder);
-    world.settle(1);
-    assert!(is_gate_open(&world, &head) && is_gate_open(&world, &later));
+    let mut harness = harness(Order::Strict, 2);
+    let holder = submit_and_settle(&mut harness, "team", "a", "gpu=2");
+    let head = submit_and_settle(&mut harness, "team", "head", "gpu=1, net=1");
+    let later = submit_and_settle(&mut harness, "team", "later", "net=1");
+    assert!(!is_gate_open(&harness, &later));
+    terminate(&mut harness, &holder);
+    harness.settle(1);
+    assert!(is_gate_open(&harness, &head) && is_gate_open(&harness, &later));
 }
 
 #[test]
 fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
-    let mut world = world(BACKFILL, 1);
+    let mut harness = harness(BACKFILL, 1);
     let mut create_reusable = |namespace: &str, name: &str| {
         let mut view = claim(name, "gpu=1");
         view.namespace = namespace.into();
         let reuse = Reuse::new(name.into(), ReusePurpose::Hold);
         view.claim.as_mut().unwrap().reuse = Some(reuse);
-        create(&mut world, view)
+        create(&mut harness, view)
     };
     let [own, second, other] = [("team", "own"), ("team", "second"), ("other", "other")]
         .map(|(namespace, name)| create_reusable(namespace, name));
-    world.settle(1);
+    harness.settle(1);
     let mut waits = pod("waits", "gpu=1");
     waits.namespace = "team".into();
-    let waits = create(&mut world, waits);
+    let waits = create(&mut harness, waits);
     for _ in 0..20 {
-        world.advance(20);
-        world.drain();
+        harness.advance(20);
+        harness.drain();
     }
-    assert!(!is_gate_open(&world, &waits));
+    assert!(!is_gate_open(&harness, &waits));
     let is_recalled = |uid: &Uid| {
-        let view = &world.server.pods[uid];
+        let view = &harness.server.pods[uid];
         let reuse = view.claim.as_ref().and_then(|it| it.reuse.as_ref());
         reuse.is_some_and(|reuse| reuse.usable() == 0)
     };
@@ -115,13 +115,13 @@ fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
 
 #[test]
 fn a_claim_for_more_than_its_share_is_denied_also_without_any_slots() {
-    let mut world = world(BACKFILL, 1);
-    edit(&mut world, "gpu", |spec| spec.capacity = 0);
+    let mut harness = harness(BACKFILL, 1);
+    edit(&mut harness, "gpu", |spec| spec.capacity = 0);
     let mut view = claim("job", "gpu=3");
     if let Ask::Wants(wants) = &mut view.ask {
         wants.deny_missing = true;
     }
-    let uid = create(&mut world, view);
-    world.settle(1);
-    assert_eq!(phase(&world, &uid), Some(ClaimPhase::Denied));
+    let uid = create(&mut harness, view);
+    harness.settle(1);
+    assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Denied));
 }

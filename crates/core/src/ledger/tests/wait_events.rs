@@ -1,21 +1,21 @@
 //! Tests what events report about a wait: its holders, their problems and end times, and a timeout.
 
 use crate::testing::claim_helpers::claim;
-use crate::testing::helpers::{SUSPENDED, create, has_terminated, submit, world, world_of};
+use crate::testing::harness::Harness;
+use crate::testing::helpers::{SUSPENDED, create, harness, has_terminated, submit, world_of};
 use crate::testing::pod;
 use crate::testing::scenario::spec;
-use crate::testing::world::World;
 use crate::*;
 
-fn events<'a>(world: &'a World, reason: &str) -> Vec<&'a str> {
-    let all = world.events.iter();
+fn events<'a>(harness: &'a Harness, reason: &str) -> Vec<&'a str> {
+    let all = harness.events.iter();
     all.filter_map(|it| it.strip_prefix(reason)?.strip_prefix(' '))
         .collect()
 }
 
 /// Returns the holders that each `WaitingForSlots` event names.
-fn named(world: &World) -> Vec<&str> {
-    let notes = events(world, "WaitingForSlots").into_iter();
+fn named(harness: &Harness) -> Vec<&str> {
+    let notes = events(harness, "WaitingForSlots").into_iter();
     let holders = notes.map(|it| it.split_once("; held in this namespace by "));
     holders.map(|it| it.map_or("", |it| it.1)).collect()
 }
@@ -26,10 +26,10 @@ fn described(name: &str, slots: &str, description: &str) -> RequestView {
     view
 }
 
-fn change(world: &mut World, uid: &Uid, change: impl FnOnce(&mut RequestView)) {
-    let mut view = world.server.pods[uid].clone();
+fn change(harness: &mut Harness, uid: &Uid, change: impl FnOnce(&mut RequestView)) {
+    let mut view = harness.server.pods[uid].clone();
     change(&mut view);
-    world.server.put_pod(view);
+    harness.server.put_pod(view);
 }
 
 fn failing_after(seconds: u64, mut view: RequestView) -> RequestView {
@@ -41,7 +41,7 @@ fn failing_after(seconds: u64, mut view: RequestView) -> RequestView {
 
 #[test]
 fn a_claim_is_named_by_its_escaped_and_truncated_description() {
-    let mut world = world(&[("gpu", 4)]);
+    let mut harness = harness(&[("gpu", 4)]);
     let long = "é".repeat(100);
     for view in [
         described("claim-a", "gpu=2", "`run` \"7\"\n\u{1b}[2J\u{202e}"),
@@ -49,14 +49,14 @@ fn a_claim_is_named_by_its_escaped_and_truncated_description() {
         claim("claim-c", "gpu", 3_600),
         pod("waiter", "gpu"),
     ] {
-        create(&mut world, view);
-        world.settle(1);
+        create(&mut harness, view);
+        harness.settle(1);
     }
-    world.settle(2);
+    harness.settle(2);
     let truncated = "é".repeat(bounds::DESCRIPTION_BYTES_MAX / 2);
     let expected =
         format!(r#""'run' \"7\"\n\u{{1b}}[2J\u{{202e}}" (2), "{truncated}...", claim-c"#);
-    assert_eq!(named(&world), [expected]);
+    assert_eq!(named(&harness), [expected]);
 }
 
 #[test]
@@ -66,12 +66,12 @@ fn a_reservation_names_its_claim_without_repeating_the_kind() {
         (claim("import", "gpu=2", 60), "claim import"),
         (described("claim-z6tg", "gpu=2", "demo"), "claim \"demo\""),
     ] {
-        let mut world = world_of([("gpu", spec("2", &["reserve=0"]))]);
+        let mut harness = world_of([("gpu", spec("2", &["reserve=0"]))]);
         for view in [pod("holder", "gpu"), large, pod("small", "gpu")] {
-            create(&mut world, view);
-            world.settle(3);
+            create(&mut harness, view);
+            harness.settle(3);
         }
-        let notes = events(&world, "SlotsReserved");
+        let notes = events(&harness, "SlotsReserved");
         let expected = format!("is reserved for {expected}, which requested 2;");
         assert!(notes[0].contains(&expected), "{notes:?}");
     }
@@ -79,31 +79,31 @@ fn a_reservation_names_its_claim_without_repeating_the_kind() {
 
 #[test]
 fn nothing_is_reported_about_holders_in_other_namespaces() {
-    let mut world = world_of([("gpu", spec("2", &["fair"]))]);
-    let stuck = create(&mut world, pod("stuck", "gpu"));
+    let mut harness = world_of([("gpu", spec("2", &["fair"]))]);
+    let stuck = create(&mut harness, pod("stuck", "gpu"));
     let mut hold = described("hold", "gpu", "secret");
-    hold.claim.as_mut().unwrap().until = Some(world.server.clock.after(Span::seconds(600)));
-    create(&mut world, hold);
-    world.settle(1);
-    submit(&mut world, "other", "guest", "gpu");
-    world.settle(3);
-    change(&mut world, &stuck, |it| {
+    hold.claim.as_mut().unwrap().until = Some(harness.server.clock.after(Span::seconds(600)));
+    create(&mut harness, hold);
+    harness.settle(1);
+    submit(&mut harness, "other", "guest", "gpu");
+    harness.settle(3);
+    change(&mut harness, &stuck, |it| {
         it.progress.stall = Some(Stall::NodeLost)
     });
-    world.settle(30);
+    harness.settle(30);
     let expected = "limit ns/gpu is full; 2 of 2 slots are held, 0 by this namespace; 0 ahead";
-    assert_eq!(events(&world, "WaitingForSlots"), [expected]);
+    assert_eq!(events(&harness, "WaitingForSlots"), [expected]);
 }
 
 #[test]
 fn a_stuck_holder_is_listed_first_and_each_change_is_reported() {
-    let mut world = world(&[("gpu", 4)]);
-    let [.., last] = ["a", "b", "c", "d"].map(|name| create(&mut world, pod(name, "gpu")));
-    create(&mut world, pod("waiter", "gpu"));
-    world.settle(30);
+    let mut harness = harness(&[("gpu", 4)]);
+    let [.., last] = ["a", "b", "c", "d"].map(|name| create(&mut harness, pod(name, "gpu")));
+    create(&mut harness, pod("waiter", "gpu"));
+    harness.settle(30);
     for stall in [Some(Stall::ImagePull), Some(Stall::NodeLost), None] {
-        change(&mut world, &last, |it| it.progress.stall = stall);
-        world.settle(30);
+        change(&mut harness, &last, |it| it.progress.stall = stall);
+        harness.settle(30);
     }
     let expected = [
         "a, b, c, 1 more",
@@ -111,36 +111,40 @@ fn a_stuck_holder_is_listed_first_and_each_change_is_reported() {
         "d (stuck: its node is not responding), a, b, 1 more",
         "a, b, c, 1 more",
     ];
-    assert_eq!(named(&world), expected);
+    assert_eq!(named(&harness), expected);
 }
 
 #[test]
 fn a_holder_that_keeps_crashing_causes_fewer_and_fewer_events() {
-    let mut world = world(&[("gpu", 1)]);
-    let holder = create(&mut world, pod("holder", "gpu"));
-    create(&mut world, pod("waiter", "gpu"));
+    let mut harness = harness(&[("gpu", 1)]);
+    let holder = create(&mut harness, pod("holder", "gpu"));
+    create(&mut harness, pod("waiter", "gpu"));
     for restart in 0..=60 {
         let stall = (restart % 2 == 0).then_some(Stall::CrashLoopBackOff);
-        change(&mut world, &holder, |it| it.progress.stall = stall);
-        world.settle(10);
+        change(&mut harness, &holder, |it| it.progress.stall = stall);
+        harness.settle(10);
     }
-    assert!((3..=8).contains(&named(&world).len()), "{:?}", world.events);
-    world.settle(bounds::HOLDER_EVENT_BACKOFF_MAX.0 / 1000 + 10);
-    let last = named(&world).pop();
+    assert!(
+        (3..=8).contains(&named(&harness).len()),
+        "{:?}",
+        harness.events
+    );
+    harness.settle(bounds::HOLDER_EVENT_BACKOFF_MAX.0 / 1000 + 10);
+    let last = named(&harness).pop();
     assert_eq!(last, Some("holder (stuck: CrashLoopBackOff)"));
 }
 
 #[test]
 fn a_suspended_job_that_fills_the_share_of_its_namespace_is_reported() {
-    let mut world = world_of([("gpu", spec("2", &["max=1"]))]);
+    let mut harness = world_of([("gpu", spec("2", &["max=1"]))]);
     let mut view = pod("train", "gpu");
     view.job = Some(SUSPENDED);
-    let job = create(&mut world, view);
-    world.settle(1);
-    change(&mut world, &job, |it| it.job = Some(SUSPENDED));
-    create(&mut world, pod("waiter", "gpu"));
-    world.settle(3);
-    let notes = events(&world, "NamespaceFull");
+    let job = create(&mut harness, view);
+    harness.settle(1);
+    change(&mut harness, &job, |it| it.job = Some(SUSPENDED));
+    create(&mut harness, pod("waiter", "gpu"));
+    harness.settle(3);
+    let notes = events(&harness, "NamespaceFull");
     let expected = "; held in this namespace by job/train (stuck: suspended)";
     assert!(notes[0].ends_with(expected), "{notes:?}");
 }
@@ -148,27 +152,27 @@ fn a_suspended_job_that_fills_the_share_of_its_namespace_is_reported() {
 #[test]
 fn a_waiting_request_reports_when_a_hold_ends_and_when_it_is_extended() {
     const HOUR: Span = Span::seconds(3_600);
-    let mut world = world(&[("staging", 1)]);
+    let mut harness = harness(&[("staging", 1)]);
     // 2027-01-15T08:00:00Z.
     let morning = Micros(1_800_000_000_000_000);
-    world.server.clock = morning;
+    harness.server.clock = morning;
     let mut view = described("hold-7xk2p", "staging", "demo");
     let terms = view.claim.as_mut().unwrap();
     (terms.lease, terms.until) = (Some(bounds::HOLD_LEASE_MAX), Some(morning.after(HOUR)));
-    let hold = create(&mut world, view);
-    world.settle(1);
-    create(&mut world, pod("waiter", "staging"));
-    world.settle(3);
-    change(&mut world, &hold, |view| {
+    let hold = create(&mut harness, view);
+    harness.settle(1);
+    create(&mut harness, pod("waiter", "staging"));
+    harness.settle(3);
+    change(&mut harness, &hold, |view| {
         let claim = view.claim.as_mut().unwrap();
         (claim.seq, claim.until) = (1, Some(morning.after(HOUR).after(HOUR)));
     });
-    world.settle(30);
+    harness.settle(30);
     let expected = [
         "\"demo\" (hold ends at 2027-01-15T09:00:00Z)",
         "\"demo\" (hold ends at 2027-01-15T10:00:00Z)",
     ];
-    assert_eq!(named(&world), expected);
+    assert_eq!(named(&harness), expected);
 }
 
 #[test]
@@ -180,9 +184,9 @@ fn a_pod_or_job_that_fails_on_timeout_gets_one_event_with_the_cause() {
         (None, "db", "pod", missing),
         (Some(SUSPENDED), "gpu", "Job", full),
     ] {
-        let mut world = world(&[("gpu", 1)]);
-        create(&mut world, described("claim-a", "gpu", "nightly"));
-        world.settle(1);
+        let mut harness = harness(&[("gpu", 1)]);
+        create(&mut harness, described("claim-a", "gpu", "nightly"));
+        harness.settle(1);
         let view = failing_after(
             1,
             RequestView {
@@ -190,11 +194,11 @@ fn a_pod_or_job_that_fails_on_timeout_gets_one_event_with_the_cause() {
                 ..pod("late", slots)
             },
         );
-        let late = create(&mut world, view);
-        world.settle(30);
-        assert!(has_terminated(&world, &late));
+        let late = create(&mut harness, view);
+        harness.settle(30);
+        assert!(has_terminated(&harness, &late));
         let expected =
             format!("no slots within 1 s (sluice.dev/timeout); the {word} fails: {cause}");
-        assert_eq!(events(&world, "SlotTimeout"), [expected]);
+        assert_eq!(events(&harness, "SlotTimeout"), [expected]);
     }
 }

@@ -9,14 +9,14 @@ use super::ScenarioRunner;
 
 impl ScenarioRunner {
     pub(super) fn write_transcript(&mut self, from: usize, out: &mut String) {
-        let entries = self.world.server.log[from..].to_vec();
+        let entries = self.harness.server.log[from..].to_vec();
         for entry in entries {
             self.write_change(&entry.change, out);
         }
-        for event in &self.world.events[self.events_written..] {
+        for event in &self.harness.events[self.events_written..] {
             writeln!(out, "  tells: {event}").unwrap();
         }
-        self.events_written = self.world.events.len();
+        self.events_written = self.harness.events.len();
     }
 
     fn write_change(&mut self, change: &Change, out: &mut String) {

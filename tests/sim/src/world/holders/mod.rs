@@ -98,7 +98,7 @@ impl World {
             Stage::Leaving => self.give_back(holder),
             Stage::Over => {}
         }
-        if self.dice.one_in(LOOKS_ITSELF_ONE_IN) {
+        if self.rng.one_in(LOOKS_ITSELF_ONE_IN) {
             self.look_at_claim(holder);
         }
     }
@@ -119,10 +119,10 @@ impl World {
         if lost {
             holder.leave();
             self.reach("claim: a process lost its lease");
-            if self.dice.one_in(2) {
+            if self.rng.one_in(2) {
                 holder.stage = Stage::Over;
             }
-        } else if keeps && !done && self.dice.one_in(4) {
+        } else if keeps && !done && self.rng.one_in(4) {
             holder.stage = Stage::Holding;
             holder.works_until = clock.saturating_add(holder.works_for);
             self.processes.begun.push(holder.number);
@@ -139,8 +139,8 @@ impl World {
 
     /// Some acquisitions of a process end. Its next renewal says so.
     fn end_uses(&mut self, holder: &mut Holder, allowed: u32) {
-        let ends = self.dice.one_in(20);
-        let obeys = self.dice.one_in(2);
+        let ends = self.rng.one_in(20);
+        let obeys = self.rng.one_in(2);
         if holder.uses > 1 && (ends || obeys && holder.uses > allowed) {
             holder.uses = holder.uses.saturating_sub(1);
             self.reach("claim: a process needs fewer slots");
@@ -182,9 +182,9 @@ impl World {
         let (step, day, micros) = match self.has_bug(&COPIES_COUNT_ALIKE) {
             true => (1, 1, 0),
             false => (
-                i64::try_from(self.dice.between(1, 8)).unwrap_or(1),
-                self.dice.between(1, 28),
-                self.dice.roll(SECOND),
+                i64::try_from(self.rng.between(1, 8)).unwrap_or(1),
+                self.rng.between(1, 28),
+                self.rng.roll(SECOND),
             ),
         };
         let (Some(lease), Some(seen)) = (holder.lease(), holder.seen.clone()) else {
@@ -329,7 +329,7 @@ impl World {
                 } else {
                     self.plan.lag_max_us
                 };
-                let lag = self.dice.between(500, most);
+                let lag = self.rng.between(500, most);
                 let is_gone = now.is_none();
                 let news = Box::new((Arc::clone(&about), is_gone));
                 self.schedule(lag, What::News(number, news));

@@ -16,41 +16,44 @@ pub(super) fn allotment(program: &str, name: &str, slots: u64) -> RequestView {
     view
 }
 
-fn create(world: &mut World, view: RequestView) -> Uid {
-    let uid = crate::testing::helpers::create(world, view);
-    world.drain();
+fn create(harness: &mut Harness, view: RequestView) -> Uid {
+    let uid = crate::testing::helpers::create(harness, view);
+    harness.drain();
     uid
 }
 
-fn reuse(world: &World, uid: &Uid) -> Option<Reuse> {
-    let view = world.server.pods.get(uid)?;
+fn reuse(harness: &Harness, uid: &Uid) -> Option<Reuse> {
+    let view = harness.server.pods.get(uid)?;
     view.claim.as_ref()?.reuse.clone()
 }
 
-fn is_recalled(world: &World, uid: &Uid) -> bool {
-    reuse(world, uid).is_some_and(|reuse| reuse.allowed == 0)
+fn is_recalled(harness: &Harness, uid: &Uid) -> bool {
+    reuse(harness, uid).is_some_and(|reuse| reuse.allowed == 0)
 }
 
-fn refill_rate(world: &World) -> u32 {
-    let context = &world.controllers[0].ledger.context;
+fn refill_rate(harness: &Harness) -> u32 {
+    let context = &harness.controllers[0].ledger.context;
     let api = context.limits.get(&limit("api")).unwrap();
     api.bucket.rate.unwrap().slots
 }
 
 #[test]
 fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
-    let mut world = world(100, decay(50, 1));
-    let one = create(&mut world, allotment("one", "one", 30));
-    assert_eq!(reuse(&world, &one).unwrap().comes_back, Some(decay(15, 1)));
-    assert_eq!(refill_rate(&world), 35);
-    // The takes of other requests are refilled only at the remaining rate.
-    submit(&mut world, rate_pod("a", "api=70", ""));
-    run_for(&mut world, 1_000);
-    assert_eq!(parts(&world), 35_000);
-    release(&mut world, &one);
-    world.drain();
+    let mut harness = harness(100, decay(50, 1));
+    let one = create(&mut harness, allotment("one", "one", 30));
     assert_eq!(
-        (parts(&world), refill_rate(&world)),
+        reuse(&harness, &one).unwrap().comes_back,
+        Some(decay(15, 1))
+    );
+    assert_eq!(refill_rate(&harness), 35);
+    // The takes of other requests are refilled only at the remaining rate.
+    submit(&mut harness, rate_pod("a", "api=70", ""));
+    run_for(&mut harness, 1_000);
+    assert_eq!(parts(&harness), 35_000);
+    release(&mut harness, &one);
+    harness.drain();
+    assert_eq!(
+        (parts(&harness), refill_rate(&harness)),
         (65_000, 50),
         "all of it is used"
     );
@@ -58,38 +61,38 @@ fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
 
 #[test]
 fn a_part_of_a_rate_is_denied_without_a_decay() {
-    let mut world = World::new(1, 0, 1);
-    world.server.create_limit(limit("api"), limit_spec(5));
-    world.drain();
-    let one = create(&mut world, allotment("one", "one", 1));
-    assert_eq!(phase(&world, &one), Some(ClaimPhase::Denied));
+    let mut harness = Harness::new(1, 0, 1);
+    harness.server.create_limit(limit("api"), limit_spec(5));
+    harness.drain();
+    let one = create(&mut harness, allotment("one", "one", 1));
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Denied));
 }
 
 #[test]
 fn a_part_is_recalled_when_the_rate_changes_or_others_wait_long() {
-    let mut world = world(100, decay(50, 1));
+    let mut harness = harness(100, decay(50, 1));
     let uids: Vec<Uid> = (0..10)
-        .map(|number| create(&mut world, allotment("one", &format!("one-{number}"), 10)))
+        .map(|number| create(&mut harness, allotment("one", &format!("one-{number}"), 10)))
         .collect();
-    let recalled = |world: &World| {
-        let chosen = uids.iter().filter(|uid| is_recalled(world, uid));
+    let recalled = |harness: &Harness| {
+        let chosen = uids.iter().filter(|uid| is_recalled(harness, uid));
         chosen.count()
     };
-    assert_eq!((recalled(&world), refill_rate(&world)), (0, 0));
-    submit(&mut world, rate_pod("a", "api=3", ""));
-    run_for(&mut world, 500);
-    assert_eq!(recalled(&world), 1);
-    let chosen = uids.iter().find(|uid| is_recalled(&world, uid)).unwrap();
+    assert_eq!((recalled(&harness), refill_rate(&harness)), (0, 0));
+    submit(&mut harness, rate_pod("a", "api=3", ""));
+    run_for(&mut harness, 500);
+    assert_eq!(recalled(&harness), 1);
+    let chosen = uids.iter().find(|uid| is_recalled(&harness, uid)).unwrap();
     let chosen = chosen.clone();
-    release(&mut world, &chosen);
-    run_for(&mut world, 700);
-    assert!(world.server.pods[&uid("a")].is_gate_open());
-    assert_eq!(recalled(&world), 0, "one was enough");
-    world
+    release(&mut harness, &chosen);
+    run_for(&mut harness, 700);
+    assert!(harness.server.pods[&uid("a")].is_gate_open());
+    assert_eq!(recalled(&harness), 0, "one was enough");
+    harness
         .server
         .edit_spec(&limit("api"), |spec| spec.decay = Some(decay(20, 1)));
-    run_for(&mut world, 2_000);
-    assert_eq!(recalled(&world), 9);
+    run_for(&mut harness, 2_000);
+    assert_eq!(recalled(&harness), 9);
 }
 
 /// Takes as many slots as the client's allotment allows now. `used` is the client's local level, in
@@ -112,10 +115,10 @@ fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
 fn all_together_take_no_more_than_one_could() {
     let (mut by_pods, mut by_clients) = (0, 0);
     for seed in 1..=12 {
-        let mut rng = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         let capacity = 10 + rng.roll(20);
         let rate = decay(20 + u32::try_from(rng.roll(40)).unwrap(), 1);
-        let mut world = world(capacity, rate);
+        let mut harness = harness(capacity, rate);
         let mut log = TakeLog {
             read: 0,
             takes: Vec::new(),
@@ -124,37 +127,38 @@ fn all_together_take_no_more_than_one_could() {
         for step in 0..1_000 {
             if step % 10 == 0 {
                 let pod = rate_pod(&format!("p{step}"), "api=2", "");
-                world.server.put_pod(pod);
+                harness.server.put_pod(pod);
             }
             if used.len() < 8 && rng.one_in(20) {
                 let program = ["one", "two", "three"][rng.roll(3) as usize];
                 let slots = 1 + rng.roll(4);
-                let uid = create(&mut world, allotment(program, &format!("c{step}"), slots));
-                used.insert(uid, (0, world.tick));
+                let uid = create(&mut harness, allotment(program, &format!("c{step}"), slots));
+                used.insert(uid, (0, harness.tick));
             }
             used.retain(|uid, used| {
-                let Some(view) = world.server.pods.get(uid).cloned() else {
+                let Some(view) = harness.server.pods.get(uid).cloned() else {
                     return false;
                 };
                 if view.claim.as_ref().unwrap().phase == ClaimPhase::Granted {
-                    let slots = take(&view, used, world.tick);
-                    log.takes.extend((slots > 0).then_some((world.tick, slots)));
+                    let slots = take(&view, used, harness.tick);
+                    log.takes
+                        .extend((slots > 0).then_some((harness.tick, slots)));
                     by_clients += slots;
                 }
-                let ends = is_recalled(&world, uid) || rng.one_in(200);
+                let ends = is_recalled(&harness, uid) || rng.one_in(200);
                 if ends {
-                    release(&mut world, uid);
+                    release(&mut harness, uid);
                 } else {
-                    renew(&mut world, uid);
+                    renew(&mut harness, uid);
                 }
                 !ends
             });
-            run_for(&mut world, 10);
-            log.read(&world);
+            run_for(&mut harness, 10);
+            log.read(&harness);
         }
         log.check(capacity, rate)
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
-        by_pods += opened(&world);
+        by_pods += opened(&harness);
     }
     assert!(
         by_pods > 500 && by_clients > 500,

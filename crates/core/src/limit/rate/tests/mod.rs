@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::LeakyBucket;
 use crate::testing::claim_helpers;
-use crate::testing::rng::Dice;
+use crate::testing::harness::Harness;
+use crate::testing::rng::Rng;
 use crate::testing::server::limit;
-use crate::testing::world::World;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
@@ -69,27 +69,27 @@ fn rate_claim(name: &str, rates: &str) -> RequestView {
     view
 }
 
-fn world(capacity: u64, rate: Decay) -> World {
-    let mut world = World::new(1, 0, 1);
-    world
+fn harness(capacity: u64, rate: Decay) -> Harness {
+    let mut harness = Harness::new(1, 0, 1);
+    harness
         .server
         .create_limit(limit("api"), rated(capacity, rate));
-    world.drain();
-    world
+    harness.drain();
+    harness
 }
 
-fn submit(world: &mut World, view: RequestView) {
+fn submit(harness: &mut Harness, view: RequestView) {
     let mut view = view;
-    view.arrival = world.server.clock;
-    world.server.put_pod(view);
-    world.drain();
+    view.arrival = harness.server.clock;
+    harness.server.put_pod(view);
+    harness.drain();
 }
 
 /// Advances time in small steps, draining all work after each step.
-fn run_for(world: &mut World, milliseconds: u64) {
+fn run_for(harness: &mut Harness, milliseconds: u64) {
     for _ in 0..milliseconds / 10 {
-        world.advance(10);
-        world.drain();
+        harness.advance(10);
+        harness.drain();
     }
 }
 
@@ -97,13 +97,13 @@ fn uid(name: &str) -> Uid {
     format!("uid-{name}").into()
 }
 
-fn opened(world: &World) -> usize {
-    let pods = world.server.pods.values();
+fn opened(harness: &Harness) -> usize {
+    let pods = harness.server.pods.values();
     pods.filter(|it| it.is_gate_open()).count()
 }
 
-fn status(world: &World) -> Arc<LimitState> {
-    world.server.limits[&limit("api")]
+fn status(harness: &Harness) -> Arc<LimitState> {
+    harness.server.limits[&limit("api")]
         .status
         .read()
         .cloned()
@@ -111,28 +111,28 @@ fn status(world: &World) -> Arc<LimitState> {
 }
 
 /// Returns the leased units and the slots that await refill.
-fn taken_and_used(world: &World) -> (u64, Option<u64>) {
-    let status = status(world);
+fn taken_and_used(harness: &Harness) -> (u64, Option<u64>) {
+    let status = status(harness);
     (status.units(), status.level.map(Level::slots))
 }
 
-fn terminate(world: &mut World, name: &str) {
-    let view = world.server.pods[&uid(name)].clone();
-    put_terminated(world, view);
-    world.drain();
+fn terminate(harness: &mut Harness, name: &str) {
+    let view = harness.server.pods[&uid(name)].clone();
+    put_terminated(harness, view);
+    harness.drain();
 }
 
 /// Reports a pod as terminated, as a kubelet would.
-fn put_terminated(world: &mut World, mut view: RequestView) {
+fn put_terminated(harness: &mut Harness, mut view: RequestView) {
     view.node.get_or_insert("node-1".into());
     view.progress.phase = PodPhase::Terminal;
     view.progress.containers = Containers::AllTerminated;
-    world.server.put_pod(view);
+    harness.server.put_pod(view);
 }
 
 /// Returns the current level in parts, from the status and the time since it was written.
-fn parts(world: &World) -> u64 {
-    let context = &world.controllers[0].ledger.context;
+fn parts(harness: &Harness) -> u64 {
+    let context = &harness.controllers[0].ledger.context;
     let api = context.limits.get(&limit("api")).unwrap();
     api.bucket.level_at(context.now.tick).parts
 }

@@ -10,8 +10,8 @@ pub(super) struct TakeLog {
 }
 
 impl TakeLog {
-    pub(super) fn read(&mut self, world: &World) {
-        for entry in &world.server.log[self.read..] {
+    pub(super) fn read(&mut self, harness: &Harness) {
+        for entry in &harness.server.log[self.read..] {
             let Change::Pod {
                 now: Some(now),
                 before: Some(before),
@@ -25,10 +25,10 @@ impl TakeLog {
             if now.granted.is_some() && before.granted.is_none() && now.claim.is_none() {
                 let rates = wants.mentions.iter().filter(|it| it.amount.is_rate());
                 let slots = rates.map(|it| it.amount.units()).sum();
-                self.takes.push((world.tick, slots));
+                self.takes.push((harness.tick, slots));
             }
         }
-        self.read = world.server.log.len();
+        self.read = harness.server.log.len();
     }
 
     /// Checks that no interval contains more takes than the capacity plus the refill during that
@@ -54,15 +54,15 @@ impl TakeLog {
 fn random_faults_never_let_more_be_taken_than_the_rate_allows() {
     let mut total_granted = 0;
     for seed in 1..=60 {
-        let mut rng = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         let capacity = 2 + rng.roll(8);
         let rate = decay(1 + u32::try_from(rng.roll(7)).unwrap(), 1 + rng.roll(5));
         let controllers = 1 + (seed % 2) as usize;
-        let mut world = World::new(seed, 10, controllers);
-        world
+        let mut harness = Harness::new(seed, 10, controllers);
+        harness
             .server
             .create_limit(limit("api"), rated(capacity, rate));
-        world.server.create_limit(limit("gpu"), limit_spec(2));
+        harness.server.create_limit(limit("gpu"), limit_spec(2));
         let mut log = TakeLog {
             read: 0,
             takes: Vec::new(),
@@ -75,51 +75,51 @@ fn random_faults_never_let_more_be_taken_than_the_rate_allows() {
                 let holds = if rng.one_in(3) { "gpu=1" } else { "" };
                 let name = format!("p{pods}");
                 let mut view = rate_pod(&name, &format!("api={slots}"), holds);
-                view.arrival = world.server.clock;
-                world.server.put_pod(view);
+                view.arrival = harness.server.clock;
+                harness.server.put_pod(view);
             }
             if rng.one_in(40) {
-                let mut pods = world.server.pods.values();
+                let mut pods = harness.server.pods.values();
                 let running = pods.find(|it| it.is_gate_open() && it.node.is_none());
                 if let Some(view) = running.cloned() {
-                    put_terminated(&mut world, view);
+                    put_terminated(&mut harness, view);
                 }
             }
             if rng.one_in(60)
-                && let Some(view) = world.server.pods.values().find(|it| !it.is_gate_open())
+                && let Some(view) = harness.server.pods.values().find(|it| !it.is_gate_open())
             {
                 let uid = view.uid.clone();
-                world.server.delete_pod(&uid);
+                harness.server.delete_pod(&uid);
             }
             if rng.one_in(200) {
-                world.crash(rng.roll(controllers as u64) as usize);
+                harness.crash(rng.roll(controllers as u64) as usize);
             }
-            if rng.one_in(5) || !world.step() {
-                world.advance(1 + rng.roll(300));
+            if rng.one_in(5) || !harness.step() {
+                harness.advance(1 + rng.roll(300));
             }
-            log.read(&world);
+            log.read(&harness);
         }
         log.check(capacity, rate)
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         total_granted += log.takes.len();
         // Eventually no request is waiting, and no take remains in the status as a lease.
-        world.faults = 0;
+        harness.faults = 0;
         for _ in 0..60 {
             let runs = |it: &&RequestView| it.is_gate_open() && it.progress.phase == PodPhase::Live;
-            let running: Vec<_> = world.server.pods.values().filter(runs).cloned().collect();
+            let running: Vec<_> = harness.server.pods.values().filter(runs).cloned().collect();
             for view in running {
-                terminate(&mut world, view.name.as_str());
+                terminate(&mut harness, view.name.as_str());
             }
-            world.settle(10);
+            harness.settle(10);
         }
-        let waiting = world.server.pods.values().filter(|it| !it.is_gate_open());
+        let waiting = harness.server.pods.values().filter(|it| !it.is_gate_open());
         let names: Vec<_> = waiting.map(|it| it.name.clone()).collect();
         assert!(
             names.is_empty(),
             "seed {seed}: {names:?} still waiting\n{}",
-            world.server.format_log(20)
+            harness.server.format_log(20)
         );
-        assert_eq!(status(&world).units(), 0, "seed {seed}");
+        assert_eq!(status(&harness).units(), 0, "seed {seed}");
     }
     assert!(
         total_granted > 500,

@@ -1,4 +1,4 @@
-//! The `World` fixture: a test's namespaces and the controllers that serve them.
+//! The `Fixture` fixture: a test's namespaces and the controllers that serve them.
 
 use std::cell::{Ref, RefCell};
 use std::ops::Deref;
@@ -14,42 +14,42 @@ use super::control_plane::{TestCluster, install_crds};
 use super::controller::{Controller, Fault, Run};
 use super::proxy::Proxy;
 use super::watchdog::Watchdog;
-use super::{LONG_POLL_MILLIS, PATIENCE_SECONDS, POLL_MILLIS};
+use super::{LONG_POLL_MILLIS, POLL_MILLIS, TIMEOUT_SECONDS};
 
-/// What all namespaces of a world share.
-pub(super) struct Scene {
-    pub(super) stage: TestCluster,
+/// What all namespaces of a fixture share.
+pub(super) struct Shared {
+    pub(super) cluster: TestCluster,
     pub(super) client: Client,
     pub(super) namespaces: Vec<String>,
     pub(super) controllers: RefCell<Vec<Controller>>,
     pub(super) assumptions: RefCell<Assumptions>,
     pub(super) recording: RefCell<Option<Recording>>,
     run: RefCell<Run>,
-    _bell: Watchdog,
+    _watchdog: Watchdog,
 }
 
-/// One namespace of a world, and what users do and see in it.
-pub(crate) struct Space {
-    pub(super) scene: Rc<Scene>,
+/// One namespace of a fixture, and what users do and see in it.
+pub(crate) struct TestNamespace {
+    pub(super) shared: Rc<Shared>,
     pub(super) namespace: String,
 }
 
 /// Namespaces on a control plane, and their controllers. It is its own first namespace.
-pub(crate) struct World {
-    spaces: Vec<Space>,
+pub(crate) struct Fixture {
+    namespaces: Vec<TestNamespace>,
 }
 
-/// A world that is about to be.
-pub(crate) struct Plan {
+/// A fixture that is about to be.
+pub(crate) struct FixtureBuilder {
     prefix: String,
     namespaces: usize,
     run: Run,
     everywhere: bool,
     controllers: usize,
-    stage: Option<TestCluster>,
+    cluster: Option<TestCluster>,
 }
 
-impl Plan {
+impl FixtureBuilder {
     /// With so many namespaces.
     pub(crate) fn namespaces(mut self, count: usize) -> Self {
         self.namespaces = count;
@@ -75,7 +75,7 @@ impl Plan {
     }
 
     /// With controllers that stand for election.
-    pub(crate) fn elects(mut self) -> Self {
+    pub(crate) fn leader_election(mut self) -> Self {
         self.run.elects = true;
         self
     }
@@ -94,13 +94,13 @@ impl Plan {
 
     /// On this control plane in place of the shared one.
     pub(crate) fn on(mut self, plane: ControlPlane, nodes: Option<FakeNodes>) -> Self {
-        self.stage = Some(TestCluster::Own(Rc::new((plane, nodes))));
+        self.cluster = Some(TestCluster::Own(Rc::new((plane, nodes))));
         self
     }
 
-    /// On the control plane of another world, which may end before this one begins.
-    pub(crate) fn beside(mut self, world: &World) -> Self {
-        self.stage = Some(world.scene.stage.clone());
+    /// On the control plane of another fixture, which may end before this one begins.
+    pub(crate) fn beside(mut self, fixture: &Fixture) -> Self {
+        self.cluster = Some(fixture.shared.cluster.clone());
         self
     }
 
@@ -112,13 +112,13 @@ impl Plan {
     }
 
     /// Makes it, and waits until its controllers are ready.
-    pub(crate) async fn begin(self) -> World {
+    pub(crate) async fn start(self) -> Fixture {
         assert!(
-            !self.everywhere || self.stage.is_some(),
+            !self.everywhere || self.cluster.is_some(),
             "other tests have namespaces on the shared control plane"
         );
-        let bell = Watchdog::set();
-        let stage = match self.stage {
+        let watchdog = Watchdog::set();
+        let cluster = match self.cluster {
             Some(own) => {
                 install_crds(&own.plane().client()).await;
                 own
@@ -127,101 +127,101 @@ impl Plan {
         };
         let mut namespaces = Vec::new();
         for _ in 0..self.namespaces {
-            namespaces.push(stage.plane().namespace(&self.prefix).await.unwrap());
+            namespaces.push(cluster.plane().namespace(&self.prefix).await.unwrap());
         }
         let mut run = self.run;
         if !self.everywhere {
             run.namespaces.clone_from(&namespaces);
         }
         let scope = Scope::namespaces(namespaces.iter().cloned());
-        let recording = stage.recording(scope).await;
-        let scene = Rc::new(Scene {
-            client: stage.plane().client(),
-            stage,
+        let recording = cluster.recording(scope).await;
+        let shared = Rc::new(Shared {
+            client: cluster.plane().client(),
+            cluster,
             namespaces: namespaces.clone(),
             controllers: RefCell::default(),
             assumptions: RefCell::default(),
             recording: RefCell::new(recording),
             run: RefCell::new(run),
-            _bell: bell,
+            _watchdog: watchdog,
         });
-        let space = |namespace| Space {
-            scene: Rc::clone(&scene),
+        let space = |namespace| TestNamespace {
+            shared: Rc::clone(&shared),
             namespace,
         };
-        let world = World {
-            spaces: namespaces.into_iter().map(space).collect(),
+        let fixture = Fixture {
+            namespaces: namespaces.into_iter().map(space).collect(),
         };
         for _ in 0..self.controllers {
-            world.start_controller();
+            fixture.start_controller();
         }
-        world.ready().await;
-        world
+        fixture.ready().await;
+        fixture
     }
 }
 
-impl World {
+impl Fixture {
     /// One namespace on the shared control plane, with one controller that is ready.
     pub(crate) async fn new(prefix: &str) -> Self {
-        Self::plan(prefix).begin().await
+        Self::builder(prefix).start().await
     }
 
     /// The same, with a limit that grants.
     pub(crate) async fn with_limit(prefix: &str, name: &str, slots: i32) -> Self {
-        let world = Self::new(prefix).await;
-        world.limit(name, slots).await;
-        world
+        let fixture = Self::new(prefix).await;
+        fixture.limit(name, slots).await;
+        fixture
     }
 
-    /// Says what else than [`World::new`] gives is wanted.
-    pub(crate) fn plan(prefix: &str) -> Plan {
-        Plan {
+    /// Says what else than [`Fixture::new`] gives is wanted.
+    pub(crate) fn builder(prefix: &str) -> FixtureBuilder {
+        FixtureBuilder {
             prefix: prefix.to_owned(),
             namespaces: 1,
             run: Run::default(),
             everywhere: false,
             controllers: 1,
-            stage: None,
+            cluster: None,
         }
     }
 
     /// One of its namespaces, from 0.
-    pub(crate) fn space(&self, index: usize) -> &Space {
-        &self.spaces[index]
+    pub(crate) fn nth_namespace(&self, index: usize) -> &TestNamespace {
+        &self.namespaces[index]
     }
 
     /// All of its namespaces.
-    pub(super) fn spaces(&self) -> &[Space] {
-        &self.spaces
+    pub(super) fn namespaces(&self) -> &[TestNamespace] {
+        &self.namespaces
     }
 
     /// Starts one more controller.
     pub(crate) fn start_controller(&self) {
         let plane = self.plane();
-        let run = self.scene.run.borrow();
+        let run = self.shared.run.borrow();
         let controller = Controller::start(&plane.kubeconfig(), plane.directory(), &run);
-        self.scene.controllers.borrow_mut().push(controller);
+        self.shared.controllers.borrow_mut().push(controller);
     }
 
     /// From now on controllers are started without faults.
-    pub(crate) fn heal(&self) {
-        self.scene.run.borrow_mut().faults.clear();
+    pub(crate) fn clear_controller_faults(&self) {
+        self.shared.run.borrow_mut().faults.clear();
     }
 
     /// From now on controllers are started with this fault alone.
-    pub(crate) fn hurt(&self, fault: Fault) {
-        self.scene.run.borrow_mut().faults = vec![fault];
+    pub(crate) fn set_controller_fault(&self, fault: Fault) {
+        self.shared.run.borrow_mut().faults = vec![fault];
     }
 
     /// From now on controllers are started at the other end of this wire.
-    pub(crate) fn by_way_of(&self, proxy: &Proxy) {
-        self.scene.run.borrow_mut().kubeconfig = Some(proxy.kubeconfig(self));
+    pub(crate) fn connect_through(&self, proxy: &Proxy) {
+        self.shared.run.borrow_mut().kubeconfig = Some(proxy.kubeconfig(self));
     }
 
     /// Waits until all controllers are ready.
     pub(crate) async fn ready(&self) {
         self.eventually("controllers that are ready", async || {
-            self.scene
+            self.shared
                 .controllers
                 .borrow()
                 .iter()
@@ -232,7 +232,7 @@ impl World {
 
     /// Kills all controllers (SIGKILL).
     pub(crate) fn kill_controllers(&self) {
-        self.scene
+        self.shared
             .controllers
             .borrow_mut()
             .drain(..)
@@ -241,19 +241,19 @@ impl World {
 
     /// Kills the controller that was started first.
     pub(crate) fn kill_first(&self) {
-        self.scene.controllers.borrow_mut().remove(0).kill();
+        self.shared.controllers.borrow_mut().remove(0).kill();
     }
 
     /// Kills one of the controllers, from 0.
     pub(crate) fn kill_nth(&self, index: usize) {
-        self.scene.controllers.borrow_mut().remove(index).kill();
+        self.shared.controllers.borrow_mut().remove(index).kill();
     }
 
     /// Waits until one of the controllers leads; which.
     pub(crate) async fn leader(&self) -> usize {
         let leader = || {
-            let controllers = self.scene.controllers.borrow();
-            controllers.iter().position(Controller::leads)
+            let controllers = self.shared.controllers.borrow();
+            controllers.iter().position(Controller::is_leader)
         };
         self.eventually("a leader", async || leader().is_some())
             .await;
@@ -262,10 +262,10 @@ impl World {
 
     /// With which codes controllers ended; none for one that a signal ended or that still runs.
     pub(crate) fn exit_codes(&self) -> Vec<Option<i32>> {
-        let mut controllers = self.scene.controllers.borrow_mut();
+        let mut controllers = self.shared.controllers.borrow_mut();
         controllers
             .iter_mut()
-            .map(|it| it.ended()?.code())
+            .map(|it| it.exit_status()?.code())
             .collect()
     }
 
@@ -276,29 +276,29 @@ impl World {
         self.ready().await;
     }
 
-    /// What this world's history covers.
+    /// What this fixture's history covers.
     pub(super) fn scope(&self) -> Scope {
-        Scope::namespaces(self.scene.namespaces.iter().cloned())
+        Scope::namespaces(self.shared.namespaces.iter().cloned())
     }
 }
 
-impl Deref for World {
-    type Target = Space;
+impl Deref for Fixture {
+    type Target = TestNamespace;
 
-    fn deref(&self) -> &Space {
-        &self.spaces[0]
+    fn deref(&self) -> &TestNamespace {
+        &self.namespaces[0]
     }
 }
 
-impl Space {
+impl TestNamespace {
     /// The control plane.
     pub(crate) fn plane(&self) -> &ControlPlane {
-        self.scene.stage.plane()
+        self.shared.cluster.plane()
     }
 
     /// Its nodes.
     pub(crate) fn nodes(&self) -> &FakeNodes {
-        self.scene.stage.nodes()
+        self.shared.cluster.nodes()
     }
 
     /// Name of the namespace.
@@ -308,38 +308,38 @@ impl Space {
 
     /// The admin's client.
     pub(crate) fn client(&self) -> Client {
-        self.scene.client.clone()
+        self.shared.client.clone()
     }
 
     /// The controllers that were started and not killed.
     pub(crate) fn controllers(&self) -> Ref<'_, Vec<Controller>> {
-        self.scene.controllers.borrow()
+        self.shared.controllers.borrow()
     }
 
     /// Whether a controller has ended by itself.
     pub(crate) fn crashed(&self) -> bool {
-        self.controllers_ended() > 0
+        self.exited_controllers() > 0
     }
 
     /// How many controllers have ended by themselves.
-    pub(crate) fn controllers_ended(&self) -> usize {
-        let mut controllers = self.scene.controllers.borrow_mut();
-        let ended = controllers.iter_mut().filter_map(|it| it.ended());
+    pub(crate) fn exited_controllers(&self) -> usize {
+        let mut controllers = self.shared.controllers.borrow_mut();
+        let ended = controllers.iter_mut().filter_map(|it| it.exit_status());
         ended.count()
     }
 
     /// Tells the checker what the test did by hand.
     pub(crate) fn assume(&self, change: impl FnOnce(Assumptions) -> Assumptions) {
-        let mut assumptions = self.scene.assumptions.borrow_mut();
+        let mut assumptions = self.shared.assumptions.borrow_mut();
         *assumptions = change(assumptions.clone());
     }
 
     /// Waits until something is so; fails with the state of the cluster if it does not become so in time.
     pub(crate) async fn eventually(&self, what: &str, condition: impl AsyncFn() -> bool) {
-        self.within(PATIENCE_SECONDS, what, condition).await;
+        self.within(TIMEOUT_SECONDS, what, condition).await;
     }
 
-    /// Like [`Space::eventually`], for what takes longer by its nature.
+    /// Like [`TestNamespace::eventually`], for what takes longer by its nature.
     pub(crate) async fn within(&self, seconds: u64, what: &str, condition: impl AsyncFn() -> bool) {
         let begun = Instant::now();
         let deadline = begun + Duration::from_secs(seconds);
@@ -357,6 +357,6 @@ impl Space {
 
     /// Fails with the state of the cluster.
     pub(crate) fn fail(&self, why: &str) -> ! {
-        panic!("{why}\n{}", super::state::state(&self.scene));
+        panic!("{why}\n{}", super::state::state(&self.shared));
     }
 }

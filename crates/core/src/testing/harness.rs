@@ -12,7 +12,7 @@ use super::options;
 use super::responses::{
     is_write, lost_response, overloaded_response, rejected_response, response_with,
 };
-use super::rng::Dice;
+use super::rng::Rng;
 use super::rules::Rules;
 use super::seeded_bugs::{SeededBug, shorten_lease};
 use super::server::Server;
@@ -44,11 +44,11 @@ pub(crate) struct Controller {
 
 /// The server, its controllers and the fault configuration.
 #[derive(Default)]
-pub(crate) struct World {
+pub(crate) struct Harness {
     pub(crate) server: Server,
     pub(crate) controllers: Vec<Controller>,
     pub(crate) tick: u64,
-    pub(crate) rng: Dice,
+    pub(crate) rng: Rng,
     seed: u64,
     /// One in this many messages is hit by a fault. 0 disables faults.
     pub(crate) faults: u64,
@@ -70,19 +70,19 @@ pub(crate) struct World {
     starts: u64,
 }
 
-impl World {
+impl Harness {
     pub(crate) fn new(seed: u64, faults: u64, controllers: usize) -> Self {
         Self::with_bug(None, seed, faults, controllers)
     }
 
-    /// Creates a world with an optional seeded bug.
+    /// Creates a harness with an optional seeded bug.
     pub(crate) fn with_bug(
         bug: Option<SeededBug>,
         seed: u64,
         faults: u64,
         controllers: usize,
     ) -> Self {
-        let mut world = Self {
+        let mut harness = Self {
             bug,
             server: Server {
                 clock: START_TIME,
@@ -90,16 +90,16 @@ impl World {
                 ..Server::default()
             },
             tick: 1,
-            rng: Dice::new(seed),
+            rng: Rng::new(seed),
             seed,
             faults,
             ..Self::default()
         };
         for _ in 0..controllers {
-            let controller = world.start();
-            world.controllers.push(controller);
+            let controller = harness.start();
+            harness.controllers.push(controller);
         }
-        world
+        harness
     }
 
     fn now(&self) -> Now {
@@ -224,7 +224,7 @@ impl World {
             return false;
         };
         controller.watch_position += 1;
-        if let Some(mut command) = entry.change.news() {
+        if let Some(mut command) = entry.change.watch_event() {
             if self.bug == Some(SeededBug::SilenceFrees) {
                 command = shorten_lease(command);
             }
@@ -326,7 +326,7 @@ impl World {
             Effect::Event(event) => self.events.push(format!("{} {}", event.reason, event.note)),
             _ => {}
         }
-        self.server.answer(effect)
+        self.server.execute(effect)
     }
 
     /// Advances time in steps of 100 ms, delivering all messages after each step.
