@@ -17,16 +17,16 @@ use sluice::client::{
     Store as _, Wait as _,
 };
 
-use sdk_shared::{Backend, Overlap, SOON};
+use sdk_shared::{Backend, Overlap, TIMEOUT};
 
-/// A stage whose limits and locks are in this process.
-struct Here(Arc<Embedded>);
+/// A backend whose limits and locks are in this process.
+struct EmbeddedBackend(Arc<Embedded>);
 
-async fn here(_: &str) -> Here {
-    Here(Arc::new(Embedded::new(Limits::new()).unwrap()))
+async fn embedded_backend(_: &str) -> EmbeddedBackend {
+    EmbeddedBackend(Arc::new(Embedded::new(Limits::new()).unwrap()))
 }
 
-impl Backend for Here {
+impl Backend for EmbeddedBackend {
     async fn limit(&self, key: &str, slots: i32) {
         let spec = ConcurrencyLimitSpec::with_slots(slots);
         self.0.create_limit(key, &spec).await.unwrap();
@@ -67,10 +67,10 @@ impl Backend for Here {
         Client::builder().store(self.0.clone())
     }
 
-    /// There is no history to judge inside one process.
+    /// An in-process backend has no history to check.
     async fn close(self) {}
 
-    async fn numbers(&self, limit: &str) -> (i64, i64) {
+    async fn usage(&self, limit: &str) -> (i64, i64) {
         let wanted = Wanted {
             lock: false,
             key: limit.to_owned(),
@@ -81,7 +81,7 @@ impl Backend for Here {
     }
 }
 
-all_sdk_tests!(here);
+all_sdk_tests!(embedded_backend);
 
 #[test]
 fn invalid_slot_names_are_rejected_as_on_a_cluster() {
@@ -112,7 +112,7 @@ fn invalid_slot_names_are_rejected_as_on_a_cluster() {
 fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
     let embedded = Arc::new(Embedded::new([("gpu", 2)]).unwrap());
     let client = Client::builder().store(embedded.clone()).build().unwrap();
-    let request = || client.concurrency("gpu").timeout(SOON);
+    let request = || client.concurrency("gpu").timeout(TIMEOUT);
     let unnamed = request().acquire().wait().unwrap();
     let spec = ConcurrencyLimitSpec::with_names(["0", "1"]);
     embedded.set_limit("gpu", spec).unwrap();
@@ -127,7 +127,7 @@ fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
 }
 
 #[test]
-fn invalid_keys_and_missing_limits_are_refused() {
+fn invalid_keys_and_missing_limits_are_rejected() {
     let bad = Client::embedded([("No key", 1)]).unwrap_err();
     assert!(
         matches!(bad, EmbeddedError::Key { what: "limit", .. }),
@@ -147,12 +147,12 @@ fn invalid_keys_and_missing_limits_are_refused() {
 }
 
 #[test]
-fn a_limit_can_change_while_a_request_waits() {
+fn limit_can_change_while_a_request_waits() {
     let embedded = Arc::new(Embedded::new([("gpu", 1)]).unwrap());
     let client = Client::builder().store(embedded.clone()).build().unwrap();
     let held = client.concurrency("gpu").acquire().wait().unwrap();
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| client.concurrency("gpu").timeout(SOON).acquire().wait());
+        let waiting = scope.spawn(|| client.concurrency("gpu").timeout(TIMEOUT).acquire().wait());
         embedded.set_slots("gpu", 2).unwrap();
         waiting.join().unwrap().unwrap().release().wait().unwrap();
     });
@@ -174,8 +174,8 @@ fn many_threads_never_hold_more_than_the_limit() {
             });
         }
     });
-    overlap.judge(2, 1_600);
-    // Nothing is held any more, so the whole limit is free.
+    overlap.assert_counts(2, 1_600);
+    // All slots were released, so the whole limit is free.
     client
         .concurrency("gpu")
         .occupy(2)
@@ -185,7 +185,7 @@ fn many_threads_never_hold_more_than_the_limit() {
         .release()
         .wait()
         .unwrap();
-    assert!(client.close(SOON).wait().unwrap().is_clean());
+    assert!(client.close(TIMEOUT).wait().unwrap().is_clean());
 }
 
 #[test]
@@ -209,7 +209,7 @@ async fn immediate_and_delayed_grants_send_events() {
         .on_event(move |event| drop(sender.send(event.clone())))
         .embedded([("gpu", 1)])
         .unwrap();
-    let at_once = client.concurrency("gpu").acquire().await.unwrap();
+    let immediate = client.concurrency("gpu").acquire().await.unwrap();
     let waits = tokio::spawn(
         client
             .concurrency("gpu")
@@ -217,13 +217,13 @@ async fn immediate_and_delayed_grants_send_events() {
             .acquire(),
     );
     tokio::time::sleep(Duration::from_millis(20)).await;
-    at_once.release().await.unwrap();
+    immediate.release().await.unwrap();
     let waited = waits.await.unwrap().unwrap();
     waited.lost().await;
     drop(waited);
     let mut kinds = Vec::new();
     while kinds.len() < 4 {
-        let event = events.recv_timeout(SOON).unwrap();
+        let event = events.recv_timeout(TIMEOUT).unwrap();
         kinds.push(match event.kind {
             EventKind::Acquired { .. } => "acquired",
             EventKind::Released { .. } => "released",
@@ -236,20 +236,23 @@ async fn immediate_and_delayed_grants_send_events() {
 }
 
 #[tokio::test]
-async fn a_hold_time_may_be_less_than_a_second() {
+async fn hold_time_may_be_less_than_a_second() {
     let client = Client::embedded(Limits::new().lock("report")).unwrap();
     let locks = client.lock_manager();
-    let (hold, begun) = (Some(Duration::from_millis(200)), Instant::now());
+    let (hold, started) = (Some(Duration::from_millis(200)), Instant::now());
     assert!(locks.acquire("report", "a", None, hold).await.unwrap());
-    assert!(locks.wait_for("report", Some(SOON)).await.unwrap());
-    let held = begun.elapsed();
+    assert!(locks.wait_for("report", Some(TIMEOUT)).await.unwrap());
+    let held = started.elapsed();
     assert!(held.as_millis() >= 200 && held.as_secs() < 1, "{held:?}");
 }
 
 #[test]
 #[cfg(feature = "blocking")]
-#[allow(deprecated, reason = "programs go on to work with the former names")]
-fn the_deprecated_names_still_work() {
+#[allow(
+    deprecated,
+    reason = "existing applications must keep working with the old names"
+)]
+fn deprecated_names_still_work() {
     use sluice_bridge::{Job, Portal as _, Waiter};
 
     let client = sluice::blocking::Client::from(Client::embedded([("gpu", 1)]).unwrap());
@@ -261,21 +264,23 @@ fn the_deprecated_names_still_work() {
     checked.unwrap();
 
     let waiter = Waiter::new();
-    let (tell, told) = std::sync::mpsc::channel();
-    let job = Job::new(move || tell.send(std::thread::current().id()).unwrap());
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let job = Job::new(move || sender.send(std::thread::current().id()).unwrap());
     waiter.portal().submit(job).unwrap();
     let slots = client.concurrency("gpu").acquire_with(waiter).unwrap();
-    assert_eq!(told.try_recv(), Ok(std::thread::current().id()));
+    assert_eq!(receiver.try_recv(), Ok(std::thread::current().id()));
     drop(slots);
 }
 
-/// Polls each future once, and then not for this long, like an event loop that is blocked. Returns when each finishes.
-async fn after_a_blocked_loop<F: Future>(takes: Vec<F>, blocked: Duration) -> Vec<Instant> {
-    let finish = |take: F| async {
-        take.await;
+/// Polls each future once, then stalls for `blocked` like a blocked event loop. Returns the completion times.
+async fn after_a_blocked_loop<F: Future>(acquisitions: Vec<F>, blocked: Duration) -> Vec<Instant> {
+    let finish = |acquire: F| async {
+        acquire.await;
         Instant::now()
     };
-    let mut all = std::pin::pin!(futures::future::join_all(takes.into_iter().map(finish)));
+    let mut all = std::pin::pin!(futures::future::join_all(
+        acquisitions.into_iter().map(finish)
+    ));
     assert!(futures::poll!(&mut all).is_pending());
     tokio::time::sleep(blocked).await;
     let mut finished = all.await;
@@ -284,29 +289,29 @@ async fn after_a_blocked_loop<F: Future>(takes: Vec<F>, blocked: Duration) -> Ve
 }
 
 #[tokio::test]
-async fn takes_granted_during_a_blocked_event_loop_do_not_pass_together() {
+async fn acquisitions_granted_during_a_blocked_loop_stay_paced() {
     let limits = Limits::new().rate("api", 10, Duration::from_secs(1));
     let client = Client::embedded(limits).unwrap();
     client.rate_limit("api").occupy(10).acquire().await.unwrap();
-    let take = async |_| client.rate_limit("api").occupy(10).acquire().await.unwrap();
-    let takes = (0..2).map(take).collect();
-    let finished = after_a_blocked_loop(takes, Duration::from_millis(2_500)).await;
+    let acquire = async |_| client.rate_limit("api").occupy(10).acquire().await.unwrap();
+    let acquisitions = (0..2).map(acquire).collect();
+    let finished = after_a_blocked_loop(acquisitions, Duration::from_millis(2_500)).await;
     let apart = finished[1] - finished[0];
     assert!(apart > Duration::from_millis(700), "{apart:?}");
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn a_per_minute_limit_holds_after_a_blocked_event_loop() {
+async fn per_minute_limit_holds_after_a_blocked_event_loop() {
     let embedded = Arc::new(Embedded::new(Limits::new()).unwrap());
     let spec = sluice::client::by_minute(ConcurrencyLimitSpec::with_slots(1), 6_000);
     embedded.set_most("tokens", Some(6_000)).unwrap();
     embedded.create_limit("tokens", &spec).await.unwrap();
     let client = Client::builder().store(embedded).build().unwrap();
-    let take = async |slots| client.rate_limit("tokens").occupy(slots).acquire().await;
-    take(100).await.unwrap();
-    let takes = [4_000, 4_000].map(async |slots| take(slots).await.unwrap());
-    let finished = after_a_blocked_loop(takes.into(), Duration::from_secs(9)).await;
+    let acquire = async |slots| client.rate_limit("tokens").occupy(slots).acquire().await;
+    acquire(100).await.unwrap();
+    let acquisitions = [4_000, 4_000].map(async |slots| acquire(slots).await.unwrap());
+    let finished = after_a_blocked_loop(acquisitions.into(), Duration::from_secs(9)).await;
     let apart = finished[1] - finished[0];
     assert!(apart > Duration::from_secs(59), "{apart:?}");
 }

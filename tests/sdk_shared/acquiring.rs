@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use sluice::client::{AcquireError, CancellationToken, Client, LeaseState, Loss, TryAcquireError};
 
-use super::{Backend, SOON};
+use super::{Backend, TIMEOUT};
 
-pub(crate) async fn slots_are_held_until_they_are_released(stage: &impl Backend) {
-    stage.limit("gpu", 3).await;
-    stage.limit("db", 1).await;
-    stage.lock("deploy").await;
-    let client = stage.client().await;
+pub(crate) async fn slots_are_held_until_they_are_released(backend: &impl Backend) {
+    backend.limit("gpu", 3).await;
+    backend.limit("db", 1).await;
+    backend.lock("deploy").await;
+    let client = backend.client().await;
     let request = client
         .request()
         .slots("gpu", 2)
         .slots("db", 1)
         .lock("deploy");
-    let slots = request.timeout(SOON).acquire().await.unwrap();
+    let slots = request.timeout(TIMEOUT).acquire().await.unwrap();
     assert_eq!(slots.state(), LeaseState::Held);
     assert_eq!(slots.check(), Ok(()));
     let mut keys: Vec<(String, u32)> = slots
@@ -27,24 +27,24 @@ pub(crate) async fn slots_are_held_until_they_are_released(stage: &impl Backend)
     keys.sort();
     let expected = [("db", 1), ("deploy", 0), ("gpu", 2)];
     assert_eq!(keys, expected.map(|(key, slots)| (key.to_owned(), slots)));
-    stage.until("gpu", 2, 0).await;
+    backend.wait_for_usage("gpu", 2, 0).await;
     slots.release().await.unwrap();
-    stage.empty("gpu").await;
-    stage.empty("db").await;
+    backend.empty("gpu").await;
+    backend.empty("db").await;
 }
 
-pub(crate) async fn dropping_slots_releases_them(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn dropping_slots_releases_them(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     for _ in 0..3 {
-        let request = client.concurrency("gpu").timeout(SOON);
+        let request = client.concurrency("gpu").timeout(TIMEOUT);
         drop(request.acquire().await.unwrap());
     }
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn a_request_for_no_limit_needs_no_claim(stage: &impl Backend) {
-    let client = stage.client().await;
+pub(crate) async fn request_for_no_limit_needs_no_claim(backend: &impl Backend) {
+    let client = backend.client().await;
     let none: [&str; 0] = [];
     let slots = client.concurrency(none).occupy(3).acquire().await.unwrap();
     assert_eq!(slots.check(), Ok(()));
@@ -52,31 +52,31 @@ pub(crate) async fn a_request_for_no_limit_needs_no_claim(stage: &impl Backend) 
     slots.release().await.unwrap();
 }
 
-pub(crate) async fn the_first_waiting_request_is_granted_first(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn first_waiting_request_is_granted_first(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let first = client.concurrency("gpu").acquire().await.unwrap();
     let second = tokio::spawn(client.concurrency("gpu").acquire());
-    stage.until("gpu", 1, 1).await;
-    // A server may keep creation times in whole seconds, and requests of the same second may be granted in any order.
+    backend.wait_for_usage("gpu", 1, 1).await;
+    // A server may store creation times in whole seconds, and requests created in the same second may be granted in any order.
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let third = tokio::spawn(client.concurrency("gpu").acquire());
-    stage.until("gpu", 1, 2).await;
+    backend.wait_for_usage("gpu", 1, 2).await;
     first.release().await.unwrap();
     let second = second.await.unwrap().unwrap();
     assert!(!third.is_finished());
-    stage.until("gpu", 1, 1).await;
+    backend.wait_for_usage("gpu", 1, 1).await;
     second.release().await.unwrap();
     third.await.unwrap().unwrap().release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn every_grant_has_a_higher_token(stage: &impl Backend) {
-    stage.limit("gpu", 2).await;
-    let client = stage.client().await;
+pub(crate) async fn every_grant_has_a_higher_token(backend: &impl Backend) {
+    backend.limit("gpu", 2).await;
+    let client = backend.client().await;
     let mut last = 0;
     for _ in 0..4 {
-        let slots = client.concurrency("gpu").timeout(SOON).acquire().await;
+        let slots = client.concurrency("gpu").timeout(TIMEOUT).acquire().await;
         let slots = slots.unwrap();
         let token = slots.tokens()[0].token;
         assert!(token > last, "{token} after {last}");
@@ -85,9 +85,9 @@ pub(crate) async fn every_grant_has_a_higher_token(stage: &impl Backend) {
     }
 }
 
-pub(crate) async fn a_timeout_names_the_holders(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn timeout_names_the_holders(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let held = client.concurrency("gpu").holder("run 7 of it");
     let held = held.acquire().await.unwrap();
     let late = client
@@ -102,12 +102,12 @@ pub(crate) async fn a_timeout_names_the_holders(stage: &impl Backend) {
     let named = format!("{claim} (run 7 of it)");
     assert!(text.contains(&named), "{text} names {named}");
     held.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn try_acquire_does_not_wait(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn try_acquire_does_not_wait(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let held = client.concurrency("gpu").try_acquire().await.unwrap();
     let full = client.concurrency("gpu").try_acquire().await.unwrap_err();
     assert!(matches!(full, TryAcquireError::Full { .. }), "{full:?}");
@@ -118,14 +118,14 @@ pub(crate) async fn try_acquire_does_not_wait(stage: &impl Backend) {
         "{late:?}"
     );
     held.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
     let retried = client.concurrency("gpu").max_retries(10).acquire().await;
     drop(retried.unwrap());
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn a_missing_limit_is_an_error_or_is_created(stage: &impl Backend) {
-    let client = stage.client().await;
+pub(crate) async fn missing_limit_is_an_error_or_is_created(backend: &impl Backend) {
+    let client = backend.client().await;
     let error = client.concurrency("none").acquire().await.unwrap_err();
     assert!(matches!(error, AcquireError::Missing { .. }), "{error:?}");
     let text = error.to_string();
@@ -135,27 +135,27 @@ pub(crate) async fn a_missing_limit_is_an_error_or_is_created(stage: &impl Backe
     let template = || sluice::api::ConcurrencyLimitSpec::with_slots(2);
     for _ in 0..2 {
         let request = client.concurrency("none").create_if_missing(template());
-        let slots = request.occupy(2).timeout(SOON).acquire().await.unwrap();
+        let slots = request.occupy(2).timeout(TIMEOUT).acquire().await.unwrap();
         slots.release().await.unwrap();
     }
-    stage.empty("none").await;
+    backend.empty("none").await;
 }
 
-pub(crate) async fn a_request_that_can_never_fit_is_denied(stage: &impl Backend) {
-    stage.limit("gpu", 2).await;
-    let client = stage.client().await;
+pub(crate) async fn request_that_can_never_fit_is_denied(backend: &impl Backend) {
+    backend.limit("gpu", 2).await;
+    let client = backend.client().await;
     let error = client.request().slots("gpu", 3).acquire().await;
     let error = error.unwrap_err();
     assert!(matches!(error, AcquireError::Denied { .. }), "{error:?}");
     let error = client.request().slots("gpu", 0).acquire().await;
     let error = error.unwrap_err();
     assert!(matches!(error, AcquireError::Invalid(_)), "{error:?}");
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn a_lock_can_be_shared(stage: &impl Backend) {
-    stage.lock("schema").await;
-    let client = stage.client().await;
+pub(crate) async fn lock_can_be_shared(backend: &impl Backend) {
+    backend.lock("schema").await;
+    let client = backend.client().await;
     let one = client.request().lock_shared("schema").acquire().await;
     let two = client.request().lock_shared("schema").acquire().await;
     let alone = client.request().lock("schema").try_acquire().await;
@@ -165,7 +165,7 @@ pub(crate) async fn a_lock_can_be_shared(stage: &impl Backend) {
     let alone = client
         .request()
         .lock("schema")
-        .timeout(SOON)
+        .timeout(TIMEOUT)
         .acquire()
         .await;
     let alone = alone.unwrap();
@@ -174,10 +174,10 @@ pub(crate) async fn a_lock_can_be_shared(stage: &impl Backend) {
     alone.release().await.unwrap();
 }
 
-pub(crate) async fn each_worker_has_its_own_limit(stage: &impl Backend) {
-    stage.limit("gpu:w1", 1).await;
-    stage.limit("gpu:w2", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn each_worker_has_its_own_limit(backend: &impl Backend) {
+    backend.limit("gpu:w1", 1).await;
+    backend.limit("gpu:w2", 1).await;
+    let client = backend.client().await;
     let one = client.worker("w1").unwrap().concurrency("gpu");
     let two = client.worker("w2").unwrap().concurrency("gpu");
     let (one, two) = (one.acquire().await.unwrap(), two.acquire().await.unwrap());
@@ -185,15 +185,15 @@ pub(crate) async fn each_worker_has_its_own_limit(stage: &impl Backend) {
     assert_eq!(two.tokens()[0].key, "gpu:w2");
 }
 
-pub(crate) async fn a_family_serves_many_workers(stage: &impl Backend) {
-    stage.family("disk", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn family_serves_many_workers(backend: &impl Backend) {
+    backend.family("disk", 1).await;
+    let client = backend.client().await;
     let of = |worker: &str| {
         client
             .worker(worker)
             .unwrap()
             .concurrency("disk")
-            .timeout(SOON)
+            .timeout(TIMEOUT)
     };
     let one = of("w1").acquire().await.unwrap();
     let two = of("w2").acquire().await.unwrap();
@@ -204,16 +204,16 @@ pub(crate) async fn a_family_serves_many_workers(stage: &impl Backend) {
     two.release().await.unwrap();
 }
 
-pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Backend) {
-    stage.limit("gpu", 2).await;
-    let client = stage.client().await;
-    let request = |client: &Client| client.concurrency("gpu").id("task-7").timeout(SOON);
+pub(crate) async fn two_requests_with_one_id_share_one_claim(backend: &impl Backend) {
+    backend.limit("gpu", 2).await;
+    let client = backend.client().await;
+    let request = |client: &Client| client.concurrency("gpu").id("task-7").timeout(TIMEOUT);
     let first = request(&client).acquire().await.unwrap();
     let lost = first.lost();
     // A request that differs does not harm the first one, whichever process sends it.
     for (other, differs) in [
-        (request(&client).timeout(SOON / 2), "timeout"),
-        (request(&stage.client().await).occupy(2), "slots"),
+        (request(&client).timeout(TIMEOUT / 2), "timeout"),
+        (request(&backend.client().await).occupy(2), "slots"),
     ] {
         let conflict = other.acquire().await.unwrap_err();
         let AcquireError::IdConflict { id, detail } = &conflict else {
@@ -223,7 +223,7 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Backen
         assert_eq!(*detail, format!("different {differs}"));
         assert_eq!(first.check(), Ok(()));
     }
-    // The next request takes the claim over when the program has given up the first guard, which learns of it at once.
+    // The next request takes over the claim once the application has dropped the first guard, which is notified immediately.
     let (uid, token) = (first.uid(), first.token("gpu"));
     let mut second = std::pin::pin!(request(&client).acquire());
     tokio::select! {
@@ -235,35 +235,35 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Backen
     let second = second.await.unwrap();
     assert_eq!((second.check(), second.uid()), (Ok(()), uid));
     assert!(second.token("gpu") > token, "{second:?}");
-    stage.until("gpu", 1, 0).await;
+    backend.wait_for_usage("gpu", 1, 0).await;
     second.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn dropping_a_waiting_request_withdraws_it(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn dropping_a_waiting_request_withdraws_it(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").acquire());
-    stage.until("gpu", 1, 1).await;
+    backend.wait_for_usage("gpu", 1, 1).await;
     waiting.abort();
-    stage.until("gpu", 1, 0).await;
+    backend.wait_for_usage("gpu", 1, 0).await;
     held.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn cancelling_ends_a_waiting_request(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn cancellation_aborts_a_waiting_request(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let cancel = CancellationToken::new();
     let held = client.concurrency("gpu").cancel(&cancel).acquire().await;
     let held = held.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").cancel(&cancel).acquire());
-    stage.until("gpu", 1, 1).await;
+    backend.wait_for_usage("gpu", 1, 1).await;
     cancel.cancel();
     let error = waiting.await.unwrap().unwrap_err();
     assert!(matches!(error, AcquireError::Cancelled { .. }), "{error:?}");
-    // The slots that are held stay, and new requests are cancelled immediately.
+    // Held slots stay held, and new requests are cancelled immediately.
     assert_eq!(held.check(), Ok(()));
     let error = client.concurrency("gpu").cancel(&cancel).acquire().await;
     assert!(
@@ -271,5 +271,5 @@ pub(crate) async fn cancelling_ends_a_waiting_request(stage: &impl Backend) {
         "{error:?}"
     );
     held.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }

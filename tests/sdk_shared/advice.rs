@@ -4,11 +4,11 @@ use sluice::client::Advice;
 
 use super::Backend;
 
-pub(crate) async fn advice_follows_from_the_cause(stage: &impl Backend) {
-    stage.limit("warehouse", 2).await;
-    stage.family("disk", 1).await;
-    stage.lock("nightly").await;
-    let client = stage.client().await;
+pub(crate) async fn advice_follows_from_the_cause(backend: &impl Backend) {
+    backend.limit("warehouse", 2).await;
+    backend.family("disk", 1).await;
+    backend.lock("nightly").await;
+    let client = backend.client().await;
     let mut errors = Vec::new();
     for (request, advice) in [
         (client.concurrency("other"), Some(Advice::CreateOrIgnore)),

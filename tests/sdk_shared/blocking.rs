@@ -7,7 +7,7 @@ use std::time::Duration;
 use sluice::client::{AcquireError, Client, RunError, TryAcquireError, Wait as _};
 use sluice_bridge::{CallError, Job, Portal, Waiter, call, io_thread};
 
-use super::{Backend, SOON};
+use super::{Backend, TIMEOUT};
 
 /// Runs blocking code on a thread without a runtime.
 pub(crate) async fn off_runtime<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> T {
@@ -16,8 +16,8 @@ pub(crate) async fn off_runtime<T: Send + 'static>(body: impl FnOnce() -> T + Se
     waiting.await.expect("the thread has not panicked")
 }
 
-fn use_it(client: &Client) {
-    let request = || client.concurrency("gpu").timeout(SOON);
+fn exercise(client: &Client) {
+    let request = || client.concurrency("gpu").timeout(TIMEOUT);
     let slots = request().acquire().wait().unwrap();
     assert_eq!(slots.check(), Ok(()));
     let full = client.concurrency("gpu").try_acquire().wait();
@@ -37,20 +37,20 @@ fn use_it(client: &Client) {
     drop(request().acquire().wait().unwrap());
 }
 
-pub(crate) async fn blocking_code_acquires_within_a_runtime(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
+pub(crate) async fn blocking_code_acquires_within_a_runtime(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
     // This is the only thread of its runtime, and it blocks.
-    let client = stage.client().await;
-    use_it(&client);
-    stage.empty("gpu").await;
+    let client = backend.client().await;
+    exercise(&client);
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn blocking_code_acquires_without_a_runtime(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let builder = stage.builder();
+pub(crate) async fn blocking_code_acquires_without_a_runtime(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let builder = backend.builder();
     off_runtime(move || {
         let client = builder.connect().wait().unwrap();
-        use_it(&client);
+        exercise(&client);
         let held = client.concurrency("gpu").acquire().wait().unwrap();
         let claim = held.claim().unwrap();
         let report = client.clone().close(Duration::from_millis(100)).wait();
@@ -61,13 +61,13 @@ pub(crate) async fn blocking_code_acquires_without_a_runtime(stage: &impl Backen
     .await;
 }
 
-pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     off_runtime(move || {
-        let request = || client.concurrency("gpu").timeout(SOON);
-        let ended = request().run(async |slots| Ok::<_, ()>(slots.tokens().len()));
-        assert_eq!(ended.wait(), Ok(1));
+        let request = || client.concurrency("gpu").timeout(TIMEOUT);
+        let result = request().run(async |slots| Ok::<_, ()>(slots.tokens().len()));
+        assert_eq!(result.wait(), Ok(1));
         let failed = request().run(async |_| Err::<(), _>("no")).wait();
         assert_eq!(failed, Err(RunError::Body("no")));
         let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
@@ -81,7 +81,7 @@ pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(stage: &impl 
             .wait();
         assert!(matches!(lost, Err(RunError::Lost(_))), "{lost:?}");
         let forgets = client.scope(async |scope| {
-            let acquired = scope.concurrency("gpu").timeout(SOON).acquire().wait();
+            let acquired = scope.concurrency("gpu").timeout(TIMEOUT).acquire().wait();
             acquired.map(std::mem::forget)
         });
         forgets.wait().unwrap();
@@ -94,12 +94,12 @@ pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(stage: &impl 
             .unwrap();
     })
     .await;
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn callbacks_run_on_the_thread_that_waits(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn callbacks_run_on_the_waiting_thread(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     off_runtime(move || {
         let held = client.concurrency("gpu").acquire().wait().unwrap();
         let here = std::thread::current().id();
@@ -116,32 +116,32 @@ pub(crate) async fn callbacks_run_on_the_thread_that_waits(stage: &impl Backend)
         slots.release().wait().unwrap();
     })
     .await;
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-/// Counts how many hold at the same time, and remembers the highest number.
+/// Counts concurrent holders, and records the peak.
 #[derive(Default)]
 pub(crate) struct Overlap {
     now: AtomicI64,
-    most: AtomicI64,
+    peak: AtomicI64,
     times: AtomicUsize,
 }
 
 /// Counts one more holder until it is dropped.
-pub(crate) struct Inside<'a>(&'a Overlap);
+pub(crate) struct OverlapGuard<'a>(&'a Overlap);
 
-impl Drop for Inside<'_> {
+impl Drop for OverlapGuard<'_> {
     fn drop(&mut self) {
         self.0.now.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 impl Overlap {
-    pub(crate) fn enter(&self) -> Inside<'_> {
+    pub(crate) fn enter(&self) -> OverlapGuard<'_> {
         let now = self.now.fetch_add(1, Ordering::SeqCst) + 1;
-        self.most.fetch_max(now, Ordering::SeqCst);
+        self.peak.fetch_max(now, Ordering::SeqCst);
         self.times.fetch_add(1, Ordering::SeqCst);
-        Inside(self)
+        OverlapGuard(self)
     }
 
     pub(crate) fn hold(&self) {
@@ -149,32 +149,32 @@ impl Overlap {
         std::thread::yield_now();
     }
 
-    pub(crate) fn judge(&self, allowed: i64, times: usize) {
+    pub(crate) fn assert_counts(&self, allowed: i64, times: usize) {
         assert_eq!(self.times.load(Ordering::SeqCst), times);
-        self.judge_most(allowed);
+        self.assert_peak(allowed);
     }
 
-    pub(crate) fn judge_most(&self, allowed: i64) {
-        let most = self.most.load(Ordering::SeqCst);
+    pub(crate) fn assert_peak(&self, allowed: i64) {
+        let peak = self.peak.load(Ordering::SeqCst);
         assert!(
-            (1..=allowed).contains(&most),
-            "{most} held at once of {allowed}"
+            (1..=allowed).contains(&peak),
+            "peak of {peak} concurrent holders, but {allowed} allowed"
         );
     }
 }
 
-pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(stage: &impl Backend) {
-    stage.limit("gpu", 3).await;
-    let client = stage.client().await;
+pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(backend: &impl Backend) {
+    backend.limit("gpu", 3).await;
+    let client = backend.client().await;
     let overlap = Arc::new(Overlap::default());
-    let seen = Arc::clone(&overlap);
+    let counter = Arc::clone(&overlap);
     off_runtime(move || {
         std::thread::scope(|scope| {
             for thread in 0..8 {
-                let (client, overlap) = (&client, &seen);
+                let (client, overlap) = (&client, &counter);
                 scope.spawn(move || {
                     for round in 0..5 {
-                        let request = client.concurrency("gpu").timeout(SOON);
+                        let request = client.concurrency("gpu").timeout(TIMEOUT);
                         let slots = request.acquire().wait().unwrap();
                         overlap.hold();
                         if (thread + round) % 2 == 0 {
@@ -186,19 +186,19 @@ pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(stage: &imp
         });
     })
     .await;
-    overlap.judge(3, 40);
-    stage.empty("gpu").await;
+    overlap.assert_counts(3, 40);
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn an_async_guard_may_be_dropped_anywhere(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn async_guard_may_be_dropped_anywhere(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
     off_runtime(move || drop(held)).await;
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
     drop(client);
-    // The slots can be released even if their runtime and all clients have ended.
+    // The slots can be released even if their runtime and all clients are gone.
     off_runtime(move || drop(held)).await;
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }

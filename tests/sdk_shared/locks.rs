@@ -8,28 +8,28 @@ use sluice::api::{ClaimIfMissing, LockSpec};
 use sluice::client::{AcquireError, LockError, LockManager, OnDemandLock, Wait as _};
 
 use super::blocking::{Overlap, off_runtime};
-use super::{Backend, SOON};
+use super::{Backend, TIMEOUT};
 
-const AT_ONCE: Option<Duration> = Some(Duration::ZERO);
+const NO_WAIT: Option<Duration> = Some(Duration::ZERO);
 
-async fn locks(stage: &impl Backend) -> Box<dyn LockManager> {
-    Box::new(stage.client().await.lock_manager())
+async fn locks(backend: &impl Backend) -> Box<dyn LockManager> {
+    Box::new(backend.client().await.lock_manager())
 }
 
-pub(crate) async fn eight_threads_never_share_a_lock(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = stage.client().await.lock_manager();
+pub(crate) async fn eight_threads_never_share_a_lock(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = backend.client().await.lock_manager();
     let overlap = Arc::new(Overlap::default());
-    let seen = Arc::clone(&overlap);
+    let counter = Arc::clone(&overlap);
     off_runtime(move || {
         let locks: &dyn LockManager = &locks;
         std::thread::scope(|scope| {
             for thread in 0..8 {
-                let overlap = &seen;
+                let overlap = &counter;
                 scope.spawn(move || {
                     let holder = format!("thread-{thread}");
                     for _ in 0..3 {
-                        let acquired = locks.acquire("report", &holder, Some(SOON), None);
+                        let acquired = locks.acquire("report", &holder, Some(TIMEOUT), None);
                         assert!(acquired.wait().unwrap());
                         overlap.hold();
                         locks.release("report", &holder).wait().unwrap();
@@ -40,39 +40,42 @@ pub(crate) async fn eight_threads_never_share_a_lock(stage: &impl Backend) {
         assert!(!locks.is_locked("report").wait().unwrap());
     })
     .await;
-    overlap.judge(1, 24);
+    overlap.assert_counts(1, 24);
 }
 
-pub(crate) async fn a_timeout_of_zero_tries_once(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = locks(stage).await;
-    assert_eq!(locks.acquire("report", "a", AT_ONCE, None).await, Ok(true));
-    let begun = Instant::now();
-    assert_eq!(locks.acquire("report", "b", AT_ONCE, None).await, Ok(false));
-    assert!(begun.elapsed() < Duration::from_secs(10), "it has waited");
-    let soon = Some(Duration::from_millis(300));
-    assert_eq!(locks.acquire("report", "b", soon, None).await, Ok(false));
+pub(crate) async fn timeout_of_zero_tries_once(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = locks(backend).await;
+    assert_eq!(locks.acquire("report", "a", NO_WAIT, None).await, Ok(true));
+    let started = Instant::now();
+    assert_eq!(locks.acquire("report", "b", NO_WAIT, None).await, Ok(false));
+    assert!(
+        started.elapsed() < Duration::from_secs(10),
+        "a zero timeout waited"
+    );
+    let short = Some(Duration::from_millis(300));
+    assert_eq!(locks.acquire("report", "b", short, None).await, Ok(false));
     assert_eq!(locks.is_lock_holder("report", "a").await, Ok(true));
     assert_eq!(locks.is_lock_holder("report", "b").await, Ok(false));
     locks.release("report", "a").await.unwrap();
 }
 
-pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(stage: &impl Backend) {
-    stage.lock("report").await;
-    let client = stage.client().await;
+pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(backend: &impl Backend) {
+    backend.lock("report").await;
+    let client = backend.client().await;
     let locks = client.lock_manager();
-    assert_eq!(locks.wait_for("report", AT_ONCE).await, Ok(true));
+    assert_eq!(locks.wait_for("report", NO_WAIT).await, Ok(true));
     assert_eq!(locks.is_locked("report").await, Ok(false));
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
-    assert_eq!(locks.wait_for("report", AT_ONCE).await, Ok(false));
-    let soon = Some(Duration::from_millis(100));
-    assert_eq!(locks.wait_for("report", soon).await, Ok(false));
+    assert_eq!(locks.wait_for("report", NO_WAIT).await, Ok(false));
+    let short = Some(Duration::from_millis(100));
+    assert_eq!(locks.wait_for("report", short).await, Ok(false));
     let other = locks.clone();
-    let waiting = tokio::spawn(async move { other.wait_for("report", Some(SOON)).await });
+    let waiting = tokio::spawn(async move { other.wait_for("report", Some(TIMEOUT)).await });
     // The lock goes to another holder immediately. `wait_for` still notices that `a` has released it.
     tokio::task::yield_now().await;
     let next = locks.clone();
-    let next = tokio::spawn(async move { next.acquire("report", "b", Some(SOON), None).await });
+    let next = tokio::spawn(async move { next.acquire("report", "b", Some(TIMEOUT), None).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     locks.release("report", "a").await.unwrap();
     assert_eq!(next.await.unwrap(), Ok(true));
@@ -81,36 +84,36 @@ pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(stage: &impl Backend)
     assert_eq!(locks.is_locked("report").await, Ok(false));
 }
 
-pub(crate) async fn a_timeout_for_a_lock_is_no_error_and_acquires_nothing(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = locks(stage).await;
+pub(crate) async fn lock_timeout_returns_false_and_acquires_nothing(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = locks(backend).await;
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
-    let (begun, short) = (Instant::now(), Duration::from_secs(1));
+    let (started, short) = (Instant::now(), Duration::from_secs(1));
     let timed_out = locks.acquire("report", "b", Some(short), None).await;
     assert_eq!(timed_out, Ok(false));
-    let waited = begun.elapsed();
+    let waited = started.elapsed();
     assert!(waited >= short, "{waited:?}");
     assert_eq!(locks.is_lock_holder("report", "b").await, Ok(false));
     // The request that timed out does not stop the next one.
     locks.release("report", "a").await.unwrap();
-    let next = locks.acquire("report", "c", Some(SOON), None).await;
+    let next = locks.acquire("report", "c", Some(TIMEOUT), None).await;
     assert_eq!(next, Ok(true));
     locks.release("report", "c").await.unwrap();
 }
 
-pub(crate) async fn a_release_after_the_hold_time_is_an_error(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = locks(stage).await;
+pub(crate) async fn release_after_the_hold_time_is_an_error(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = locks(backend).await;
     let hold = Some(Duration::from_secs(1));
     assert!(locks.acquire("report", "a", None, hold).await.unwrap());
-    assert_eq!(locks.wait_for("report", Some(SOON)).await, Ok(true));
+    assert_eq!(locks.wait_for("report", Some(TIMEOUT)).await, Ok(true));
     assert_eq!(locks.is_lock_holder("report", "a").await, Ok(false));
     let late = locks.release("report", "a").await.unwrap_err();
     assert!(matches!(late, LockError::NotHolder { .. }), "{late:?}");
-    // The release of the former holder also fails when another holder has the lock.
+    // The previous holder's release also fails when another holder has the lock.
     assert!(
         locks
-            .acquire("report", "b", Some(SOON), None)
+            .acquire("report", "b", Some(TIMEOUT), None)
             .await
             .unwrap()
     );
@@ -120,14 +123,14 @@ pub(crate) async fn a_release_after_the_hold_time_is_an_error(stage: &impl Backe
     locks.release("report", "b").await.unwrap();
 }
 
-pub(crate) async fn keys_with_dots_are_locks_of_their_own(stage: &impl Backend) {
+pub(crate) async fn keys_with_dots_are_separate_locks(backend: &impl Backend) {
     for key in ["a.b", "a.c"] {
-        stage.lock(key).await;
+        backend.lock(key).await;
     }
-    let locks = locks(stage).await;
+    let locks = locks(backend).await;
     for key in ["a.b", "a.c"] {
         assert_eq!(
-            locks.acquire(key, "x", AT_ONCE, None).await,
+            locks.acquire(key, "x", NO_WAIT, None).await,
             Ok(true),
             "{key}"
         );
@@ -138,27 +141,27 @@ pub(crate) async fn keys_with_dots_are_locks_of_their_own(stage: &impl Backend) 
     locks.release("a.c", "x").await.unwrap();
 }
 
-pub(crate) async fn blocking_code_releases_a_lock_of_async_code(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = stage.client().await.lock_manager();
+pub(crate) async fn blocking_code_releases_a_lock_of_async_code(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = backend.client().await.lock_manager();
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let there = locks.clone();
     off_runtime(move || there.release("report", "a").wait())
         .await
         .unwrap();
     assert_eq!(locks.is_locked("report").await, Ok(false));
-    assert_eq!(locks.acquire("report", "b", AT_ONCE, None).await, Ok(true));
+    assert_eq!(locks.acquire("report", "b", NO_WAIT, None).await, Ok(true));
     // The release also works on the runtime's own thread.
     locks.release("report", "b").wait().unwrap();
     assert_eq!(locks.is_locked("report").await, Ok(false));
 }
 
-pub(crate) async fn only_the_holder_can_release_a_lock(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = locks(stage).await;
-    let nobody = locks.release("report", "a").await.unwrap_err();
+pub(crate) async fn only_the_holder_can_release_a_lock(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = locks(backend).await;
+    let unheld = locks.release("report", "a").await.unwrap_err();
     let is_free = |error: &LockError| matches!(error, LockError::NotHolder { held_by: None, .. });
-    assert!(is_free(&nobody), "{nobody:?}");
+    assert!(is_free(&unheld), "{unheld:?}");
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let stranger = locks.release("report", "b").await.unwrap_err();
     assert!(
@@ -175,29 +178,33 @@ pub(crate) async fn only_the_holder_can_release_a_lock(stage: &impl Backend) {
     locks.release("report", "a").await.unwrap();
 }
 
-pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(stage: &impl Backend) {
-    stage.lock("report").await;
-    let (here, there) = (locks(stage).await, locks(stage).await);
+pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(backend: &impl Backend) {
+    backend.lock("report").await;
+    let (here, there) = (locks(backend).await, locks(backend).await);
     let hold = Some(Duration::from_secs(2));
     assert!(here.acquire("report", "a", None, hold).await.unwrap());
-    let begun = Instant::now();
+    let started = Instant::now();
     // The result is true, but the hold time is not extended, neither from here nor from another process.
-    assert_eq!(here.acquire("report", "a", AT_ONCE, None).await, Ok(true));
-    assert_eq!(there.acquire("report", "a", AT_ONCE, None).await, Ok(true));
+    assert_eq!(here.acquire("report", "a", NO_WAIT, None).await, Ok(true));
+    assert_eq!(there.acquire("report", "a", NO_WAIT, None).await, Ok(true));
     assert_eq!(there.is_lock_holder("report", "a").await, Ok(true));
-    assert_eq!(here.wait_for("report", Some(SOON)).await, Ok(true));
-    assert!(begun.elapsed() < Duration::from_secs(20));
+    assert_eq!(here.wait_for("report", Some(TIMEOUT)).await, Ok(true));
+    assert!(started.elapsed() < Duration::from_secs(20));
     // One release frees the lock, and any process of the holder can send it.
-    assert!(here.acquire("report", "a", Some(SOON), None).await.unwrap());
+    assert!(
+        here.acquire("report", "a", Some(TIMEOUT), None)
+            .await
+            .unwrap()
+    );
     assert!(here.acquire("report", "a", None, None).await.unwrap());
     there.release("report", "a").await.unwrap();
     assert_eq!(here.is_locked("report").await, Ok(false));
     assert_eq!(here.is_lock_holder("report", "a").await, Ok(false));
 }
 
-pub(crate) async fn a_released_lock_goes_to_the_waiting_request(stage: &impl Backend) {
-    stage.lock("report").await;
-    let locks = stage.client().await.lock_manager();
+pub(crate) async fn released_lock_goes_to_the_waiting_request(backend: &impl Backend) {
+    backend.lock("report").await;
+    let locks = backend.client().await.lock_manager();
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let waiting = locks.clone();
     let waiting = tokio::spawn(async move { waiting.acquire("report", "b", None, None).await });
@@ -210,9 +217,9 @@ pub(crate) async fn a_released_lock_goes_to_the_waiting_request(stage: &impl Bac
     drop(client.request().lock("report").try_acquire().await.unwrap());
 }
 
-pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Backend) {
-    let locks = stage.client().await.lock_manager();
-    let missing = locks.acquire("report", "a", AT_ONCE, None).await;
+pub(crate) async fn missing_locks_are_created_only_on_request(backend: &impl Backend) {
+    let locks = backend.client().await.lock_manager();
+    let missing = locks.acquire("report", "a", NO_WAIT, None).await;
     assert!(
         matches!(
             missing,
@@ -227,12 +234,12 @@ pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Backe
     let creates = locks.create_missing(LockSpec::default());
     for key in ["report", "Any Text / at all"] {
         assert_eq!(
-            creates.acquire(key, "a", Some(SOON), None).await,
+            creates.acquire(key, "a", Some(TIMEOUT), None).await,
             Ok(true),
             "{key}"
         );
         assert_eq!(
-            creates.acquire(key, "b", AT_ONCE, None).await,
+            creates.acquire(key, "b", NO_WAIT, None).await,
             Ok(false),
             "{key}"
         );
@@ -240,8 +247,8 @@ pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Backe
     }
 }
 
-pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(stage: &impl Backend) {
-    let (one, other) = (stage.client().await, stage.client().await);
+pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(backend: &impl Backend) {
+    let (one, other) = (backend.client().await, backend.client().await);
     let mut held = Vec::new();
     for branch in ["main", "feature/login", "feature/ABC_12", "feature/abc-12"] {
         // Both create the lock concurrently, and exactly one gets it.
@@ -265,7 +272,7 @@ pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(stage: &impl Backe
         let reading = client
             .request()
             .lock_on_demand(OnDemandLock::new("day 1").shared());
-        held.push(reading.timeout(SOON).acquire().await.unwrap());
+        held.push(reading.timeout(TIMEOUT).acquire().await.unwrap());
     }
     let request = || one.request().lock_on_demand("main");
     let missing = request().slots("nowhere", 1).acquire().await;

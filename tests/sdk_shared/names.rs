@@ -6,7 +6,7 @@ use sluice::api::limit::PerWorker;
 use sluice::api::{ClaimIfMissing, ConcurrencyLimitSpec};
 use sluice::client::{AcquireError, Client, LimitTemplate, Loss, NameError, Request, Slots};
 
-use super::{Backend, SOON};
+use super::{Backend, TIMEOUT};
 
 fn staging() -> ConcurrencyLimitSpec {
     ConcurrencyLimitSpec::with_names(["amber", "birch"])
@@ -21,7 +21,7 @@ fn with_paused(names: &[&str]) -> ConcurrencyLimitSpec {
 }
 
 async fn acquire(request: Request) -> Slots {
-    request.timeout(SOON).acquire().await.unwrap()
+    request.timeout(TIMEOUT).acquire().await.unwrap()
 }
 
 /// Acquires and releases a slot of `staging`, and returns its name.
@@ -32,9 +32,9 @@ async fn use_once(client: &Client) -> String {
     name
 }
 
-pub(crate) async fn a_name_belongs_to_one_holder_until_it_is_released(stage: &impl Backend) {
-    stage.limit_from("staging", &staging()).await;
-    let (here, there) = (stage.client().await, stage.client().await);
+pub(crate) async fn name_belongs_to_one_holder_until_it_is_released(backend: &impl Backend) {
+    backend.limit_from("staging", &staging()).await;
+    let (here, there) = (backend.client().await, backend.client().await);
     let first = acquire(here.concurrency("staging").own_claim()).await;
     let by_id = || there.concurrency("staging").id("job");
     let second = acquire(by_id()).await;
@@ -51,28 +51,28 @@ pub(crate) async fn a_name_belongs_to_one_holder_until_it_is_released(stage: &im
     assert_eq!(successor.name("staging").unwrap(), "birch");
 
     let (waiter, ()) = tokio::join!(acquire(here.concurrency("staging").own_claim()), async {
-        stage.until("staging", 2, 1).await;
+        backend.wait_for_usage("staging", 2, 1).await;
         successor.release().await.unwrap();
     });
     assert_eq!(waiter.name("staging").unwrap(), "birch");
     drop((waiter, resumed));
-    stage.empty("staging").await;
+    backend.empty("staging").await;
 }
 
-pub(crate) async fn names_are_found_by_key_or_first_segment(stage: &impl Backend) {
+pub(crate) async fn names_are_found_by_key_or_first_segment(backend: &impl Backend) {
     let family = ConcurrencyLimitSpec {
         per_worker: Some(PerWorker::default()),
         ..ConcurrencyLimitSpec::with_names(["0..3"])
     };
-    stage.limit_from("gpu", &family).await;
-    let client = stage.client().await;
+    backend.limit_from("gpu", &family).await;
+    let client = backend.client().await;
     let worker = client.worker("b").unwrap();
     let two = acquire(worker.concurrency("gpu").occupy(2)).await;
     assert_eq!(two.names("gpu").unwrap(), ["0", "1"]);
     assert_eq!(two.names("gpu:b"), two.names("gpu"));
 
-    stage.limit("db", 1).await;
-    stage.lock("deploy").await;
+    backend.limit("db", 1).await;
+    backend.lock("deploy").await;
     let request = client.concurrency(["gpu:b", "gpu:a", "db", "absent"]);
     let all = acquire(request.lock("deploy").if_missing(ClaimIfMissing::Ignore)).await;
     assert_eq!(all.name("gpu:b").unwrap(), "2");
@@ -92,11 +92,11 @@ pub(crate) async fn names_are_found_by_key_or_first_segment(stage: &impl Backend
     let nothing = acquire(client.request()).await.names("gpu");
     assert!(matches!(nothing, Err(NameError::NotRequested { .. })));
     drop((two, all));
-    stage.empty("gpu:b").await;
+    backend.empty("gpu:b").await;
 }
 
-pub(crate) async fn a_template_creates_a_named_limit(stage: &impl Backend) {
-    let client = stage.client().await;
+pub(crate) async fn template_creates_a_named_limit(backend: &impl Backend) {
+    let client = backend.client().await;
     let request = |names: [&str; 2]| {
         let request = client.concurrency("staging").occupy(2);
         request.create_if_missing(LimitTemplate::with_names(names))
@@ -109,12 +109,14 @@ pub(crate) async fn a_template_creates_a_named_limit(stage: &impl Backend) {
     let slots = acquire(request(["amber", "birch"])).await;
     assert_eq!(slots.names("staging").unwrap(), ["amber", "birch"]);
     slots.release().await.unwrap();
-    stage.empty("staging").await;
+    backend.empty("staging").await;
 }
 
-pub(crate) async fn a_loop_stops_using_a_paused_or_retired_name(stage: &impl Backend) {
-    stage.limit_from("staging", &with_paused(&["birch"])).await;
-    let client = stage.client().await;
+pub(crate) async fn loop_stops_using_a_paused_or_retired_name(backend: &impl Backend) {
+    backend
+        .limit_from("staging", &with_paused(&["birch"]))
+        .await;
+    let client = backend.client().await;
     let retired = ConcurrencyLimitSpec {
         slots: 1,
         ..staging()
@@ -127,7 +129,7 @@ pub(crate) async fn a_loop_stops_using_a_paused_or_retired_name(stage: &impl Bac
             assert_eq!(use_once(&client).await, current);
         }
         let in_use = acquire(client.concurrency("staging")).await;
-        stage.set_spec("staging", &spec).await;
+        backend.set_spec("staging", &spec).await;
         assert_eq!(in_use.name("staging").unwrap(), current);
         in_use.release().await.unwrap();
         // A pooled claim is reused until its recall arrives.
@@ -136,17 +138,17 @@ pub(crate) async fn a_loop_stops_using_a_paused_or_retired_name(stage: &impl Bac
         tokio::time::timeout(timeout, switched).await.unwrap();
     }
     drop(client);
-    stage.empty("staging").await;
+    backend.empty("staging").await;
 }
 
-pub(crate) async fn a_wait_for_paused_names_reports_them(stage: &impl Backend) {
-    stage.limit_from("staging", &staging()).await;
-    let client = stage.client().await;
+pub(crate) async fn wait_for_paused_names_reports_them(backend: &impl Backend) {
+    backend.limit_from("staging", &staging()).await;
+    let client = backend.client().await;
     let both = || client.concurrency("staging").occupy(2).own_claim();
     acquire(both()).await.release().await.unwrap();
-    stage.empty("staging").await;
+    backend.empty("staging").await;
     for paused in [&["amber", "birch"][..], &["birch"]] {
-        stage.set_spec("staging", &with_paused(paused)).await;
+        backend.set_spec("staging", &with_paused(paused)).await;
         let timed_out = both().timeout(Duration::from_millis(300)).acquire().await;
         let full = both().try_acquire().await;
         for text in [
@@ -158,10 +160,10 @@ pub(crate) async fn a_wait_for_paused_names_reports_them(stage: &impl Backend) {
     }
     let (slots, ()) = tokio::join!(acquire(both()), async {
         // The SDK would blame a missing controller if the request were not counted.
-        stage.until("staging", 0, 1).await;
-        stage.set_spec("staging", &staging()).await;
+        backend.wait_for_usage("staging", 0, 1).await;
+        backend.set_spec("staging", &staging()).await;
     });
     assert_eq!(slots.names("staging").unwrap(), ["amber", "birch"]);
     slots.release().await.unwrap();
-    stage.empty("staging").await;
+    backend.empty("staging").await;
 }

@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use super::holder_of;
-use super::run::{lives, send};
+use super::run::{is_alive, send};
 use crate::support::tools::{require_pid_namespaces, run_to_exit, search_path};
 use crate::support::{Fixture, SLUICE};
 
-/// A script that finds `sluice` in its path, and the namespace in $NS.
+/// Builds a script command with `sluice` on its `PATH` and the namespace in `$NS`.
 pub(super) fn script(fixture: &Fixture, text: &str) -> Command {
     let folder = SLUICE.parent().unwrap();
     let path = search_path().into_string().unwrap();
@@ -26,10 +26,10 @@ pub(super) fn script(fixture: &Fixture, text: &str) -> Command {
 }
 
 #[tokio::test]
-async fn a_script_acquires_and_gives_back() {
+async fn script_acquires_and_releases() {
     let fixture = Fixture::with_limit("cli-acquire", "gpu", 1).await;
     fixture.lock("door").await;
-    let (code, out, said) = run_to_exit(&mut script(
+    let (code, out, stderr) = run_to_exit(&mut script(
         &fixture,
         r#"
         claim=$(sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s) || exit 3
@@ -43,29 +43,29 @@ async fn a_script_acquires_and_gives_back() {
         sluice release -n $NS --claim "$SLUICE_CLAIM" || exit 6
         "#,
     ));
-    assert_eq!(code, Some(0), "{out}{said}");
+    assert_eq!(code, Some(0), "{out}{stderr}");
     let lines: Vec<&str> = out.lines().collect();
-    assert_eq!((lines[1], lines[2]), ("1", "124"), "{out}{said}");
+    assert_eq!((lines[1], lines[2]), ("1", "124"), "{out}{stderr}");
     assert!(lines[3].contains("slots are free"), "{out}");
     assert!(lines[4].starts_with("door="), "{out}");
     fixture.holders("gpu", []).await;
     fixture.lock_holders("door", []).await;
-    let (code, _, said) = run_to_exit(&mut script(
+    let (code, _, stderr) = run_to_exit(&mut script(
         &fixture,
         "sluice acquire -n $NS --parent $$ --slots nowhere",
     ));
-    assert_eq!(code, Some(123), "{said}");
-    let (code, _, said) = run_to_exit(&mut script(
+    assert_eq!(code, Some(123), "{stderr}");
+    let (code, _, stderr) = run_to_exit(&mut script(
         &fixture,
         "sluice acquire -n $NS --parent 4000000 --slots gpu",
     ));
-    assert_eq!(code, Some(2), "{said}");
+    assert_eq!(code, Some(2), "{stderr}");
     fixture.finish().await;
 }
 
-/// A script stops if it follows the examples of the help, or uses the short form under `set -e`, also after wrong arguments.
+/// A script exits if it follows the `--help` example or uses the short form under `set -e`, even with invalid arguments.
 #[tokio::test]
-async fn a_script_stops_when_acquiring_fails() {
+async fn script_stops_when_acquiring_fails() {
     let fixture = Fixture::new("cli-acquire-fails").await;
     let help = fixture.sluice("acquire --help");
     let example =
@@ -89,18 +89,19 @@ async fn a_script_stops_when_acquiring_fails() {
             2,
         ),
     ] {
-        let (code, out, said) = run_to_exit(&mut script(&fixture, &format!("{text}echo unlocked")));
-        assert_eq!((code, out.as_str()), (Some(expected), ""), "{text}{said}");
+        let (code, out, stderr) =
+            run_to_exit(&mut script(&fixture, &format!("{text}echo unlocked")));
+        assert_eq!((code, out.as_str()), (Some(expected), ""), "{text}{stderr}");
     }
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_killed_script_releases_its_slots_and_lost_slots_end_the_script() {
+async fn script_exit_releases_slots_and_loss_terminates_script() {
     let fixture = Fixture::with_limit("cli-acquire-parent", "gpu", 1).await;
-    let holds = "sluice acquire -n $NS --parent $$ --slots gpu > /dev/null || exit 3";
-    let mut waits = script(&fixture, &format!("{holds}; read line"));
-    let mut child = waits.spawn().unwrap();
+    let acquire = "sluice acquire -n $NS --parent $$ --slots gpu > /dev/null || exit 3";
+    let mut waiting_script = script(&fixture, &format!("{acquire}; read line"));
+    let mut child = waiting_script.spawn().unwrap();
     fixture
         .limit_is("gpu", "held", |it| it.holders().len() == 1)
         .await;
@@ -109,8 +110,8 @@ async fn a_killed_script_releases_its_slots_and_lost_slots_end_the_script() {
     fixture.holders("gpu", []).await;
 
     // When an operator releases the slots, the script gets SIGTERM.
-    let mut works = script(&fixture, &format!("{holds}; while :; do sleep 0.1; done"));
-    let child = works.spawn().unwrap();
+    let mut busy_script = script(&fixture, &format!("{acquire}; while :; do sleep 0.1; done"));
+    let child = busy_script.spawn().unwrap();
     fixture
         .limit_is("gpu", "held", |it| it.holders().len() == 1)
         .await;
@@ -121,15 +122,15 @@ async fn a_killed_script_releases_its_slots_and_lost_slots_end_the_script() {
     let pid = child.id().to_string();
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.signal(), Some(15));
-    assert!(!lives(&pid));
+    assert!(!is_alive(&pid));
     fixture.finish().await;
 }
 
-/// The keeper process may be killed when memory runs out. The script then gets SIGTERM while its slots are still taken.
+/// The keeper process may be OOM-killed. The script then gets SIGTERM while its slots are still held.
 #[tokio::test]
-async fn a_script_whose_keeper_is_killed_gets_sigterm() {
+async fn script_whose_keeper_is_killed_gets_sigterm() {
     let fixture = Fixture::with_limit("cli-acquire-keeper", "gpu", 1).await;
-    let (code, out, said) = run_to_exit(&mut script(
+    let (code, out, stderr) = run_to_exit(&mut script(
         &fixture,
         r#"
         keeper=$(sluice acquire -n $NS --parent $$ --slots gpu -o json | grep '"keeper"' | tr -dc 0-9)
@@ -137,13 +138,13 @@ async fn a_script_whose_keeper_is_killed_gets_sigterm() {
         kill -KILL $keeper; while :; do sleep 0.1; done
         "#,
     ));
-    assert_eq!((code, out.trim()), (Some(7), "1"), "{said}");
+    assert_eq!((code, out.trim()), (Some(7), "1"), "{stderr}");
     fixture.finish().await;
 }
 
 /// The script is process 1 of the container, and the kernel drops signals to process 1 that it does not handle.
 #[tokio::test]
-async fn the_main_script_of_a_container_acquires() {
+async fn container_init_script_can_acquire() {
     require_pid_namespaces();
     let fixture = Fixture::with_limit("cli-acquire-container", "gpu", 1).await;
     let text = r#"
@@ -155,23 +156,26 @@ async fn the_main_script_of_a_container_acquires() {
             keeper=$(sluice acquire -n $NS --parent $$ --slots gpu -o json | grep \"keeper\" | tr -dc 0-9)
             kill -KILL $keeper; SECONDS=0; until [ $SECONDS = 2 ]; do :; done; sleep 600; echo "$$ $?"
         '"#;
-    let (code, out, said) = run_to_exit(&mut script(&fixture, text));
-    assert_eq!((code, out.trim()), (Some(0), "1 143"), "{said}");
+    let (code, out, stderr) = run_to_exit(&mut script(&fixture, text));
+    assert_eq!((code, out.trim()), (Some(0), "1 143"), "{stderr}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_rate_limit_command_keeps_to_the_rate_of_a_limit() {
+async fn rate_limit_command_enforces_the_rate() {
     let fixture = Fixture::with_limit("cli-rate", "gpu", 5).await;
-    let told = fixture.sluice_fails("rate-limit lock/gpu");
-    assert!(told.contains("only limits can have a rate"), "{told}");
+    let stderr = fixture.sluice_fails("rate-limit lock/gpu");
+    assert!(stderr.contains("only limits can have a rate"), "{stderr}");
     let decay = json!({"slots": 1, "perSeconds": 3600});
     let spec = json!({"slots": 2, "decay": decay});
     fixture.granting("api", spec).await;
-    let take = |limit: &str| {
+    let acquire = |limit: &str| {
         let line = format!("rate-limit {limit} --timeout 0");
         run_to_exit(&mut fixture.sluice_here(&line)).0.unwrap()
     };
-    assert_eq!(["api", "api", "api", "nowhere"].map(take), [0, 0, 124, 123]);
+    assert_eq!(
+        ["api", "api", "api", "nowhere"].map(acquire),
+        [0, 0, 124, 123]
+    );
     fixture.finish().await;
 }

@@ -10,10 +10,10 @@ use crate::support::tools::run_to_exit;
 
 /// Runs `sluice check`: returns whether it passed, and the name and result of each check.
 pub(crate) fn findings(fixture: &Fixture, line: &str) -> (bool, Vec<String>) {
-    let (code, printed, said) =
+    let (code, printed, stderr) =
         run_to_exit(&mut fixture.sluice_command(&format!("{line} -o json")));
     let list = serde_json::from_str::<Value>(&printed);
-    let list = list.unwrap_or_else(|error| panic!("{error}: {said}"));
+    let list = list.unwrap_or_else(|error| panic!("{error}: {stderr}"));
     let items = list["items"].as_array().unwrap();
     let results = items.iter().map(|item| {
         let text = |field: &str| item[field].as_str().unwrap().to_owned();
@@ -24,7 +24,7 @@ pub(crate) fn findings(fixture: &Fixture, line: &str) -> (bool, Vec<String>) {
 }
 
 #[tokio::test]
-async fn check_pre_finds_missing_rights_before_the_installation() {
+async fn check_pre_reports_missing_permissions() {
     let fixture = Fixture::builder("cli-check").controllers(0).start().await;
     let (passed, results) = findings(&fixture, "check --pre");
     assert_eq!(results, ["server ok", "admission ok", "rights ok"]);
@@ -32,19 +32,19 @@ async fn check_pre_finds_missing_rights_before_the_installation() {
 
     let kubeconfig = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
     let mut check = fixture.sluice_command("check --pre");
-    let (code, shown, _) = run_to_exit(check.env("KUBECONFIG", kubeconfig));
+    let (code, stdout, _) = run_to_exit(check.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(1));
-    let line = shown.lines().last().unwrap();
+    let line = stdout.lines().last().unwrap();
     assert!(
         line.starts_with("FAILED")
             && line.contains("you do not have permission to create customresourcedefinitions"),
-        "{shown}"
+        "{stdout}"
     );
-    assert!(line.contains("ask a cluster administrator"), "{shown}");
+    assert!(line.contains("ask a cluster administrator"), "{stdout}");
 }
 
 #[tokio::test]
-async fn without_a_release_each_line_says_what_is_missing() {
+async fn check_reports_each_missing_component() {
     let fixture = Fixture::builder("cli-unchecked")
         .controllers(0)
         .start()
@@ -64,9 +64,9 @@ async fn without_a_release_each_line_says_what_is_missing() {
 }
 
 #[tokio::test]
-async fn releases_are_checked_in_turn_unless_they_share_a_namespace() {
-    let plan = Fixture::builder("cli-releases").controllers(0);
-    let fixture = plan.on_api_server().await.start().await;
+async fn check_detects_releases_that_share_a_namespace() {
+    let builder = Fixture::builder("cli-releases").controllers(0);
+    let fixture = builder.on_api_server().await.start().await;
     let install = async |name: &str, namespaces: &str| {
         let labels = json!({"app.kubernetes.io/part-of": "sluice", "app.kubernetes.io/component": "controller", "app": name});
         let args = [

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{column, json as shown};
+use super::{column, output_json};
 use crate::support::Fixture;
 
-/// A claim of one slot of a limit, as a process would write it.
+/// Creates a claim for one slot of a limit, as a client would.
 async fn claim(fixture: &Fixture, name: &str, limit: &str) {
     let claim = fixture
         .claim(name)
@@ -19,17 +19,17 @@ async fn why(fixture: &Fixture, subject: &str, reason: &str) -> Value {
     let last = std::cell::RefCell::new(Value::Null);
     fixture
         .eventually(&format!("{subject}: {reason}"), async || {
-            let answer = shown(fixture, &format!("why {subject}"));
-            let is = answer["reason"] == reason;
-            last.replace(answer);
-            is
+            let explanation = output_json(fixture, &format!("why {subject}"));
+            let matches = explanation["reason"] == reason;
+            last.replace(explanation);
+            matches
         })
         .await;
     last.into_inner()
 }
 
 #[tokio::test]
-async fn a_claim_waits_holds_and_is_released_by_an_operator() {
+async fn claim_waits_holds_and_is_released_by_an_operator() {
     let fixture = Fixture::new("cli-claims").await;
     let ns = fixture.namespace().to_owned();
     fixture.limit("gpu", 1).await;
@@ -39,19 +39,19 @@ async fn a_claim_waits_holds_and_is_released_by_an_operator() {
     claim(&fixture, "c", "gpu").await;
     claim(&fixture, "lost", "nowhere").await;
 
-    let answer = why(&fixture, "c", "WaitingForSlots").await;
-    assert_eq!(answer["kind"], "SlotClaim");
-    assert_eq!(answer["phase"], "Pending");
-    assert_eq!(answer["holder"], "host-1: import");
+    let explanation = why(&fixture, "c", "WaitingForSlots").await;
+    assert_eq!(explanation["kind"], "SlotClaim");
+    assert_eq!(explanation["phase"], "Pending");
+    assert_eq!(explanation["holder"], "host-1: import");
     assert!(
-        answer["message"]
+        explanation["message"]
             .as_str()
             .unwrap()
             .contains("held in this namespace by pod")
     );
-    assert_eq!(answer["limits"][0]["position"], 1);
+    assert_eq!(explanation["limits"][0]["position"], 1);
     why(&fixture, "claim/lost", "LimitNotFound").await;
-    let list = shown(&fixture, "queue gpu");
+    let list = output_json(&fixture, "queue gpu");
     assert_eq!(column(&list, "name"), ["c"]);
     assert_eq!(column(&list, "kind"), ["SlotClaim"]);
     let text = fixture.sluice("queue gpu");
@@ -60,35 +60,38 @@ async fn a_claim_waits_holds_and_is_released_by_an_operator() {
         "{text}"
     );
     fixture.waiting("gpu", 1).await;
-    assert_eq!(shown(&fixture, "get gpu")["waiting"], 1);
+    assert_eq!(output_json(&fixture, "get gpu")["waiting"], 1);
 
     fixture.end("pod").await;
-    let answer = why(&fixture, "sclaim/c", "SlotsGranted").await;
-    assert_eq!(answer["state"], "Held");
-    let list = shown(&fixture, "holders gpu");
+    let explanation = why(&fixture, "sclaim/c", "SlotsGranted").await;
+    assert_eq!(explanation["state"], "Held");
+    let list = output_json(&fixture, "holders gpu");
     assert_eq!(column(&list, "kind"), ["SlotClaim"]);
     assert_eq!(column(&list, "phase"), ["Granted"]);
     assert_eq!(column(&list, "holder"), ["host-1: import"]);
-    assert_eq!(shown(&fixture, "get gpu")["inUse"], 1);
+    assert_eq!(output_json(&fixture, "get gpu")["inUse"], 1);
 
-    let said = fixture.sluice("release gpu --holder claim/c --reason 'its host is gone' --force");
+    let stdout = fixture.sluice("release gpu --holder claim/c --reason 'its host is gone' --force");
     assert!(
-        said.contains(&format!("the slots of claim {ns}/c")) && said.contains("are free"),
-        "{said}"
+        stdout.contains(&format!("the slots of claim {ns}/c")) && stdout.contains("are free"),
+        "{stdout}"
     );
-    assert!(said.contains("the claim has not terminated"), "{said}");
+    assert!(stdout.contains("the claim has not terminated"), "{stdout}");
     let note = fixture.event("gpu", "ReleaseRequested").await;
     assert!(note.contains("its host is gone"), "{note}");
     fixture.holders("gpu", []).await;
-    let answer = why(&fixture, "claim/c", "ReleasedByOperator").await;
-    assert_eq!(answer["state"], "Ended");
+    let explanation = why(&fixture, "claim/c", "ReleasedByOperator").await;
+    assert_eq!(explanation["state"], "Ended");
 
     claim(&fixture, "d", "gpu").await;
     why(&fixture, "d", "SlotsGranted").await;
-    let said = fixture.sluice("release --claim d");
-    assert!(said.contains("released, and its slots are free"), "{said}");
+    let stdout = fixture.sluice("release --claim d");
+    assert!(
+        stdout.contains("released, and its slots are free"),
+        "{stdout}"
+    );
     fixture.holders("gpu", []).await;
-    let told = fixture.sluice_fails("release --claim claim/d");
-    assert!(told.contains("does not exist"), "{told}");
+    let stderr = fixture.sluice_fails("release --claim claim/d");
+    assert!(stderr.contains("does not exist"), "{stderr}");
     fixture.finish().await;
 }

@@ -76,7 +76,7 @@ async fn log_with(fixture: &Fixture, count: usize) -> String {
 }
 
 #[tokio::test]
-async fn a_lease_is_followed_across_a_crash_of_the_controller() {
+async fn history_spans_a_controller_crash() {
     let fixture = Fixture::with_limit("cli-history", "db", 1).await;
     fixture.holder("first", "db").await;
     fixture.pod("second").slots("db").create().await;

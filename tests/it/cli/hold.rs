@@ -9,8 +9,8 @@ use serde_json::json;
 use sluice::api::{ClaimPhase, SlotClaim};
 
 use super::acquire::script;
-use super::json as shown;
-use super::run::{line_in, send};
+use super::output_json;
+use super::run::{send, wait_for_line_in};
 use crate::support::tools::{Process, run_to_exit};
 use crate::support::{Fixture, TestNamespace, three_names, tokens_of};
 
@@ -25,8 +25,8 @@ pub(super) async fn outcome(command: Command) -> (Option<i32>, String) {
 }
 
 /// Runs `sluice hold`, and checks its exit code and a part of its stderr.
-pub(super) async fn expect(space: &TestNamespace, line: &str, code: i32, message: &str) {
-    let (found, stderr) = outcome(space.sluice_here(&format!("hold {line}"))).await;
+pub(super) async fn expect(namespace: &TestNamespace, line: &str, code: i32, message: &str) {
+    let (found, stderr) = outcome(namespace.sluice_here(&format!("hold {line}"))).await;
     assert!(
         found == Some(code) && stderr.contains(message),
         "hold {line}: {found:?}: {stderr}"
@@ -34,14 +34,16 @@ pub(super) async fn expect(space: &TestNamespace, line: &str, code: i32, message
 }
 
 /// Returns the stored end time of a hold.
-pub(super) async fn until(space: &TestNamespace, name: &str) -> Timestamp {
-    space.claim_now(name).await.spec.hold_until().unwrap()
+pub(super) async fn until(namespace: &TestNamespace, name: &str) -> Timestamp {
+    namespace.claim_now(name).await.spec.hold_until().unwrap()
 }
 
 /// Fails unless the hold ends this many hours from now, give or take the duration of a test.
-pub(super) async fn ends_in_hours(space: &TestNamespace, name: &str, hours: i64) {
+pub(super) async fn ends_in_hours(namespace: &TestNamespace, name: &str, hours: i64) {
     let expected = Timestamp::now() + SignedDuration::from_hours(hours);
-    let early = expected.duration_since(until(space, name).await).as_secs();
+    let early = expected
+        .duration_since(until(namespace, name).await)
+        .as_secs();
     assert!((-1..60).contains(&early), "{name} ends {early} s early");
 }
 
@@ -50,7 +52,7 @@ pub(super) async fn waiter(fixture: &Fixture, line: &str) -> (Process, String) {
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = fixture.sluice_here(&format!("hold {line}"));
     let process = Process::start(command.stdout(Stdio::null()).stderr(log.reopen().unwrap()));
-    (process, line_in(fixture, log.path()).await)
+    (process, wait_for_line_in(fixture, log.path()).await)
 }
 
 fn uid(claim: SlotClaim) -> String {
@@ -58,7 +60,7 @@ fn uid(claim: SlotClaim) -> String {
 }
 
 #[tokio::test]
-async fn a_hold_outlives_its_command_and_is_extended_and_released() {
+async fn hold_outlives_its_command_and_is_extended_and_released() {
     let fixture = Fixture::new("cli-hold").await;
     fixture.granting("staging", three_names()).await;
     let printed = fixture.sluice("hold staging --for 4h --reason demo");
@@ -81,7 +83,10 @@ async fn a_hold_outlives_its_command_and_is_extended_and_released() {
         "claim": name, "namespace": fixture.namespace(), "until": until(&fixture, name).await.to_string(),
         "tokens": format!("staging={token}"), "lockTokens": "", "slotNames": {"staging": ["amber"]},
     });
-    assert_eq!(shown(&fixture, &format!("hold {claim} --for 1m")), expected);
+    assert_eq!(
+        output_json(&fixture, &format!("hold {claim} --for 1m")),
+        expected
+    );
     let text = format!(
         r#"eval "$(sluice hold {claim} -n $NS --for 1m --export)"
         echo $SLUICE_CLAIM $SLUICE_TOKENS $SLUICE_SLOT_NAMES_STAGING
@@ -104,7 +109,7 @@ async fn a_hold_outlives_its_command_and_is_extended_and_released() {
 }
 
 #[tokio::test]
-async fn a_hold_that_cannot_be_granted_leaves_nothing_behind() {
+async fn ungranted_hold_leaves_no_claim() {
     let fixture = Fixture::new("cli-hold-refused").await;
     fixture.lock("schema").await;
     fixture.family("build", 1).await;
@@ -129,8 +134,8 @@ async fn a_hold_that_cannot_be_granted_leaves_nothing_behind() {
     ] {
         expect(&fixture, line, code, message).await;
     }
-    let quiet = fixture.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
-    assert_eq!(quiet, "");
+    let quiet_stderr = fixture.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
+    assert_eq!(quiet_stderr, "");
 
     let (mut process, progress) = waiter(&fixture, "lock/schema --for 1h").await;
     assert!(progress.contains("waiting for lock/schema"), "{progress}");
@@ -148,7 +153,7 @@ async fn a_hold_that_cannot_be_granted_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn the_same_id_resumes_extends_or_queues_again() {
+async fn same_id_resumes_extends_or_queues_again() {
     let fixture = Fixture::with_limit("cli-hold-id", "staging", 1).await;
     fixture.holder("first", "staging").await;
     let line = "staging --for 1h --id ci-7";
@@ -187,7 +192,7 @@ async fn the_same_id_resumes_extends_or_queues_again() {
 }
 
 #[tokio::test]
-async fn a_hold_survives_changes_to_its_limit() {
+async fn hold_survives_changes_to_its_limit() {
     let fixture = Fixture::with_limit("cli-hold-limit", "staging", 1).await;
     fixture.sluice("hold staging --for 1h --id demo");
     for (hours, change) in [(2, "pause staging"), (3, "set slots staging 0")] {

@@ -19,20 +19,26 @@ const GRACE: SignedDuration = SignedDuration::from_secs(15);
 const LATENCY: SignedDuration = SignedDuration::from_secs(3);
 
 /// Creates a limit and a hold, both called `name`. Returns the hold's end time.
-async fn hold(space: &TestNamespace, name: &str, time: &str) -> Timestamp {
-    space.limit(name, 1).await;
-    expect(space, &format!("{name} --for {time} --id {name}"), 0, "").await;
-    until(space, name).await
+async fn hold(namespace: &TestNamespace, name: &str, time: &str) -> Timestamp {
+    namespace.limit(name, 1).await;
+    expect(
+        namespace,
+        &format!("{name} --for {time} --id {name}"),
+        0,
+        "",
+    )
+    .await;
+    until(namespace, name).await
 }
 
 /// Waits until the limit has no holder, and checks that this happened between the two times.
 async fn is_freed_between(
-    space: &TestNamespace,
+    namespace: &TestNamespace,
     limit: &str,
     earliest: Timestamp,
     latest: Timestamp,
 ) {
-    space.holders(limit, []).await;
+    namespace.holders(limit, []).await;
     let now = Timestamp::now();
     assert!(
         (earliest..=latest).contains(&now),
@@ -41,20 +47,20 @@ async fn is_freed_between(
 }
 
 #[tokio::test]
-async fn a_hold_ends_at_its_time() {
+async fn hold_expires_on_time() {
     let fixture = Fixture::builder("cli-hold-end").namespaces(2).start().await;
     let proxy = HttpProxy::start(&fixture);
     tokio::join!(
-        an_extension_moves_the_end(&fixture),
-        a_dead_waiter_costs_15_seconds(&fixture),
-        an_extension_loses_to_the_expiry(&fixture, &proxy),
-        a_deleted_hold_lasts_until_its_time_and_the_lock_delay(&fixture),
-        a_hold_of_a_deleted_namespace_lasts_until_its_time(&fixture),
+        extension_postpones_the_expiry(&fixture),
+        dead_waiter_costs_15_seconds(&fixture),
+        extension_loses_to_the_expiry(&fixture, &proxy),
+        deleted_hold_lasts_until_its_time_and_the_lock_delay(&fixture),
+        hold_of_a_deleted_namespace_lasts_until_its_time(&fixture),
     );
     fixture.finish().await;
 }
 
-async fn an_extension_moves_the_end(fixture: &Fixture) {
+async fn extension_postpones_the_expiry(fixture: &Fixture) {
     hold(fixture, "demo", "5s").await;
     expect(fixture, "claim/demo --for 19s", 0, "").await;
     let end = until(fixture, "demo").await;
@@ -64,7 +70,7 @@ async fn an_extension_moves_the_end(fixture: &Fixture) {
     fixture.holders("demo", []).await;
 }
 
-async fn a_dead_waiter_costs_15_seconds(fixture: &Fixture) {
+async fn dead_waiter_costs_15_seconds(fixture: &Fixture) {
     hold(fixture, "busy", "1h").await;
     waiter(fixture, "busy --for 4h --id dead").await.0.kill();
     fixture.claim_is("dead", ClaimPhase::Pending).await;
@@ -75,7 +81,7 @@ async fn a_dead_waiter_costs_15_seconds(fixture: &Fixture) {
     is_freed_between(fixture, "busy", released + GRACE, granted + GRACE + LATENCY).await;
 }
 
-async fn an_extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
+async fn extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
     hold(fixture, "race", "1s").await;
     proxy.faults().stall = Some("PATCH");
     let extension = outcome(proxy.sluice(fixture, "hold claim/race --for 1h"));
@@ -89,7 +95,7 @@ async fn an_extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) 
     fixture.holders("race", []).await;
 }
 
-async fn a_deleted_hold_lasts_until_its_time_and_the_lock_delay(fixture: &Fixture) {
+async fn deleted_hold_lasts_until_its_time_and_the_lock_delay(fixture: &Fixture) {
     let spec = json!({"slots": 1, "lockDelaySeconds": 2});
     fixture.granting("deleted", spec).await;
     expect(fixture, "deleted --for 18s --id deleted", 0, "").await;
@@ -106,7 +112,7 @@ async fn a_deleted_hold_lasts_until_its_time_and_the_lock_delay(fixture: &Fixtur
     is_freed_between(fixture, "deleted", end, end + GRACE).await;
 }
 
-async fn a_hold_of_a_deleted_namespace_lasts_until_its_time(fixture: &Fixture) {
+async fn hold_of_a_deleted_namespace_lasts_until_its_time(fixture: &Fixture) {
     let spec = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     fixture.granting("shared", spec).await;
     let tenant = fixture.nth_namespace(1);
@@ -170,7 +176,7 @@ async fn killing_the_leader_does_not_restart_the_clock() {
 }
 
 #[tokio::test]
-async fn a_forward_jump_of_the_server_clock_ends_a_hold_early() {
+async fn forward_clock_jump_expires_a_hold_early() {
     let fixture = Fixture::new("cli-hold-jump").await;
     hold(&fixture, "early", "1h").await;
     hold(&fixture, "later", "3h").await;

@@ -63,7 +63,7 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
 }
 
 #[tokio::test]
-async fn crds_that_prune_the_end_time_fail_the_command_and_leave_nothing_held() {
+async fn outdated_crds_fail_hold_without_leaking_slots() {
     let fixture = Fixture::builder("cli-hold-crd").on_api_server().await;
     let fixture = fixture.start().await;
     let field =

@@ -23,26 +23,26 @@ contexts: [{name: one, context: {cluster: c, user: u, namespace: 'FIRST'}}, {nam
 current-context: one
 ";
 
-/// Changes of that kubeconfig: a description, a part of the text, and its replacement.
+/// Edits to that kubeconfig: a description, a substring, and its replacement.
 const CHANGES: &str = "\
-another user, by the file of its token | current-context: one | current-context: two
-a token goes before its missing file | tokenFile: token | tokenFile: none, token: x
+another user with a token file | current-context: one | current-context: two
+a token takes precedence over a missing token file | tokenFile: token | tokenFile: none, token: x
 an unknown context | current-context: one | current-context: none
 a token that is a number | tokenFile: token | token: 5
 another kind | kind: Config | kind: Secret
 unknown fields | user: {client-certificate | user: {foo: [1], client-certificate
 a certificate authority that is missing | ca.crt | none.crt
-a certificate authority and none | ca.crt | ca.crt, insecure-skip-tls-verify: true
-no look at the certificate | certificate-authority: ca.crt | insecure-skip-tls-verify: true
-another name of the server | ca.crt | ca.crt, tls-server-name: localhost
-a wrong name of the server | ca.crt | ca.crt, tls-server-name: other.example
-a proxy that is none | ca.crt | ca.crt, proxy-url: 'ftp://127.0.0.1'
+a certificate authority with verification disabled | ca.crt | ca.crt, insecure-skip-tls-verify: true
+verification disabled | certificate-authority: ca.crt | insecure-skip-tls-verify: true
+another server name | ca.crt | ca.crt, tls-server-name: localhost
+a wrong server name | ca.crt | ca.crt, tls-server-name: other.example
+an invalid proxy | ca.crt | ca.crt, proxy-url: 'ftp://127.0.0.1'
 a certificate without a key | , client-key: u.key |
-two names in one file | users: [ | users: [{name: u, user: {token: x}},
-two ways to prove who one is | client-key: u.key | client-key: u.key, token: x, username: a
+a duplicate user name | users: [ | users: [{name: u, user: {token: x}},
+two authentication methods | client-key: u.key | client-key: u.key, token: x, username: a
 groups without a user | client-key: u.key | client-key: u.key, as-groups: [a]
-a user to act as | client-key: u.key | client-key: u.key, as: stranger
-an end that is missing | current-context: one | preferences: {
+impersonation | client-key: u.key | client-key: u.key, as: stranger
+truncated YAML | current-context: one | preferences: {
 ";
 /// Credential plugins, which replace the client certificate.
 const PLUGINS: [(&str, &str); 3] = [
@@ -62,22 +62,26 @@ const PLUGINS: [(&str, &str); 3] = [
     ),
 ];
 
-/// A credential plugin: it prints the token in the file next to it, if it was told about the cluster.
+/// A credential plugin that prints the token in the file next to it, provided it received the cluster information.
 const SCRIPT: &str = r#"#!/bin/sh
 case $KUBERNETES_EXEC_INFO in *certificate-authority-data*) ;; *) exit 3 ;; esac
 echo "{\"apiVersion\": \"client.authentication.k8s.io/v1\", \"kind\": \"ExecCredential\",
        \"status\": {\"token\": \"$(cat "$(dirname "$0")/$GIVE")\"}}"
 "#;
 
-/// The limits that a command lists, or `None` if it fails; and its messages.
-fn seen(mut command: Command, folder: &TempDir, list: &str) -> (Option<Vec<String>>, String) {
+/// Returns the limits that a command lists (`None` if it fails), and its stderr.
+fn list_limits(
+    mut command: Command,
+    folder: &TempDir,
+    list: &str,
+) -> (Option<Vec<String>>, String) {
     let output = command
         .env("KUBECONFIG", list)
         .env("HOME", folder.path())
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     let listed = output.status.success().then(|| {
         let list: Value = serde_json::from_slice(&output.stdout).unwrap();
         list
@@ -90,7 +94,7 @@ fn seen(mut command: Command, folder: &TempDir, list: &str) -> (Option<Vec<Strin
         }
         None => column(&list, "key"),
     };
-    (listed.map(names), told)
+    (listed.map(names), stderr)
 }
 
 #[tokio::test]
@@ -116,8 +120,8 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
     write("u.key", &key);
     write("token", account["user"]["token"].as_str().unwrap());
     write("plugin", SCRIPT);
-    let runs = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(path("plugin"), runs).unwrap();
+    let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(path("plugin"), executable).unwrap();
     let server = plane.config().cluster_url.to_string();
     let base = BASE
         .replace("SERVER", &server)
@@ -125,7 +129,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
 
     let changes = CHANGES.lines().map(|line| {
         let [what, from, to] = line.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
-            panic!("{line:?} has not three columns");
+            panic!("{line:?} does not have three columns");
         };
         (what, from, to)
     });
@@ -140,7 +144,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
         write(what, &text);
         files.push((what.to_owned(), path(what)));
     }
-    // As `base64` prints it, for the server's authority and for the user.
+    // Line-wrapped as `base64` prints it, for the CA certificate and the user's credentials.
     let wrapped = |name: &str| {
         let encoded = serde_json::to_value(ByteString(std::fs::read(path(name)).unwrap()));
         let encoded = encoded.unwrap().as_str().unwrap().to_owned();
@@ -150,7 +154,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
             String::from_utf8(lines.join(&b'\n')).unwrap() + "\n"
         )
     };
-    let in_the_file = ["certificate-authority", "client-certificate", "client-key"]
+    let inlined = ["certificate-authority", "client-certificate", "client-key"]
         .iter()
         .zip(["ca.crt", "u.crt", "u.key"])
         .fold(base.clone(), |text, (field, file)| {
@@ -160,11 +164,11 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
     let json: Value = serde_yaml::from_str(&base).unwrap();
     let empty_context = base.replace("current-context: one", "current-context: ''");
     for (name, text) in [
-        ("lines as on Windows", base.replace('\n', "\r\n")),
-        ("a mark at the beginning", format!("\u{feff}{base}")),
-        ("base64 with line breaks", in_the_file),
+        ("CRLF line endings", base.replace('\n', "\r\n")),
+        ("a byte order mark", format!("\u{feff}{base}")),
+        ("base64 with line breaks", inlined),
         ("JSON", json.to_string()),
-        ("JSON with a mark", format!("\u{feff}{json}")),
+        ("JSON with a byte order mark", format!("\u{feff}{json}")),
         (
             "two documents",
             format!("{base}---\ncurrent-context: none\n"),
@@ -187,7 +191,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
         &["without a context", "nothing is changed"],
         &["another token", "nothing is changed"],
         &["nothing is changed", "another token"],
-        &["nothing is changed", "an end that is missing"],
+        &["nothing is changed", "truncated YAML"],
     ] {
         let list: Vec<String> = names.iter().map(|name| path(name)).collect();
         files.push((names.join(", then "), list.join(":")));
@@ -203,12 +207,12 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
         let kubectl = plane
             .kubectl(&["get", "concurrencylimits", "-o", "json"])
             .unwrap();
-        let (expected, of_kubectl) = seen(kubectl, &folder, list);
-        let (found, told) = seen(fixture.sluice_command("limits -o json"), &folder, list);
+        let (expected, kubectl_stderr) = list_limits(kubectl, &folder, list);
+        let (found, stderr) = list_limits(fixture.sluice_command("limits -o json"), &folder, list);
         accepted += usize::from(expected.is_some());
         if found != expected {
             differ.push(format!(
-                "{what}: kubectl {expected:?} {of_kubectl}, sluice {found:?} {told}"
+                "{what}: kubectl {expected:?} {kubectl_stderr}, sluice {found:?} {stderr}"
             ));
         }
     }

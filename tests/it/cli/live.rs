@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::Value;
 use sluice_testenv::Page;
 
-use super::ui::{ENTER, shows};
+use super::ui::{ENTER, wait_for_text};
 use crate::support::browser::Browser;
 use crate::support::{Fixture, Link, Proxy};
 
@@ -22,10 +22,10 @@ pub(super) fn open(mut command: Command, kubeconfig: &Path) -> (Page, Browser) {
     (page, browser)
 }
 
-/// Most teams get their rights as Kubernetes' own role `view`, `edit` or `admin` in their namespace. These contain the
-/// right to read namespaces, which is no use in a single one.
+/// Most teams get their permissions from the built-in `view`, `edit` or `admin` role in their namespace. These roles
+/// allow reading namespaces, which is useless when they are bound in a single namespace.
 #[tokio::test]
-async fn the_role_view_in_one_namespace_is_enough() {
+async fn namespaced_view_role_is_sufficient() {
     let fixture = Fixture::with_limit("live-role", "gpu", 1).await;
     let namespace = fixture.namespace();
     fixture.holder("first", "gpu").await;
@@ -51,8 +51,8 @@ async fn the_role_view_in_one_namespace_is_enough() {
     std::fs::write(&kubeconfig, config.to_string()).unwrap();
 
     let (_page, browser) = open(fixture.sluice_command("ui"), &kubeconfig);
-    shows(&fixture, &browser, "h1", "1 waiting for slots").await;
-    shows(
+    wait_for_text(&fixture, &browser, "h1", "1 waiting for slots").await;
+    wait_for_text(
         &fixture,
         &browser,
         "#place",
@@ -62,14 +62,14 @@ async fn the_role_view_in_one_namespace_is_enough() {
     let note = format!(
         "you have permission to list limits, pods, claims, jobs only in namespace {namespace}"
     );
-    shows(&fixture, &browser, "main", &note).await;
+    wait_for_text(&fixture, &browser, "main", &note).await;
     browser.run(&format!("location.hash = '#/pod/{namespace}/second'"));
-    shows(&fixture, &browser, ".answer", "Waiting for 1 slot of gpu").await;
+    wait_for_text(&fixture, &browser, ".answer", "Waiting for 1 slot of gpu").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_page_says_since_when_the_api_server_is_away() {
+async fn page_reports_api_server_outage() {
     let fixture = Fixture::with_limit("live-away", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
     fixture.pod("second").slots("gpu").create().await;
@@ -80,57 +80,57 @@ async fn the_page_says_since_when_the_api_server_is_away() {
         "location.hash = '#/limit/{}/gpu'",
         fixture.namespace()
     ));
-    shows(&fixture, &browser, ".queue", "second").await;
-    // What the page would show an hour later, if it heard nothing until then.
+    wait_for_text(&fixture, &browser, ".queue", "second").await;
+    // Returns what the page would display an hour later if it received no updates until then.
     let in_an_hour = || {
-        let said = browser.run(
+        let text = browser.run(
             "const now = Date.now; Date.now = () => now() + 3600e3;
-            const said = since(document.querySelector('.queue time').dateTime); Date.now = now; return said",
+            const text = since(document.querySelector('.queue time').dateTime); Date.now = now; return text",
         );
-        said.as_str().unwrap().to_owned()
+        text.as_str().unwrap().to_owned()
     };
     assert!(in_an_hour().contains('h'), "{}", in_an_hour());
-    for (wire, next) in [(Link::Reset, "third"), (Link::Blackholed, "fourth")] {
-        proxy.set(wire);
-        let away = "No response from the API server since";
-        shows(&fixture, &browser, "#live", away).await;
+    for (link, next) in [(Link::Reset, "third"), (Link::Blackholed, "fourth")] {
+        proxy.set(link);
+        let outage_notice = "No response from the API server since";
+        wait_for_text(&fixture, &browser, "#live", outage_notice).await;
         assert!(!in_an_hour().contains('h'), "{}", in_an_hour());
         // The page must not trust a watch whose connection is dead.
         fixture.pod(next).slots("gpu").create().await;
         proxy.set(Link::Healthy);
-        shows(&fixture, &browser, ".queue", next).await;
-        shows(&fixture, &browser, "#live", "Live").await;
+        wait_for_text(&fixture, &browser, ".queue", next).await;
+        wait_for_text(&fixture, &browser, "#live", "Live").await;
     }
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
+async fn page_handles_skip_link_bad_url_and_hidden_tab() {
     let fixture = Fixture::with_limit("live-goes-on", "gpu", 1).await;
     let pod = fixture.pod("").slots("gpu");
     fixture.deployment("web", 2, pod).await;
     fixture.waiting("gpu", 1).await;
     fixture.kubectl("run plain --image=x --restart=Never");
     let (mut page, browser) = open(fixture.sluice_here("ui"), &fixture.plane().kubeconfig());
-    shows(&fixture, &browser, "h1", "waiting for slots, the longest").await;
+    wait_for_text(&fixture, &browser, "h1", "waiting for slots, the longest").await;
     browser.press(TAB);
     browser.press(ENTER);
     assert_eq!(browser.run("return document.activeElement.id"), "main");
     for wrong in ["#/no/such/thing", "#/.."] {
         browser.run(&format!("location.hash = {wrong:?}"));
-        shows(&fixture, &browser, "h1", "Page not found").await;
+        wait_for_text(&fixture, &browser, "h1", "Page not found").await;
     }
     browser.run("location.hash = '#main'");
-    shows(&fixture, &browser, "h1", "waiting for slots, the longest").await;
+    wait_for_text(&fixture, &browser, "h1", "waiting for slots, the longest").await;
 
-    // The pod that waits is the first result.
+    // The waiting pod is the first result.
     browser.press("/");
     browser.press("deploy/web");
     browser.press(ENTER);
     let advice = "2 replicas but capacity for only 1; scale it down: kubectl scale deployment/web";
-    shows(&fixture, &browser, ".answer", advice).await;
+    wait_for_text(&fixture, &browser, ".answer", advice).await;
     browser.run("history.back()");
-    shows(&fixture, &browser, "h1", "Search results").await;
+    wait_for_text(&fixture, &browser, "h1", "Search results").await;
     assert_eq!(
         browser.run("return document.getElementById('search').value"),
         "deploy/web"
@@ -138,7 +138,7 @@ async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
     browser.press("/");
     browser.press("plain");
     browser.press(ENTER);
-    shows(&fixture, &browser, ".answer", "none of the annotations").await;
+    wait_for_text(&fixture, &browser, ".answer", "none of the annotations").await;
 
     let hide = |hidden: bool| {
         let script = format!(
@@ -150,6 +150,6 @@ async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
     assert_eq!(hide(true), "Live");
     page.kill();
     assert_eq!(hide(false), "Connecting…");
-    shows(&fixture, &browser, "#live", "No connection since").await;
+    wait_for_text(&fixture, &browser, "#live", "No connection since").await;
     fixture.finish().await;
 }

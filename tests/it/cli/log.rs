@@ -7,73 +7,73 @@ use super::run::{Running, UNTIL_GO, under};
 use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
-/// Runs a program on a terminal of its own, and prints what is shown there.
+/// Runs a program on a pseudo-terminal, and prints the terminal's output.
 const TERMINAL: &str = "python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) >> 8)'";
 
-/// A holder of the lock `door` that calls itself `release 1.4`.
-async fn held(fixture: &Fixture) -> Running {
+/// Starts a holder of the lock `door` with the description `release 1.4`.
+async fn start_holder(fixture: &Fixture) -> Running {
     fixture.lock("door").await;
     let script = format!("echo held > held; {UNTIL_GO}");
     let holder = Running::start(fixture, "lock door --holder 'release 1.4'", &script);
-    holder.wrote(fixture, "held").await;
+    holder.wait_for_line(fixture, "held").await;
     holder
 }
 
-/// `sluice` that waits for the lock in vain, and then ends.
-fn in_vain(fixture: &Fixture, more: &str) -> Command {
-    let mut command = fixture.sluice_here(&format!("lock door {more}"));
+/// Builds a `sluice` command that has to wait for the lock.
+fn contender(fixture: &Fixture, flags: &str) -> Command {
+    let mut command = fixture.sluice_here(&format!("lock door {flags}"));
     command.args(["--", "echo", "ran"]).stdin(Stdio::null());
     command
 }
 
 #[tokio::test]
-async fn a_terminal_shows_who_holds_the_lock_in_80_columns() {
+async fn terminal_progress_names_the_holder_in_80_columns() {
     let fixture = Fixture::new("cli-log-terminal").await;
-    let holder = held(&fixture).await;
-    let shown = |term: &str| {
-        let mut command = under(TERMINAL, &in_vain(&fixture, "--timeout 4s"));
-        let (code, shown, _) = run_to_exit(command.env("TERM", term));
-        assert_eq!(code, Some(124), "{shown}");
-        shown
+    let holder = start_holder(&fixture).await;
+    let screen = |term: &str| {
+        let mut command = under(TERMINAL, &contender(&fixture, "--timeout 4s"));
+        let (code, screen, _) = run_to_exit(command.env("TERM", term));
+        assert_eq!(code, Some(124), "{screen}");
+        screen
     };
-    let drawn = shown("xterm");
+    let drawn = screen("xterm");
     let mut lines = drawn.split("\x1b[2K");
     assert!(
         lines.any(|it| it.contains("waiting: lock door: held by release 1.4")),
         "{drawn:?}"
     );
-    // This terminal knows no escape sequences.
-    let plain = shown("dumb");
+    // This terminal does not support escape sequences.
+    let plain = screen("dumb");
     assert!(!plain.contains('\x1b'), "{plain:?}");
     assert!(plain.contains("sluice: waiting for lock/door"), "{plain:?}");
-    assert!(holder.navigate().0.success());
+    assert!(holder.unblock_and_wait().0.success());
     fixture.finish().await;
 }
 
 /// `cron` mails each line that a job prints.
 #[tokio::test]
-async fn a_quiet_command_that_is_skipped_prints_nothing() {
+async fn skipped_command_prints_nothing_with_quiet() {
     let fixture = Fixture::with_limit("cli-log-quiet", "gpu", 1).await;
-    let holder = held(&fixture).await;
+    let holder = start_holder(&fixture).await;
     for timeout in ["0", "2s"] {
-        let more = format!("--quiet --timeout {timeout}");
-        let done = run_to_exit(&mut in_vain(&fixture, &more));
+        let flags = format!("--quiet --timeout {timeout}");
+        let done = run_to_exit(&mut contender(&fixture, &flags));
         assert_eq!(done, (Some(124), String::new(), String::new()));
     }
-    // Other errors are told.
-    let (code, _, said) =
+    // Other errors are still reported.
+    let (code, _, stderr) =
         run_to_exit(&mut fixture.sluice_here("acquire -q --parent 4000000 --lock door"));
     assert_eq!(code, Some(2));
-    assert!(said.contains("--parent"), "{said}");
-    assert!(holder.navigate().0.success());
+    assert!(stderr.contains("--parent"), "{stderr}");
+    assert!(holder.unblock_and_wait().0.success());
     fixture.finish().await;
 }
 
-/// The disk is full. The reader of a log that has ended is the same for a program.
+/// Simulates a full disk. A log whose reader has exited looks the same to the process.
 #[tokio::test]
-async fn a_log_that_cannot_be_written_changes_nothing() {
+async fn unwritable_log_does_not_affect_the_command() {
     let fixture = Fixture::new("cli-log-full").await;
-    let holder = held(&fixture).await;
+    let holder = start_holder(&fixture).await;
     let full = || {
         std::fs::File::options()
             .write(true)
@@ -81,17 +81,17 @@ async fn a_log_that_cannot_be_written_changes_nothing() {
             .unwrap()
     };
     let code = |command: &mut Command| command.stderr(full()).status().unwrap().code();
-    assert_eq!(code(&mut in_vain(&fixture, "--timeout 4s")), Some(124));
-    let waiting = in_vain(&fixture, "")
+    assert_eq!(code(&mut contender(&fixture, "--timeout 4s")), Some(124));
+    let waiting = contender(&fixture, "")
         .stdout(Stdio::piped())
         .stderr(full())
         .spawn();
     fixture
-        .eventually("a request that waits", async || {
+        .eventually("a waiting request", async || {
             fixture.all_claims().await.len() == 2
         })
         .await;
-    assert!(holder.navigate().0.success());
+    assert!(holder.unblock_and_wait().0.success());
     let output = waiting.unwrap().wait_with_output().unwrap();
     assert_eq!(
         (output.status.code(), &*output.stdout),

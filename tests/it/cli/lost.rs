@@ -6,15 +6,15 @@ use std::process::Command;
 
 use super::acquire::script;
 use super::holder_of;
-use super::run::{line_in, lives, send};
+use super::run::{is_alive, send, wait_for_line_in};
 use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
-/// Starts a long program, which writes its process ID into a file.
+/// Starts a long-running program that writes its process ID to a file.
 const WORK: &str = r#"sh -c 'echo $$ > work; exec sleep 600'"#;
 
 async fn pid(fixture: &Fixture, folder: &Path, file: &str) -> String {
-    line_in(fixture, &folder.join(file)).await
+    wait_for_line_in(fixture, &folder.join(file)).await
 }
 
 pub(super) async fn lose(fixture: &Fixture) {
@@ -24,9 +24,9 @@ pub(super) async fn lose(fixture: &Fixture) {
     ));
 }
 
-/// This is the example of the help: the script itself only waits for the program that does the work.
+/// This is the `--help` example: the script only waits for the program that does the work.
 #[tokio::test]
-async fn the_program_of_a_script_that_has_lost_its_slots_ends() {
+async fn lost_slots_terminate_the_scripts_child() {
     let fixture = Fixture::with_limit("cli-lost-script", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
     let text = format!("claim=$(sluice acquire -n $NS --parent $$ --slots gpu) || exit\n{WORK}\n:");
@@ -37,15 +37,15 @@ async fn the_program_of_a_script_that_has_lost_its_slots_ends() {
     let work = pid(&fixture, folder.path(), "work").await;
     lose(&fixture).await;
     fixture
-        .eventually("the end of the program", async || !lives(&work))
+        .eventually("the program to exit", async || !is_alive(&work))
         .await;
     assert_eq!(running.wait().unwrap().code(), None);
     fixture.finish().await;
 }
 
-/// An interactive shell has jobs that have nothing to do with the slots.
+/// An interactive shell has jobs that are unrelated to the slots.
 #[tokio::test]
-async fn earlier_jobs_of_an_interactive_shell_go_on() {
+async fn earlier_jobs_of_an_interactive_shell_survive() {
     let fixture = Fixture::with_limit("cli-lost-shell", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
     let text = format!(
@@ -66,15 +66,15 @@ async fn earlier_jobs_of_an_interactive_shell_go_on() {
     let before = pid(&fixture, folder.path(), "before").await;
     lose(&fixture).await;
     assert_eq!(pid(&fixture, folder.path(), "after").await, "143");
-    assert!(!lives(&work) && lives(&before));
+    assert!(!is_alive(&work) && is_alive(&before));
     send("-KILL", before.parse().unwrap());
     shell.unwrap().wait().unwrap();
     fixture.finish().await;
 }
 
-/// A script releases what it holds in a trap. A script that it starts does the same, but holds nothing.
+/// A script releases its claim in a trap. A nested script has the same trap, but holds no claim.
 #[tokio::test]
-async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
+async fn nested_script_does_not_release_the_outer_claim() {
     let fixture = Fixture::with_limit("cli-lost-nested", "gpu", 1).await;
     fixture.lock("door").await;
     let folder = tempfile::tempdir().unwrap();
@@ -96,15 +96,15 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
         ASKED="--lock door" bash inner; echo "inner: $?"
         # The shell replaces itself with its only command, so the outer script is the caller.
         bash -c 'sluice release -n $NS --claim "$SLUICE_CLAIM"'"#;
-    let (code, out, said) = run_to_exit(script(&fixture, outer).current_dir(folder.path()));
+    let (code, out, stderr) = run_to_exit(script(&fixture, outer).current_dir(folder.path()));
     let lines: Vec<&str> = out.lines().collect();
-    assert_eq!(lines[..3], ["inner: 124", "inner: 2", "1"], "{out}{said}");
-    assert_eq!(lines[3], "inner works", "{out}{said}");
-    assert!(lines[4].contains("slots are free"), "{out}{said}");
-    assert_eq!(lines[5], "inner: 0", "{out}{said}");
-    assert!(lines[6].contains("slots are free"), "{out}{said}");
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("nothing was released"), "{said}");
+    assert_eq!(lines[..3], ["inner: 124", "inner: 2", "1"], "{out}{stderr}");
+    assert_eq!(lines[3], "inner works", "{out}{stderr}");
+    assert!(lines[4].contains("slots are free"), "{out}{stderr}");
+    assert_eq!(lines[5], "inner: 0", "{out}{stderr}");
+    assert!(lines[6].contains("slots are free"), "{out}{stderr}");
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stderr.contains("nothing was released"), "{stderr}");
     fixture.holders("gpu", []).await;
     fixture.lock_holders("door", []).await;
     fixture.finish().await;
@@ -112,7 +112,7 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
 
 /// Each case acquires, tries to release, and prints whether the claim was released.
 #[tokio::test]
-async fn only_a_script_that_inherited_a_claim_cannot_release_it() {
+async fn only_inherited_claims_cannot_be_released() {
     let fixture = Fixture::with_limit("cli-lost-inherited", "gpu", 20).await;
     let folder = tempfile::tempdir().unwrap();
     let trap =

@@ -5,7 +5,7 @@ mod acquire;
 mod change;
 pub(crate) mod check;
 mod claims;
-mod first_hour;
+mod getting_started;
 mod history;
 mod hold;
 mod hold_expiry;
@@ -43,18 +43,18 @@ use serde_json::Value;
 
 use crate::support::Fixture;
 
-/// The JSON that a command prints.
-fn json(fixture: &Fixture, line: &str) -> Value {
+/// Runs a command with `-o json`, and parses its output.
+fn output_json(fixture: &Fixture, line: &str) -> Value {
     serde_json::from_str(&fixture.sluice(&format!("{line} -o json"))).unwrap()
 }
 
-/// The claim that holds a limit, as commands name it.
+/// Returns the claim that holds a limit, as `claim/NAME`.
 fn holder_of(fixture: &Fixture, limit: &str) -> String {
-    let holders = json(fixture, &format!("holders {limit}"));
+    let holders = output_json(fixture, &format!("holders {limit}"));
     format!("claim/{}", column(&holders, "name")[0])
 }
 
-/// One field of every item.
+/// Returns one field of every item.
 fn column(list: &Value, field: &str) -> Vec<String> {
     let items = list["items"].as_array().unwrap();
     let text = |it: &Value| match &it[field] {

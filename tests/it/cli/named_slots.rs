@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use sluice_testenv::Page;
 
 use super::acquire::script;
-use super::json as output_json;
-use super::ui::shows;
+use super::output_json;
+use super::ui::wait_for_text;
 use crate::support::Fixture;
 use crate::support::browser::Browser;
 use crate::support::tools::run_to_exit;
@@ -146,7 +146,7 @@ async fn names_are_added_replaced_and_scaled() {
 }
 
 #[tokio::test]
-async fn a_workers_name_is_paused_in_its_family() {
+async fn workers_name_is_paused_in_its_family() {
     let fixture = Fixture::new("cli-worker-names").await;
     fixture.sluice("create gpu --names 0..3 --per-worker");
     let stderr = notes(&fixture, "pause gpu:w --name 0 --reason 'ECC errors'");
@@ -279,7 +279,7 @@ async fn commands_and_scripts_receive_only_their_own_names() {
 }
 
 #[tokio::test]
-async fn the_page_displays_names_and_treats_reasons_as_text() {
+async fn page_displays_names_and_treats_reasons_as_text() {
     let fixture = Fixture::new("ui-names").await;
     let reason = "<b>disk</b> `rm x`";
     let spec = json!({"slots": 2, "slotNames": ["amber", "birch", "cedar"], "pausedNames": {"birch": reason}});
@@ -289,7 +289,7 @@ async fn the_page_displays_names_and_treats_reasons_as_text() {
     let page = Page::open(&mut fixture.sluice_here("ui")).unwrap();
     let browser = Browser::open();
     browser.navigate(&page.link);
-    shows(&fixture, &browser, ".limits", "1 name paused").await;
+    wait_for_text(&fixture, &browser, ".limits", "1 name paused").await;
     let open = |kind: &str, name: &str| {
         browser.run(&format!(
             "location.hash = '#/{kind}/{}/{name}'",
@@ -299,24 +299,24 @@ async fn the_page_displays_names_and_treats_reasons_as_text() {
     let injected = "return [...document.querySelectorAll('main b, main code')].filter(it => /^(disk|rm x)$/.test(it.textContent)).length";
 
     open("limit", "env");
-    shows(&fixture, &browser, ".people .slot-names", "amber").await;
-    shows(
+    wait_for_text(&fixture, &browser, ".people .slot-names", "amber").await;
+    wait_for_text(
         &fixture,
         &browser,
         ".paused tbody",
         &format!("birch{reason}"),
     )
     .await;
-    shows(&fixture, &browser, "div.slot-names", "cedar is unused").await;
+    wait_for_text(&fixture, &browser, "div.slot-names", "cedar is unused").await;
     assert_eq!(browser.run(injected), 0);
     browser.set_viewport(390, 720, false);
-    let barriers = browser.accessibility_violations();
-    assert!(barriers.is_empty(), "{barriers:#?}");
+    let violations = browser.accessibility_violations();
+    assert!(violations.is_empty(), "{violations:#?}");
 
     open("pod", "b");
-    shows(&fixture, &browser, ".answer", "<b>disk</b>").await;
+    wait_for_text(&fixture, &browser, ".answer", "<b>disk</b>").await;
     assert_eq!(browser.run(injected), 0);
     open("pod", "a");
-    shows(&fixture, &browser, ".shares .slot-names", "amber").await;
+    wait_for_text(&fixture, &browser, ".shares .slot-names", "amber").await;
     fixture.finish().await;
 }

@@ -4,120 +4,128 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::{Duration, Instant};
 
-use super::run::{DEAF, PATIENCE, Running, UNTIL_GO, lives, send};
-use super::{column, json as shown};
+use super::run::{COMMAND_TIMEOUT, IGNORES_SIGTERM, Running, UNTIL_GO, is_alive, send};
+use super::{column, output_json};
 use crate::support::{Fixture, Link, Proxy};
 
-/// A script that writes whether the process with this ID is alive. A zombie counts as dead: its stopped parent does not reap
-/// it.
-pub(super) fn finds(pid: &str) -> String {
+/// Returns a script that records whether the process with this ID is alive. A zombie counts as dead, because its
+/// stopped parent cannot reap it.
+pub(super) fn liveness_probe(pid: &str) -> String {
     format!(
         "case \"$(cut -d' ' -f3 /proc/{pid}/stat 2> /dev/null)\" in ''|Z) echo dead > found;; *) echo alive > found;; esac"
     )
 }
 
-/// Ends the `sluice` of a holder in the given way. The next holder has to find the former command dead.
-async fn next_finds_it_dead(fixture: &Fixture, end: impl AsyncFnOnce(&Running)) -> Running {
-    next_finds_dead(fixture, &[], end).await
+/// Disrupts a holder's `sluice` process with `disrupt`, and checks that the next holder finds the previous command dead.
+async fn assert_no_overlap(fixture: &Fixture, disrupt: impl AsyncFnOnce(&Running)) -> Running {
+    assert_no_overlap_with(fixture, &[], disrupt).await
 }
 
-/// The same for a `sluice` that has these variables in its environment.
-async fn next_finds_dead(
+/// Like [`assert_no_overlap`], with extra environment variables for the first `sluice`.
+async fn assert_no_overlap_with(
     fixture: &Fixture,
     environment: &[(&str, &str)],
-    end: impl AsyncFnOnce(&Running),
+    disrupt: impl AsyncFnOnce(&Running),
 ) -> Running {
     let request = "run --slots gpu --lease 15s";
-    let first = Running::start_with(fixture, environment, request, DEAF);
-    let pid = first.wrote(fixture, "pid").await;
-    let next = Running::start(fixture, "run --slots gpu --timeout 90s", &finds(&pid));
+    let first = Running::start_with(fixture, environment, request, IGNORES_SIGTERM);
+    let pid = first.wait_for_line(fixture, "pid").await;
+    let next = Running::start(
+        fixture,
+        "run --slots gpu --timeout 90s",
+        &liveness_probe(&pid),
+    );
     fixture.waiting("gpu", 1).await;
-    end(&first).await;
+    disrupt(&first).await;
     // The lease of the first holder has to expire first.
     let since = Instant::now();
     while !next.file("found").exists() {
-        assert!(since.elapsed() < PATIENCE, "the next one never started");
+        assert!(
+            since.elapsed() < COMMAND_TIMEOUT,
+            "the next holder never started"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(next.wrote(fixture, "found").await, "dead");
-    next.end();
+    assert_eq!(next.wait_for_line(fixture, "found").await, "dead");
+    next.wait();
     first
 }
 
 #[tokio::test]
-async fn the_command_of_a_killed_sluice_is_dead_before_the_next_one_starts() {
+async fn no_overlap_when_sluice_is_killed() {
     let fixture = Fixture::with_limit("cli-run-killed", "gpu", 1).await;
-    let first = next_finds_it_dead(&fixture, async |it| it.signal("-KILL")).await;
-    let (status, ..) = first.end();
+    let first = assert_no_overlap(&fixture, async |it| it.signal("-KILL")).await;
+    let (status, ..) = first.wait();
     assert_eq!(status.signal(), Some(9));
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_command_of_a_stopped_sluice_is_dead_before_the_next_one_starts() {
+async fn no_overlap_when_sluice_is_stopped() {
     let fixture = Fixture::with_limit("cli-run-stopped", "gpu", 1).await;
-    let first = next_finds_it_dead(&fixture, async |it| it.signal("-STOP")).await;
+    let first = assert_no_overlap(&fixture, async |it| it.signal("-STOP")).await;
     first.signal("-CONT");
-    let (status, _, said) = first.end();
-    assert_eq!(status.code(), Some(122), "{said}");
+    let (status, _, stderr) = first.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
     fixture.finish().await;
 }
 
-/// Cuts a `sluice` off in this way, and connects it again when the next holder has started.
-async fn cut_off(name: &str, wire: Link) {
+/// Partitions a `sluice` from the API server, and reconnects it once the next holder has started.
+async fn run_partitioned(name: &str, link: Link) {
     let fixture = Fixture::new(name).await;
     fixture.limit("gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
     let kubeconfig = proxy.kubeconfig(&fixture);
     let environment = [("KUBECONFIG", kubeconfig.to_str().unwrap())];
-    let first = next_finds_dead(&fixture, &environment, async |_| proxy.set(wire)).await;
+    let first = assert_no_overlap_with(&fixture, &environment, async |_| proxy.set(link)).await;
     proxy.set(Link::Healthy);
-    let (status, _, said) = first.end();
-    assert_eq!(status.code(), Some(122), "{said}");
-    assert!(said.contains("lease expired: no renewal"), "{said}");
+    let (status, _, stderr) = first.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
+    assert!(stderr.contains("lease expired: no renewal"), "{stderr}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_command_of_a_sluice_whose_connections_are_reset_is_dead_before_the_next_one_starts() {
-    cut_off("cli-run-cut", Link::Reset).await;
+async fn no_overlap_when_connections_are_reset() {
+    run_partitioned("cli-run-cut", Link::Reset).await;
 }
 
 #[tokio::test]
-async fn the_command_of_a_sluice_that_hears_nothing_is_dead_before_the_next_one_starts() {
-    cut_off("cli-run-silent", Link::Stalled).await;
+async fn no_overlap_when_connections_stall() {
+    run_partitioned("cli-run-silent", Link::Stalled).await;
 }
 
-/// IDs of the child processes of `parent` that have `word` as an argument.
-fn below(parent: u32, word: &str) -> Vec<u32> {
+/// Returns the IDs of the child processes of `parent` that have `word` as an argument.
+fn children_with_argument(parent: u32, word: &str) -> Vec<u32> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").unwrap().flatten() {
         let read = |file: &str| std::fs::read(entry.path().join(file)).unwrap_or_default();
         let stat = String::from_utf8_lossy(&read("stat")).into_owned();
         let fields = stat.rsplit_once(')').map(|it| it.1.to_owned());
-        let of = fields.and_then(|it| it.split_whitespace().nth(1)?.parse::<u32>().ok());
+        let ppid = fields.and_then(|it| it.split_whitespace().nth(1)?.parse::<u32>().ok());
         let line = String::from_utf8_lossy(&read("cmdline")).into_owned();
-        if of == Some(parent) && line.split('\0').any(|it| it == word) {
+        if ppid == Some(parent) && line.split('\0').any(|it| it == word) {
             found.push(entry.file_name().to_str().unwrap().parse().unwrap());
         }
     }
     found
 }
 
-/// Processes that the command has started end with it, even in another session and when the process group of `sluice` is
-/// killed.
+/// The command's descendants are killed with it, even if they are in another session and the process group of `sluice` is killed.
 #[tokio::test]
-async fn processes_in_another_session_end_with_their_command() {
+async fn descendants_in_another_session_are_killed() {
     let fixture = Fixture::with_limit("cli-run-moved", "gpu", 1).await;
     let moved = format!(
-        "setsid -f sh -c '{}'; {DEAF}",
-        DEAF.replace("trap '' TERM; ", "").replace("pid", "moved")
+        "setsid -f sh -c '{}'; {IGNORES_SIGTERM}",
+        IGNORES_SIGTERM
+            .replace("trap '' TERM; ", "")
+            .replace("pid", "moved")
     );
     let request = "run --slots gpu --lease 15s";
     let first = Running::start(&fixture, request, &moved);
     let pids = [
-        first.wrote(&fixture, "pid").await,
-        first.wrote(&fixture, "moved").await,
+        first.wait_for_line(&fixture, "pid").await,
+        first.wait_for_line(&fixture, "moved").await,
     ];
     let group = std::process::Command::new("ps")
         .args(["-o", "pgid=", "-p", &pids[0]])
@@ -134,50 +142,58 @@ async fn processes_in_another_session_end_with_their_command() {
         .status()
         .unwrap();
     assert!(status.success());
-    first.end();
+    first.wait();
     fixture
-        .eventually("the end of both", async || !pids.iter().any(|it| lives(it)))
+        .eventually("both processes to exit", async || {
+            !pids.iter().any(|it| is_alive(it))
+        })
         .await;
-    assert_eq!(column(&shown(&fixture, "holders gpu"), "name").len(), 1);
+    assert_eq!(
+        column(&output_json(&fixture, "holders gpu"), "name").len(),
+        1
+    );
     fixture.finish().await;
 }
 
-/// The slots are held all the time, because `sluice` itself goes on. Its guardian has to learn that before it acts.
+/// The slots stay held throughout, because `sluice` itself keeps running. Its guardian must learn that before it acts.
 #[tokio::test]
-async fn a_command_outlives_a_guardian_that_stood_still_for_longer_than_the_lease() {
+async fn command_survives_a_guardian_stopped_beyond_the_lease() {
     let fixture = Fixture::with_limit("cli-run-still", "gpu", 1).await;
     let script = format!("trap 'echo heard > heard' USR1; echo held > held; {UNTIL_GO}; exit 4");
     let running = Running::start(&fixture, "run --slots gpu --lease 15s", &script);
-    running.wrote(&fixture, "held").await;
-    let guardian = below(running.child.id(), "guardian")[0];
+    running.wait_for_line(&fixture, "held").await;
+    let guardian = children_with_argument(running.child.id(), "guardian")[0];
     send("-STOP", guardian);
     let since = Instant::now();
     fixture
-        .eventually("more time than a lease", async || {
+        .eventually("more than a lease duration to elapse", async || {
             since.elapsed() > Duration::from_secs(17)
         })
         .await;
     send("-CONT", guardian);
-    // The guardian passes this on, so it works again, and the command is alive.
+    // The guardian forwards this signal, which proves that it has resumed and that the command is alive.
     running.signal("-USR1");
-    running.wrote(&fixture, "heard").await;
-    let (status, _, said) = running.navigate();
-    assert_eq!(status.code(), Some(4), "{said}");
-    assert_eq!(said, "");
+    running.wait_for_line(&fixture, "heard").await;
+    let (status, _, stderr) = running.unblock_and_wait();
+    assert_eq!(status.code(), Some(4), "{stderr}");
+    assert_eq!(stderr, "");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_command_ends_when_its_guardian_is_killed() {
+async fn killed_guardian_terminates_the_command() {
     let fixture = Fixture::with_limit("cli-run-guardian", "gpu", 1).await;
-    let running = Running::start(&fixture, "run --slots gpu", DEAF);
-    let pid = running.wrote(&fixture, "pid").await;
-    let guardian = below(running.child.id(), "guardian");
+    let running = Running::start(&fixture, "run --slots gpu", IGNORES_SIGTERM);
+    let pid = running.wait_for_line(&fixture, "pid").await;
+    let guardian = children_with_argument(running.child.id(), "guardian");
     assert_eq!(guardian.len(), 1);
     send("-KILL", guardian[0]);
-    let (status, _, said) = running.end();
-    assert_eq!(status.code(), Some(122), "{said}");
-    assert!(said.contains("the guardian process was killed"), "{said}");
-    assert!(!lives(&pid));
+    let (status, _, stderr) = running.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
+    assert!(
+        stderr.contains("the guardian process was killed"),
+        "{stderr}"
+    );
+    assert!(!is_alive(&pid));
     fixture.finish().await;
 }

@@ -8,7 +8,7 @@ use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
 #[tokio::test]
-async fn options_without_their_full_effect_cause_a_warning() {
+async fn ineffective_options_cause_a_warning() {
     let fixture = Fixture::new("cli-options").await;
     let spec = json!({"slots": 9, "leaseDurationSeconds": 20});
     fixture.granting("gpu", spec).await;
@@ -61,10 +61,10 @@ async fn options_without_their_full_effect_cause_a_warning() {
         (create, "--reserve-after-seconds 5 --settle-seconds 5", ""),
     ] {
         let text = format!("sluice {command} -n $NS {rest}; exit");
-        let (code, _, said) = run_to_exit(&mut script(&fixture, &text));
-        assert_eq!(code, Some(0), "{text}: {said}");
-        let count = said.matches(&format!("warning: {warning}")).count();
-        assert_eq!(count, usize::from(!warning.is_empty()), "{text}: {said}");
+        let (code, _, stderr) = run_to_exit(&mut script(&fixture, &text));
+        assert_eq!(code, Some(0), "{text}: {stderr}");
+        let count = stderr.matches(&format!("warning: {warning}")).count();
+        assert_eq!(count, usize::from(!warning.is_empty()), "{text}: {stderr}");
     }
     fixture.finish().await;
 }

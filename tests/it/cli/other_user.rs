@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::holder_of;
-use super::run::{Running, UNTIL_GO, lives, under};
+use super::run::{Running, UNTIL_GO, is_alive, under};
 use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, repository};
 
@@ -29,7 +29,7 @@ fn preload_prefix(directory: &Path) -> String {
 }
 
 #[tokio::test]
-async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
+async fn unstoppable_command_is_not_reported_as_stopped() {
     let fixture = Fixture::with_limit("cli-run-sudo", "gpu", 1).await;
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let directory = tempfile::tempdir().unwrap();
@@ -46,31 +46,33 @@ async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
     let sluice = under(&limited, &fixture.sluice_here("run --slots gpu"));
     let script =
         format!("chmod 777 .; exec {sudo} sh -c 'trap : TERM; echo $$ > pid; {UNTIL_GO}; exit 5'");
-    let running = Running::begin(sluice, &script);
-    let pid = running.wrote(&fixture, "pid").await;
-    running.says(&fixture, "cannot be stopped by Sluice").await;
+    let running = Running::spawn(sluice, &script);
+    let pid = running.wait_for_line(&fixture, "pid").await;
+    running
+        .wait_for_stderr(&fixture, "cannot be stopped by Sluice")
+        .await;
     let claim = holder_of(&fixture, "gpu");
     fixture.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
-    running.says(&fixture, "but process").await;
+    running.wait_for_stderr(&fixture, "but process").await;
     let since = Instant::now();
     fixture
-        .eventually("the time at which others are killed", async || {
+        .eventually("the kill grace period to elapse", async || {
             since.elapsed() > GRACE
         })
         .await;
-    assert!(lives(&pid));
-    let (status, _, said) = running.navigate();
-    assert_eq!(status.code(), Some(122), "{said}");
-    let last = said.lines().last().unwrap();
-    assert!(last.contains("was not stopped"), "{said}");
+    assert!(is_alive(&pid));
+    let (status, _, stderr) = running.unblock_and_wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
+    let last = stderr.lines().last().unwrap();
+    assert!(last.contains("was not stopped"), "{stderr}");
     for wrong in [
         "stopping the command",
         "the command was stopped",
         "was killed",
     ] {
-        assert!(!said.contains(wrong), "{said}");
+        assert!(!stderr.contains(wrong), "{stderr}");
     }
     fixture.finish().await;
 }

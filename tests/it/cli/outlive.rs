@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::acquire::script;
 use super::lost::lose;
-use super::run::{Running, line_in, lives, send};
+use super::run::{Running, is_alive, send, wait_for_line_in};
 use crate::support::Fixture;
 use crate::support::tools::{require_pid_namespaces, run_to_exit};
 
@@ -45,13 +45,13 @@ impl Script {
         }
     }
 
-    async fn wrote(&self, fixture: &Fixture, file: &str) -> String {
-        line_in(fixture, &self.folder.path().join(file)).await
+    async fn wait_for_line(&self, fixture: &Fixture, file: &str) -> String {
+        wait_for_line_in(fixture, &self.folder.path().join(file)).await
     }
 
     async fn exits(&self, fixture: &Fixture) {
         let pid = self.child.id().to_string();
-        let has_exited = async || !lives(&pid);
+        let has_exited = async || !is_alive(&pid);
         fixture.eventually("the script to exit", has_exited).await;
     }
 
@@ -76,7 +76,7 @@ async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
 }
 
 #[tokio::test]
-async fn a_killed_script_holds_until_its_programs_exit() {
+async fn killed_script_holds_until_its_programs_exit() {
     let fixture = Fixture::new("cli-outlive-killed").await;
     let cases = [
         ("term", "-TERM", format!("{ACQUIRE}; sh work")),
@@ -94,7 +94,7 @@ async fn a_killed_script_holds_until_its_programs_exit() {
     ];
     let check = async |(limit, signal, text): &(&str, &str, String)| {
         let script = Script::start(&fixture, limit, text, false).await;
-        script.wrote(&fixture, "pid").await;
+        script.wait_for_line(&fixture, "pid").await;
         // This also lasts long enough for the keeper to find the program while the script is running.
         assert_eq!(try_run(&fixture, limit, "1s").await, Some(124));
         send(signal, script.child.id());
@@ -105,7 +105,7 @@ async fn a_killed_script_holds_until_its_programs_exit() {
 }
 
 #[tokio::test]
-async fn a_program_started_just_before_the_exit_counts() {
+async fn program_started_just_before_the_exit_counts() {
     let fixture = Fixture::new("cli-outlive-late").await;
     let export = r#"eval "$(sluice acquire -n $NS --parent $$ --slots $LIMIT --export)""#;
     let cases = [
@@ -124,7 +124,7 @@ async fn a_program_started_just_before_the_exit_counts() {
     fixture.limit("outer", 1).await;
     let check = async |(limit, text, leads_group): &(&str, String, bool)| {
         let script = Script::start(&fixture, limit, text, *leads_group).await;
-        script.wrote(&fixture, "pid").await;
+        script.wait_for_line(&fixture, "pid").await;
         script.holds_until_its_program_exits(&fixture).await;
     };
     join_all(cases.iter().map(check)).await;
@@ -146,11 +146,11 @@ async fn daemons_do_not_keep_the_slots() {
     ];
     let check = async |(limit, text): &(&str, String)| {
         let mut script = Script::start(&fixture, limit, text, true).await;
-        let daemon = script.wrote(&fixture, "pid").await;
+        let daemon = script.wait_for_line(&fixture, "pid").await;
         script.exits(&fixture).await;
         assert!(script.child.wait().unwrap().success(), "{limit}");
         assert_eq!(try_run(&fixture, limit, "30s").await, Some(0), "{limit}");
-        assert!(lives(&daemon), "{limit}");
+        assert!(is_alive(&daemon), "{limit}");
     };
     join_all(cases.iter().map(check)).await;
     fixture.finish().await;
@@ -158,7 +158,7 @@ async fn daemons_do_not_keep_the_slots() {
 
 /// The first process of a container adopts orphans, so its next command looks like a program of the previous script.
 #[tokio::test]
-async fn the_next_script_of_a_container_does_not_delay_the_release() {
+async fn next_script_of_a_container_does_not_delay_the_release() {
     require_pid_namespaces();
     let fixture = Fixture::with_limit("cli-outlive-container", "gpu", 1).await;
     let text = r#"
@@ -166,8 +166,8 @@ async fn the_next_script_of_a_container_does_not_delay_the_release() {
         [ "$(id -u)" = 0 ] || box="$box --user --map-root-user"
         $box setsid bash -c 'bash -c "$0" && bash -c "$0"; exit' \
             'sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s; exit'"#;
-    let (code, _, said) = run_to_exit(&mut script(&fixture, text));
-    assert_eq!(code, Some(0), "{said}");
+    let (code, _, stderr) = run_to_exit(&mut script(&fixture, text));
+    assert_eq!(code, Some(0), "{stderr}");
     fixture.finish().await;
 }
 
@@ -178,7 +178,7 @@ async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
         sh work &"#;
     let check = async |limit: &str| {
         let mut script = Script::start(&fixture, limit, text, true).await;
-        let program = script.wrote(&fixture, "pid").await;
+        let program = script.wait_for_line(&fixture, "pid").await;
         script.exits(&fixture).await;
         script.child.wait().unwrap();
         assert_eq!(try_run(&fixture, limit, NOTICED_WITHIN).await, Some(124));
@@ -186,10 +186,14 @@ async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
             "gpu" => lose(&fixture).await,
             _ => send(
                 "-KILL",
-                script.wrote(&fixture, "keeper").await.parse().unwrap(),
+                script
+                    .wait_for_line(&fixture, "keeper")
+                    .await
+                    .parse()
+                    .unwrap(),
             ),
         }
-        let has_exited = async || !lives(&program);
+        let has_exited = async || !is_alive(&program);
         fixture.eventually("the program to exit", has_exited).await;
     };
     join_all(["gpu", "keeper"].map(check)).await;
@@ -200,35 +204,35 @@ async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
 async fn killed_command(fixture: &Fixture) -> (Running, String) {
     let text = format!("touch work; sh -c '{WORK}' > /dev/null; :");
     let running = Running::start(fixture, "run --slots gpu", &text);
-    let program = running.wrote(fixture, "pid").await;
+    let program = running.wait_for_line(fixture, "pid").await;
     running.signal("-TERM");
     running
-        .says(fixture, "holding the slots until it exits")
+        .wait_for_stderr(fixture, "holding the slots until it exits")
         .await;
     assert_eq!(try_run(fixture, "gpu", "0").await, Some(124));
-    assert!(lives(&program));
+    assert!(is_alive(&program));
     (running, program)
 }
 
 #[tokio::test]
-async fn a_killed_command_holds_until_its_programs_exit() {
+async fn killed_command_holds_until_its_programs_exit() {
     let fixture = Fixture::with_limit("cli-outlive-run", "gpu", 1).await;
     let (running, _) = killed_command(&fixture).await;
-    let (status, _, said) = running.navigate();
-    assert_eq!(status.signal(), Some(15), "{said}");
+    let (status, _, stderr) = running.unblock_and_wait();
+    assert_eq!(status.signal(), Some(15), "{stderr}");
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_second_signal_stops_the_programs_of_a_killed_command() {
+async fn second_signal_stops_the_programs_of_a_killed_command() {
     let fixture = Fixture::with_limit("cli-outlive-stop", "gpu", 1).await;
     let (running, program) = killed_command(&fixture).await;
     running.signal("-TERM");
-    let has_exited = async || !lives(&program);
+    let has_exited = async || !is_alive(&program);
     fixture.eventually("the program to exit", has_exited).await;
-    let (status, _, said) = running.end();
-    assert_eq!(status.signal(), Some(15), "{said}");
+    let (status, _, stderr) = running.wait();
+    assert_eq!(status.signal(), Some(15), "{stderr}");
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }

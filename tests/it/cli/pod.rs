@@ -4,9 +4,9 @@
 use kube::ResourceExt as _;
 
 use super::column;
-use super::json as shown;
-use super::no_overlap::finds;
-use super::run::{DEAF, Running, UNTIL_GO, lives};
+use super::no_overlap::liveness_probe;
+use super::output_json;
+use super::run::{IGNORES_SIGTERM, Running, UNTIL_GO, is_alive};
 use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
@@ -21,49 +21,49 @@ fn start(fixture: &Fixture, uid: &str, script: &str) -> Running {
 }
 
 #[tokio::test]
-async fn a_container_that_starts_again_has_its_claim_and_its_former_command_is_dead() {
+async fn restarted_container_recovers_its_claim_without_overlap() {
     let fixture = Fixture::with_limit("cli-run-pod", "gpu", 1).await;
     fixture.pod("w").ungated().create().await;
     let uid = fixture.running("w").await.uid().unwrap();
-    let mut first = start(&fixture, &uid, DEAF);
-    let pid = first.wrote(&fixture, "pid").await;
-    let holders = || shown(&fixture, "holders gpu");
+    let mut first = start(&fixture, &uid, IGNORES_SIGTERM);
+    let pid = first.wait_for_line(&fixture, "pid").await;
+    let holders = || output_json(&fixture, "holders gpu");
     let claims = column(&holders(), "uid");
     assert_eq!(claims.len(), 1);
     first.signal("-KILL");
     first.child.wait().unwrap();
-    // The container starts again while its former command is still being ended.
-    let script = format!("{}; {UNTIL_GO}", finds(&pid));
-    let again = start(&fixture, &uid, &script);
-    assert_eq!(again.wrote(&fixture, "found").await, "dead");
-    assert!(!lives(&pid));
+    // The container restarts while its previous command is still being killed.
+    let script = format!("{}; {UNTIL_GO}", liveness_probe(&pid));
+    let restarted = start(&fixture, &uid, &script);
+    assert_eq!(restarted.wait_for_line(&fixture, "found").await, "dead");
+    assert!(!is_alive(&pid));
     assert_eq!(column(&holders(), "uid"), claims, "the same claim");
-    assert_eq!(again.navigate().0.code(), Some(0));
+    assert_eq!(restarted.unblock_and_wait().0.code(), Some(0));
     fixture.holders("gpu", []).await;
 
-    // The pod ends while the command still runs.
+    // The pod terminates while the command is still running.
     let third = start(&fixture, &uid, "echo > held; sleep 600");
-    third.wrote(&fixture, "held").await;
+    third.wait_for_line(&fixture, "held").await;
     fixture.end("w").await;
-    let (status, _, said) = third.end();
+    let (status, _, stderr) = third.wait();
     assert_eq!(status.code(), Some(122));
-    assert!(said.contains("PodEnded"), "{said}");
+    assert!(stderr.contains("PodEnded"), "{stderr}");
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn run_with_pod_names_the_variable_that_is_missing() {
+async fn run_with_pod_names_the_missing_variable() {
     let fixture = Fixture::builder("cli-run-no-pod")
         .controllers(0)
         .start()
         .await;
     let mut command = fixture.sluice_command("run --pod --slots gpu -- true");
     command.env("SLUICE_POD_NAME", "w");
-    let (code, _, said) = run_to_exit(command.env_remove("SLUICE_POD_UID"));
-    assert_eq!(code, Some(2), "{said}");
+    let (code, _, stderr) = run_to_exit(command.env_remove("SLUICE_POD_UID"));
+    assert_eq!(code, Some(2), "{stderr}");
     assert!(
-        said.contains("--pod: failed to identify the pod: SLUICE_POD_UID is not set"),
-        "{said}"
+        stderr.contains("--pod: failed to identify the pod: SLUICE_POD_UID is not set"),
+        "{stderr}"
     );
 }

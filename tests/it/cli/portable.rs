@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::acquire::script;
 use super::holder_of;
-use super::run::{line_in, lives, send};
+use super::run::{is_alive, send, wait_for_line_in};
 use crate::support::Fixture;
 
 /// The exit code of `sluice run` after the slots were lost.
@@ -42,8 +42,8 @@ impl<'a> Script<'a> {
         }
     }
 
-    async fn wrote(&self, file: &str) -> String {
-        line_in(self.fixture, &self.folder.path().join(file)).await
+    async fn wait_for_line(&self, file: &str) -> String {
+        wait_for_line_in(self.fixture, &self.folder.path().join(file)).await
     }
 
     fn revoke(&self) {
@@ -56,7 +56,7 @@ impl<'a> Script<'a> {
     async fn exits_with(mut self, program: &str) -> Option<i32> {
         let script = self.child.id().to_string();
         let what = format!("the script and its program to exit ({})", self.limit);
-        let have_exited = async || !lives(program) && !lives(&script);
+        let have_exited = async || !is_alive(program) && !is_alive(&script);
         self.fixture.eventually(&what, have_exited).await;
         self.child.wait().unwrap().code()
     }
@@ -76,7 +76,7 @@ async fn lost_slots_stop_the_children_of_a_command() {
     ];
     let check = async |(limit, command): &(&str, &str)| {
         let script = Script::start(&fixture, limit, &format!("exec $RUN sh -c '{command}'")).await;
-        let program = script.wrote("pid").await;
+        let program = script.wait_for_line("pid").await;
         script.revoke();
         assert_eq!(script.exits_with(&program).await, Some(LOST), "{limit}");
     };
@@ -85,24 +85,27 @@ async fn lost_slots_stop_the_children_of_a_command() {
 }
 
 #[tokio::test]
-async fn a_killed_guardian_stops_the_command_and_sluice_exits() {
+async fn killed_guardian_stops_the_command_and_sluice_exits() {
     let fixture = Fixture::new("cli-portable-guardian").await;
     let text = "exec $RUN sh -c 'echo $PPID > guardian; sh work; :'";
     let script = Script::start(&fixture, "gpu", text).await;
-    let program = script.wrote("pid").await;
-    send("-KILL", script.wrote("guardian").await.parse().unwrap());
+    let program = script.wait_for_line("pid").await;
+    send(
+        "-KILL",
+        script.wait_for_line("guardian").await.parse().unwrap(),
+    );
     assert_eq!(script.exits_with(&program).await, Some(LOST));
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_killed_command_holds_until_its_children_exit() {
+async fn killed_command_holds_until_its_children_exit() {
     let fixture = Fixture::new("cli-portable-survivor").await;
     let text = "exec $RUN sh -c 'sh work; :' 2> log";
     let script = Script::start(&fixture, "gpu", text).await;
-    let program = script.wrote("pid").await;
+    let program = script.wait_for_line("pid").await;
     send("-TERM", script.child.id());
-    let log = script.wrote("log").await;
+    let log = script.wait_for_line("log").await;
     assert!(log.contains("(sh) is still running"), "{log}");
     assert_eq!(fixture.limit_now("gpu").await.holders().len(), 1);
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
@@ -116,7 +119,7 @@ async fn ignored_signals_stay_ignored() {
     let fixture = Fixture::new("cli-portable-nohup").await;
     let text = r#"trap "" HUP INT; exec $RUN sh -c 'kill -HUP $$; kill -INT $$; sh work; exit 7'"#;
     let script = Script::start(&fixture, "gpu", text).await;
-    let program = script.wrote("pid").await;
+    let program = script.wait_for_line("pid").await;
     send("-HUP", script.child.id());
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
     assert_eq!(script.exits_with(&program).await, Some(7));
@@ -132,8 +135,8 @@ async fn lost_slots_stop_the_programs_of_a_script() {
         sh -c 'sluice release -n $NS --claim "$SLUICE_CLAIM"; :' 2> inherited
         sh work; :"#;
     let script = Script::start(&fixture, "gpu", text).await;
-    let program = script.wrote("pid").await;
-    let note = script.wrote("inherited").await;
+    let program = script.wait_for_line("pid").await;
+    let note = script.wait_for_line("inherited").await;
     assert!(note.contains("nothing was released"), "{note}");
     script.revoke();
     assert_eq!(script.exits_with(&program).await, None);

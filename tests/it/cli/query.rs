@@ -3,12 +3,12 @@
 
 use serde_json::json;
 
-use super::{column, json as shown};
+use super::{column, output_json};
 use crate::support::tools::words;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn limits_and_locks_are_listed_with_their_numbers() {
+async fn limits_and_locks_are_listed_with_usage() {
     let fixture = Fixture::with_limit("cli-limits", "gpu", 2).await;
     fixture.lock("door").await;
     fixture.pod("a").slots("gpu=2").locks("door").create().await;
@@ -27,7 +27,7 @@ async fn limits_and_locks_are_listed_with_their_numbers() {
         ],
         "{text}"
     );
-    let list = shown(&fixture, "limits");
+    let list = output_json(&fixture, "limits");
     assert_eq!(column(&list, "key"), ["gpu", "door"]);
     assert_eq!(column(&list, "inUse"), ["2", "1"]);
     assert_eq!(column(&list, "kind"), ["limit", "lock"]);
@@ -41,13 +41,13 @@ async fn limits_and_locks_are_listed_with_their_numbers() {
     let own = everywhere.matches(fixture.namespace());
     assert_eq!(own.count(), 2, "{everywhere}");
 
-    let one = shown(&fixture, "get gpu");
+    let one = output_json(&fixture, "get gpu");
     assert_eq!(one["slots"], 2);
     assert_eq!(one["spec"]["order"], "Backfill");
     assert!(one["lastToken"].as_u64().unwrap() > 0);
     let text = fixture.sluice("get lock/door");
-    let shows = |line: &str| words(line) == ["releasePolicy", "Presumed"];
-    assert!(text.lines().any(shows), "{text}");
+    let is_policy_row = |line: &str| words(line) == ["releasePolicy", "Presumed"];
+    assert!(text.lines().any(is_policy_row), "{text}");
     fixture.finish().await;
 }
 
@@ -61,7 +61,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
     fixture.pod("b").slots("gpu").fits_no_node().create().await;
     let b = fixture.granted("b").await;
 
-    let list = shown(&fixture, "holders gpu");
+    let list = output_json(&fixture, "holders gpu");
     assert_eq!(column(&list, "name"), ["a", "b"]);
     assert_eq!(column(&list, "slots"), ["2", "1"]);
     assert_eq!(column(&list, "phase"), ["Running", "Pending"]);
@@ -76,7 +76,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
         "{text}"
     );
 
-    // A running pod that came without a gate is counted, although its slots do not fit.
+    // A running pod that was created without a gate is counted, although its slots do not fit.
     fixture.pod("past").ungated().slots("gpu=3").create().await;
     fixture.running("past").await;
     fixture.limit("db", 1).await;
@@ -87,7 +87,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
             it.holds("OverCommitted").is_some()
         })
         .await;
-    let list = shown(&fixture, "holders gpu");
+    let list = output_json(&fixture, "holders gpu");
     assert!(column(&list, "name").contains(&"past".to_owned()), "{list}");
     assert_eq!(
         fixture.sluice("holders db"),
@@ -97,7 +97,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
 }
 
 #[tokio::test]
-async fn the_queue_is_served_in_the_order_that_is_shown() {
+async fn queue_is_served_in_the_displayed_order() {
     let fixture = Fixture::new("cli-queue").await;
     let class = fixture.priority_class("urgent", 100).await;
     fixture.limit("gpu", 1).await;
@@ -114,14 +114,14 @@ async fn the_queue_is_served_in_the_order_that_is_shown() {
     // The other two wait for a limit that does not exist, and for another gate.
     fixture.waiting("gpu", 5).await;
 
-    let list = shown(&fixture, "queue gpu");
+    let list = output_json(&fixture, "queue gpu");
     let order = column(&list, "name");
     let reasons = column(&list, "reason");
     assert_eq!(order.len(), 7, "{list}");
-    let place = |name: &str| order.iter().position(|it| it == name).unwrap();
+    let position = |name: &str| order.iter().position(|it| it == name).unwrap();
     for (name, at, reason) in [
         ("first", 0, "WaitingForSlots"),
-        ("aside", place("aside"), "LimitNotFound"),
+        ("aside", position("aside"), "LimitNotFound"),
         ("other", 6, "OtherGates"),
     ] {
         assert_eq!((order[at].as_str(), reasons[at].as_str()), (name, reason));
@@ -133,8 +133,8 @@ async fn the_queue_is_served_in_the_order_that_is_shown() {
 
     // The controller grants in the same order, one pod after the other.
     let mut holder = "holder".to_owned();
-    let waits = |it: &&String| !["aside", "other"].contains(&it.as_str());
-    for next in order.iter().filter(waits) {
+    let is_waiting = |it: &&String| !["aside", "other"].contains(&it.as_str());
+    for next in order.iter().filter(is_waiting) {
         fixture.end(&holder).await;
         fixture.granted(next).await;
         fixture.holders("gpu", [next.as_str()]).await;
@@ -153,7 +153,7 @@ async fn the_queue_is_served_in_the_order_that_is_shown() {
 }
 
 #[tokio::test]
-async fn why_tells_why_a_pod_waits_and_what_it_holds() {
+async fn why_reports_wait_reasons_and_held_slots() {
     let fixture = Fixture::with_limit("cli-why", "gpu", 2).await;
     fixture.limit("still", 1).await;
     fixture.edit_limit("still", json!({"mode": "Paused"})).await;
@@ -163,8 +163,8 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
     let first = fixture.pod("first").slots("gpu").create().await;
     fixture.a_second_after(&first).await;
     let why = |pod: &str| {
-        let answer = shown(&fixture, &format!("why {pod}"));
-        let text = |field: &str| answer[field].as_str().unwrap().to_owned();
+        let explanation = output_json(&fixture, &format!("why {pod}"));
+        let text = |field: &str| explanation[field].as_str().unwrap().to_owned();
         (text("state"), text("reason"), text("message"))
     };
     let ns = fixture.namespace().to_owned();
@@ -173,7 +173,7 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
     );
     let missing = format!("limit {ns}/nowhere does not exist");
     let no_worker = "the pod's label sluice.dev/worker is missing";
-    for (name, slots, reason, said) in [
+    for (name, slots, reason, expected) in [
         ("second", "gpu", "WaitingForSlots", full.as_str()),
         ("missing", "nowhere", "LimitNotFound", &missing),
         ("huge", "gpu=3", "ExceedsLimit", "raise spec.slots"),
@@ -182,13 +182,13 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
         ("bad", "GPU", "BadAnnotation", "'G' is not allowed"),
     ] {
         fixture.pod(name).slots(slots).create().await;
-        let (state, shown_reason, message) = why(name);
+        let (state, actual_reason, message) = why(name);
         assert_eq!(
-            (state.as_str(), shown_reason.as_str()),
+            (state.as_str(), actual_reason.as_str()),
             ("Waiting", reason),
             "{message}"
         );
-        assert!(message.contains(said), "{message}");
+        assert!(message.contains(expected), "{message}");
         // The controller's event has the same reason.
         fixture.event(name, reason).await;
     }

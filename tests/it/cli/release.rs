@@ -2,7 +2,7 @@
 
 use sluice::api::names;
 
-use super::json as shown;
+use super::output_json;
 use crate::support::{Fixture, PodFacts as _};
 
 async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
@@ -12,25 +12,25 @@ async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_running_holder_is_released_and_not_counted_again() {
+async fn running_holder_is_released_and_not_counted_again() {
     let fixture = Fixture::with_limit("cli-release", "gpu", 1).await;
     let a = fixture.pod("a").slots("gpu").create().await;
     fixture.running("a").await;
     fixture.pod("b").slots("gpu").create().await;
 
     let release = "release gpu --holder a --reason 'ticket 4711'";
-    let told = fixture.sluice_fails(release);
+    let stderr = fixture.sluice_fails(release);
     assert!(
-        told.contains("nothing was released") && told.contains("Running"),
-        "{told}"
+        stderr.contains("nothing was released") && stderr.contains("Running"),
+        "{stderr}"
     );
     assert_eq!(annotation(&fixture, "gpu").await, None);
 
-    let said = fixture.sluice(&format!("{release} --force"));
-    assert!(said.contains("are free"), "{said}");
+    let stdout = fixture.sluice(&format!("{release} --force"));
+    assert!(stdout.contains("are free"), "{stdout}");
     assert!(
-        said.contains("the pod has not terminated. Its uid stays"),
-        "{said}"
+        stdout.contains("the pod has not terminated. Its uid stays"),
+        "{stdout}"
     );
     fixture.granted("b").await;
     fixture.holders("gpu", ["b"]).await;
@@ -41,7 +41,7 @@ async fn a_running_holder_is_released_and_not_counted_again() {
         "{note}"
     );
     fixture.event("gpu", "ForcedRelease").await;
-    let why = shown(&fixture, "why a");
+    let why = output_json(&fixture, "why a");
     assert!(
         why["message"]
             .as_str()
@@ -50,31 +50,31 @@ async fn a_running_holder_is_released_and_not_counted_again() {
         "{why}"
     );
 
-    // After the pod has ended, the same command removes its uid from the limit's annotation.
+    // After the pod has terminated, the same command removes its uid from the limit's annotation.
     fixture.end("a").await;
     fixture.succeeded("a").await;
     let again = format!("release gpu --holder {} --reason done --force", a.id());
-    let said = fixture.sluice(&again);
-    assert!(said.contains("no longer holds any slots"), "{said}");
+    let stdout = fixture.sluice(&again);
+    assert!(stdout.contains("no longer holds any slots"), "{stdout}");
     assert_eq!(annotation(&fixture, "gpu").await, None);
     fixture.holders("gpu", ["b"]).await;
-    let told = fixture.sluice_fails(&again);
-    assert!(told.contains("`sluice holders gpu"), "{told}");
+    let stderr = fixture.sluice_fails(&again);
+    assert!(stderr.contains("`sluice holders gpu"), "{stderr}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_release_without_a_controller_is_recorded_and_done_later() {
+async fn release_without_a_controller_is_applied_later() {
     let fixture = Fixture::with_limit("cli-release-alone", "gpu", 1).await;
     fixture.pod("a").slots("gpu").create().await;
     fixture.running("a").await;
     fixture.kill_controllers();
     let release = "release gpu --holder pod/a --reason drill --force --wait-seconds 1";
-    let told = fixture.sluice_fails(release);
+    let stderr = fixture.sluice_fails(release);
     assert!(
-        told.contains("no controller has processed")
-            && told.contains("kubectl annotate climit/gpu"),
-        "{told}"
+        stderr.contains("no controller has processed")
+            && stderr.contains("kubectl annotate climit/gpu"),
+        "{stderr}"
     );
     assert!(annotation(&fixture, "gpu").await.is_some());
     fixture.start_controller();

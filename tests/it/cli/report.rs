@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use serde_json::json;
 use sluice::api::names;
 
-use super::json as shown;
+use super::output_json;
 use super::run::{Running, UNTIL_GO};
 use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, Shell, commands};
 
-/// A script that lists these uses.
+/// Writes a script that prints these uses, and returns its path.
 fn script(folder: &tempfile::TempDir, uses: &str) -> String {
     let path = folder.path().join("uses");
     std::fs::write(&path, format!("#!/bin/sh\nprintf '{uses}'\n")).unwrap();
@@ -19,7 +19,7 @@ fn script(folder: &tempfile::TempDir, uses: &str) -> String {
     path.display().to_string()
 }
 
-/// The command line. Tests name the namespace last, where it would belong to the script.
+/// Returns the command line. The fixture would append the namespace flag last, where it would be passed to the script.
 fn report(fixture: &Fixture, key: &str, script: &str) -> String {
     format!("report {key} -n {} -- {script}", fixture.namespace())
 }
@@ -30,42 +30,42 @@ async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
     annotations.and_then(|it| it.get(names::OUTSIDE).cloned())
 }
 
-async fn note(fixture: &Fixture, value: Option<&str>) {
-    let note = json!({"metadata": {"annotations": {(names::OUTSIDE): value}}});
-    fixture.patch_limit("matlab", note).await;
+async fn set_annotation(fixture: &Fixture, value: Option<&str>) {
+    let patch = json!({"metadata": {"annotations": {(names::OUTSIDE): value}}});
+    fixture.patch_limit("matlab", patch).await;
 }
 
 #[tokio::test]
-async fn what_people_use_at_their_desks_is_not_granted() {
+async fn externally_used_slots_are_not_granted() {
     let fixture = Fixture::with_limit("cli-report", "matlab", 3).await;
     let folder = tempfile::tempdir().unwrap();
     fixture.pod("sim").slots("matlab").create().await;
     fixture.running("sim").await;
 
-    // One of the three uses is that of the pod, which counts once.
+    // One of the three uses is the pod's, which is counted only once.
     let uses = script(&folder, "ws-17 2\\nSIM.example.com\\n");
-    let said = fixture.sluice(&report(&fixture, "matlab", &uses));
+    let stdout = fixture.sluice(&report(&fixture, "matlab", &uses));
     assert!(
-        said.contains("matlab: 2 used outside Sluice, 1 by holders"),
-        "{said}"
+        stdout.contains("matlab: 2 used outside Sluice, 1 by holders"),
+        "{stdout}"
     );
     fixture.pod("next").slots("matlab").create().await;
     let full = "is full; 1 of 3 slots are held, 2 used outside Sluice; 0 ahead";
     fixture
-        .eventually("the reason names the use outside", async || {
+        .eventually("the reason to mention external usage", async || {
             fixture.sluice("why next").contains(full)
         })
         .await;
     let event = fixture.event("next", "WaitingForSlots").await;
     assert!(event.contains(full), "{event}");
     assert!(fixture.sluice("limits").contains("1+2"));
-    assert_eq!(shown(&fixture, "limits")["items"][0]["outside"], 2);
-    let notes = shown(&fixture, "holders matlab")["notes"].to_string();
+    assert_eq!(output_json(&fixture, "limits")["items"][0]["outside"], 2);
+    let notes = output_json(&fixture, "holders matlab")["notes"].to_string();
     assert!(notes.contains("2 used outside Sluice"), "{notes}");
     fixture.counted("sluice_slots_outside{").await;
 
     // `kubectl replace` drops the annotation, and the next count restores it, although the number is the same.
-    note(&fixture, None).await;
+    set_annotation(&fixture, None).await;
     fixture.running("next").await;
     fixture.sluice(&report(&fixture, "matlab", &uses));
     assert!(
@@ -75,7 +75,7 @@ async fn what_people_use_at_their_desks_is_not_granted() {
             .starts_with("2 ")
     );
 
-    // More is used than there is: the holders stay.
+    // Usage exceeds the capacity, but the holders keep their slots.
     fixture.pod("third").slots("matlab").create().await;
     let uses = script(&folder, "ws-17 9\\n");
     fixture.sluice(&report(&fixture, "matlab", &uses));
@@ -87,7 +87,7 @@ async fn what_people_use_at_their_desks_is_not_granted() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_counted_is_not_reported() {
+async fn invalid_reports_are_rejected() {
     let fixture = Fixture::with_limit("cli-report-wrong", "matlab", 3).await;
     fixture.sluice("create lock/deploy");
     fixture.sluice("create api --slots 5 --decay 1/1s");
@@ -100,27 +100,27 @@ async fn what_cannot_be_counted_is_not_reported() {
         ("build", "true", "build:worker-1"),
         ("none", "true", "does not exist"),
     ] {
-        let told = fixture.sluice_fails(&report(&fixture, key, script));
-        assert!(told.contains(why), "{key} {script}: {told}");
+        let stderr = fixture.sluice_fails(&report(&fixture, key, script));
+        assert!(stderr.contains(why), "{key} {script}: {stderr}");
     }
     assert_eq!(annotation(&fixture, "matlab").await, None);
 
-    // A text that cannot be read must not count as 0.
-    note(&fixture, Some("many")).await;
+    // An unparsable value must not count as 0.
+    set_annotation(&fixture, Some("many")).await;
     fixture
-        .eventually("the limit is in quarantine", async || {
+        .eventually("the limit to be quarantined", async || {
             let limit = fixture.limit_now("matlab").await;
             limit.has_condition("Quarantined", ["True", "NotUnderstood"], names::OUTSIDE)
         })
         .await;
-    note(&fixture, None).await;
+    set_annotation(&fixture, None).await;
     fixture.pod("sim").slots("matlab").create().await;
     fixture.running("sim").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn an_uncertain_line_leaves_the_last_report_in_effect() {
+async fn uncertain_line_leaves_the_last_report_in_effect() {
     let fixture = Fixture::with_limit("cli-report-lines", "matlab", 20).await;
     let folder = tempfile::tempdir().unwrap();
     fixture.sluice(&report(&fixture, "matlab", &script(&folder, "desk-1 4")));
@@ -135,7 +135,7 @@ async fn an_uncertain_line_leaves_the_last_report_in_effect() {
 }
 
 #[tokio::test]
-async fn a_process_counts_once_whatever_its_description() {
+async fn process_counts_once_whatever_its_description() {
     let fixture = Fixture::with_limit("cli-report-hosts", "matlab", 4).await;
     let script = format!("echo held > held; {UNTIL_GO}");
     let holder = Running::start(
@@ -143,7 +143,7 @@ async fn a_process_counts_once_whatever_its_description() {
         "run --slots matlab=2 --holder 'desk-1: x'",
         &script,
     );
-    holder.wrote(&fixture, "held").await;
+    holder.wait_for_line(&fixture, "held").await;
     let claim = fixture.all_claims().await.remove(0).metadata;
     let recorded = claim.annotations.unwrap();
     let mut hosts = vec![recorded[names::HOST].clone(), "127.0.0.1:53412".to_owned()];
@@ -181,11 +181,11 @@ async fn a_process_counts_once_whatever_its_description() {
         output.contains("recorded no host name or address"),
         "{output}"
     );
-    assert!(holder.navigate().0.success());
+    assert!(holder.unblock_and_wait().0.success());
     fixture.finish().await;
 }
 
-/// What `lmutil lmstat` prints, in short.
+/// Abridged output of `lmutil lmstat`.
 const LMSTAT: &str = r#"lmutil - Copyright (c) 1989-2024 Flexera. All Rights Reserved.
 Users of MATLAB:  (Total of 50 licenses issued;  Total of 7 licenses in use)
 
@@ -201,7 +201,7 @@ Users of Simulink:  (Total of 5 licenses issued;  Total of 5 licenses in use)
     ana ws-17 /dev/tty (v49) (flex/27000 103), start Thu 12/24 9:16, 5 licenses"#;
 
 #[tokio::test]
-async fn the_page_about_licences_is_typed_as_it_stands() {
+async fn licence_examples_work_as_documented() {
     let fixture = Fixture::new("cli-outside").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.install("lmutil", &format!("cat <<'END'\n{LMSTAT}\nEND"));
@@ -210,8 +210,8 @@ async fn the_page_about_licences_is_typed_as_it_stands() {
     for line in commands("docs/outside.md") {
         printed.push_str(&shell.run(&line).await);
     }
-    for said in ["/matlab: 7 used outside", "/database: 12 used outside"] {
-        assert!(printed.contains(said), "{printed}");
+    for expected in ["/matlab: 7 used outside", "/database: 12 used outside"] {
+        assert!(printed.contains(expected), "{printed}");
     }
     fixture.finish().await;
 }

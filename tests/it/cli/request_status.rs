@@ -6,28 +6,28 @@ use sluice::api::names;
 
 use super::live::open;
 use super::run::Running;
-use super::ui::shows;
-use super::{column, json as shown};
+use super::ui::wait_for_text;
+use super::{column, output_json};
 use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, PodFacts as _};
 
-/// How soon the controller gives up and reports that its writes to a pod are refused, in seconds.
-const REFUSED_WITHIN_SECONDS: u64 = 150;
+/// Deadline for the controller to give up and report that its pod writes are denied, in seconds.
+const DENIAL_TIMEOUT_SECONDS: u64 = 150;
 
-/// The reason and the message of an answer.
-fn said(answer: &Value) -> (String, String) {
-    let text = |field: &str| answer[field].as_str().unwrap().to_owned();
+/// Returns the reason and message from the output of `sluice why`.
+fn reason_and_message(explanation: &Value) -> (String, String) {
+    let text = |field: &str| explanation[field].as_str().unwrap().to_owned();
     (text("reason"), text("message"))
 }
 
 fn why(fixture: &Fixture, subject: &str) -> (String, String) {
-    said(&shown(fixture, &format!("why {subject}")))
+    reason_and_message(&output_json(fixture, &format!("why {subject}")))
 }
 
-/// A policy refuses every update of pods without a label. A pod gets its slot, but the controller can neither open its gate
-/// nor take the slot back.
+/// A policy denies every update of pods that lack a label. A pod is granted its slot, but the controller can neither
+/// ungate it nor roll back the grant.
 #[tokio::test]
-async fn a_refusal_that_only_the_controller_meets_is_reported() {
+async fn denied_controller_write_is_reported() {
     let fixture = Fixture::with_limit("told-refused", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
     fixture.pod("old").slots("gpu").create().await;
@@ -37,22 +37,26 @@ async fn a_refusal_that_only_the_controller_meets_is_reported() {
     fixture.policy_of_edits("old", is_labelled, message).await;
     fixture.delete("first").await;
     fixture
-        .within(REFUSED_WITHIN_SECONDS, "word of the refusal", async || {
-            let open_gate = fixture.events("old", "RevealRefused").await;
-            let abort = fixture.events("old", "AbortRefused").await;
-            !open_gate.is_empty() || !abort.is_empty()
-        })
+        .within(
+            DENIAL_TIMEOUT_SECONDS,
+            "an event about the denial",
+            async || {
+                let open_gate = fixture.events("old", "RevealRefused").await;
+                let abort = fixture.events("old", "AbortRefused").await;
+                !open_gate.is_empty() || !abort.is_empty()
+            },
+        )
         .await;
     fixture
-        .eventually("the same word from the command", async || {
+        .eventually("`sluice why` to report the denial", async || {
             let (reason, message) = why(&fixture, "old");
             reason.ends_with("Refused") && message.contains("cost-center")
         })
         .await;
     let (reason, _) = why(&fixture, "old");
-    let rows = shown(&fixture, "queue gpu");
+    let rows = output_json(&fixture, "queue gpu");
     assert_eq!(column(&rows, "reason"), [reason], "{rows}");
-    // This user sees the limits of all namespaces, but pods and events of one only.
+    // This user can read limits in all namespaces, but pods and events in only one.
     let kubeconfig = fixture
         .user_with_rules(json!([
             {"apiGroups": [""], "resources": ["pods", "events"], "verbs": ["get", "list", "watch"]},
@@ -67,18 +71,18 @@ async fn a_refusal_that_only_the_controller_meets_is_reported() {
         "create clusterrolebinding {namespace} --clusterrole={namespace} --user={namespace}-user"
     ));
     let (page, browser) = open(fixture.sluice_here("ui"), &kubeconfig);
-    shows(&fixture, &browser, ".trouble", "no cost-center").await;
+    wait_for_text(&fixture, &browser, ".trouble", "no cost-center").await;
     drop(page);
     fixture.no_policy_of_edits("old").await;
-    // The controller that was refused tries again after two minutes. A new one tries immediately.
+    // After a denial, the controller retries in two minutes. A new controller retries immediately.
     fixture.restart_controller().await;
     fixture.granted("old").await;
     fixture.finish().await;
 }
 
-/// A program of one namespace waits for a limit of another, which its user may not read.
+/// A process in one namespace waits for a limit in another, which its user does not have permission to read.
 #[tokio::test]
-async fn a_tenant_is_told_what_the_controller_knows() {
+async fn tenant_gets_the_controllers_wait_reason() {
     let fixture = Fixture::builder("told-tenant").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
@@ -94,7 +98,7 @@ async fn a_tenant_is_told_what_the_controller_knows() {
     let as_user = [("KUBECONFIG", kubeconfig)];
     let line = format!("run --slots {shared} --timeout 60s");
     let running = Running::start_with(&fixture, &as_user, &line, "true");
-    own.eventually("the controller's word on the claim", async || {
+    own.eventually("the claim's wait reason", async || {
         let claims = own.all_claims().await;
         let status = claims.first().and_then(|it| it.status.clone());
         status.is_some_and(|it| it.reason == "WaitingForSlots")
@@ -103,39 +107,53 @@ async fn a_tenant_is_told_what_the_controller_knows() {
     let claim = own.all_claims().await.remove(0);
     let status = claim.status.unwrap();
     let name = format!("claim/{}", claim.metadata.name.unwrap());
-    let tell = |subject: &str| -> Value {
+    let why_as_user = |subject: &str| -> Value {
         let mut command = own.sluice_here(&format!("why {subject} -o json"));
-        let (_, printed, said) = run_to_exit(command.env("KUBECONFIG", kubeconfig));
-        serde_json::from_str(&printed).expect(&said)
+        let (_, printed, stderr) = run_to_exit(command.env("KUBECONFIG", kubeconfig));
+        serde_json::from_str(&printed).expect(&stderr)
     };
-    let answer = tell(&name);
-    assert_eq!(said(&answer), (status.reason, status.message.clone()));
-    // The answer shows no numbers of a limit that the user may not read.
-    assert_eq!(answer["limits"][0]["inUse"], Value::Null, "{answer}");
-    assert_eq!(answer["limits"][0]["position"], Value::Null, "{answer}");
-    running.says(&fixture, &status.message).await;
-    let text = std::fs::read_to_string(running.file("said")).unwrap();
+    let explanation = why_as_user(&name);
+    assert_eq!(
+        reason_and_message(&explanation),
+        (status.reason, status.message.clone())
+    );
+    // The output has no counts for a limit that the user does not have permission to read.
+    assert_eq!(
+        explanation["limits"][0]["inUse"],
+        Value::Null,
+        "{explanation}"
+    );
+    assert_eq!(
+        explanation["limits"][0]["position"],
+        Value::Null,
+        "{explanation}"
+    );
+    running.wait_for_stderr(&fixture, &status.message).await;
+    let text = std::fs::read_to_string(running.file("stderr")).unwrap();
     assert!(!text.contains("failed to read"), "{text}");
 
     own.pod("waits").slots(&shared).create().await;
     own.event("waits", "WaitingForSlots").await;
-    assert_eq!(said(&tell("waits")).0, "WaitingForSlots");
+    assert_eq!(
+        reason_and_message(&why_as_user("waits")).0,
+        "WaitingForSlots"
+    );
     own.delete("waits").await;
     other.end("holder").await;
-    assert!(running.end().0.success());
+    assert!(running.wait().0.success());
     fixture.finish().await;
 }
 
-/// The test does what `sluice why` advises, and the update goes on.
+/// The test follows the advice of `sluice why`, and the rolling update proceeds.
 #[tokio::test]
-async fn the_advice_for_a_rolling_update_helps() {
+async fn advice_unblocks_a_rolling_update() {
     let fixture = Fixture::with_limit("told-rollout", "web", 2).await;
     let pod = fixture.pod("").slots("web");
     fixture.deployment("web", 3, pod).await;
-    let careful = r#"{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}"#;
-    fixture.kubectl(&format!("patch deployment/web -p {careful}"));
+    let no_surge = r#"{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}"#;
+    fixture.kubectl(&format!("patch deployment/web -p {no_surge}"));
     fixture.used("web", 2, 1).await;
-    // No update is under way: there are more replicas than slots.
+    // No update is in progress: there are just more replicas than slots.
     let (_, message) = why(&fixture, "deployment.apps/web");
     assert!(
         message.contains("3 replicas but capacity for only 2"),
@@ -165,7 +183,7 @@ async fn the_advice_for_a_rolling_update_helps() {
         .await;
     fixture.kubectl(&format!("patch deployment/web -p {patch}"));
     fixture
-        .eventually("a new pod that runs", async || {
+        .eventually("a new pod to be running", async || {
             new().await.iter().any(|it| it.phase() == "Running")
         })
         .await;
@@ -175,7 +193,7 @@ async fn the_advice_for_a_rolling_update_helps() {
 }
 
 #[tokio::test]
-async fn a_stateful_set_with_more_replicas_than_slots_is_recognised() {
+async fn stateful_set_with_more_replicas_than_slots_is_recognised() {
     let fixture = Fixture::with_limit("told-set", "db", 1).await;
     let mut template = fixture.pod("").slots("db").label("app", "db").template();
     template["spec"]["restartPolicy"] = "Always".into();
@@ -197,9 +215,9 @@ async fn a_stateful_set_with_more_replicas_than_slots_is_recognised() {
     fixture.finish().await;
 }
 
-/// The pod that has waited longest is one of the earlier template, and the update stands still all the same.
+/// The longest-waiting pod has the old template, but the update is stalled nevertheless.
 #[tokio::test]
-async fn an_update_that_stands_still_is_recognised_by_its_oldest_pod() {
+async fn stalled_update_is_detected_from_its_oldest_pod() {
     let fixture = Fixture::with_limit("told-stuck", "db", 3).await;
     let pod = fixture.pod("").slots("db");
     fixture.deployment("web", 5, pod).await;
@@ -217,16 +235,16 @@ async fn an_update_that_stands_still_is_recognised_by_its_oldest_pod() {
     fixture.finish().await;
 }
 
-/// Pods that started without their gate, fit on no node, or gave up.
+/// Covers pods that started without their gate, are unschedulable, or timed out.
 #[tokio::test]
-async fn why_explains_the_state_of_pods_that_do_not_wait() {
+async fn why_explains_pods_that_are_not_waiting() {
     let fixture = Fixture::builder("told-past").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     other.limit("lic", 1).await;
     let lic = format!("{}/lic", other.namespace());
     own.pod("past").ungated().slots(&lic).create().await;
-    let past = |pod: &str| said(&shown(&fixture, &format!("why {pod}")));
-    let (reason, message) = past("past");
+    let explain = |pod: &str| reason_and_message(&output_json(&fixture, &format!("why {pod}")));
+    let (reason, message) = explain("past");
     assert_eq!(reason, "NotCounted", "{message}");
     assert!(
         message.contains("does not serve this namespace"),
@@ -241,8 +259,8 @@ async fn why_explains_the_state_of_pods_that_do_not_wait() {
         .create()
         .await;
     own.granted("nowhere").await;
-    own.eventually("word of the scheduler", async || {
-        past("nowhere").1.contains("the pod is unschedulable")
+    own.eventually("the scheduler's condition to be reported", async || {
+        explain("nowhere").1.contains("the pod is unschedulable")
     })
     .await;
     let text = own.sluice("why pods/nowhere");
@@ -255,22 +273,22 @@ async fn why_explains_the_state_of_pods_that_do_not_wait() {
         .create()
         .await;
     own.running("ignores").await;
-    let (reason, message) = past("ignores");
+    let (reason, message) = explain("ignores");
     assert_eq!(reason, "LimitIgnored", "{message}");
 
     let late = own.pod("late").slots("gpu").waits_at_most("1s");
     late.create().await;
     own.failed("late").await;
-    let (reason, message) = past("late");
+    let (reason, message) = explain("late");
     assert_eq!(reason, "SlotTimeout", "{message}");
     assert!(message.contains("sluice.dev/timeout"), "{message}");
     fixture.finish().await;
 }
 
-/// The table of docs/cli.md: 0 for success, 1 for failure, 2 for wrong arguments. Commands that hold something have codes of
-/// their own, and the same one for wrong arguments.
+/// Checks the table in docs/cli.md: 0 for success, 1 for failure, 2 for invalid arguments. Commands that acquire slots
+/// have dedicated codes, but also use 2 for invalid arguments.
 #[tokio::test]
-async fn exit_codes_are_those_in_the_documentation() {
+async fn exit_codes_match_the_documentation() {
     let fixture = Fixture::with_limit("told-codes", "gpu", 1).await;
     fixture.lock("deploy").await;
     let code = |line: &str| run_to_exit(&mut fixture.sluice_command(line)).0;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{column, holder_of, json as shown};
+use super::{column, holder_of, output_json};
 use crate::support::Fixture;
 use crate::support::tools::{run_to_exit, words};
 
-/// Longest time that a test waits for a command.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for waiting on a command.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A `sluice` that runs a command in a temporary folder.
 pub(super) struct Running {
@@ -27,7 +27,7 @@ impl Running {
         Self::start_with(fixture, &[], line, script)
     }
 
-    /// The same, with these variables in the environment.
+    /// Like [`Self::start`], with extra environment variables.
     pub(super) fn start_with(
         fixture: &Fixture,
         environment: &[(&str, &str)],
@@ -36,19 +36,19 @@ impl Running {
     ) -> Self {
         let mut command = fixture.sluice_here(line);
         command.envs(environment.iter().copied());
-        Self::begin(command, script)
+        Self::spawn(command, script)
     }
 
-    /// The same for a given `sluice`.
-    pub(super) fn begin(mut sluice: Command, script: &str) -> Self {
+    /// Like [`Self::start`], for a prepared `sluice` command.
+    pub(super) fn spawn(mut sluice: Command, script: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let said = std::fs::File::create(folder.path().join("said")).unwrap();
+        let stderr = std::fs::File::create(folder.path().join("stderr")).unwrap();
         let child = sluice
             .args(["--", "sh", "-c", script])
             .current_dir(folder.path())
             .stdout(Stdio::piped())
-            .stderr(said)
-            // A process group of its own, as an interactive shell makes it.
+            .stderr(stderr)
+            // A dedicated process group, as an interactive shell would create.
             .process_group(0)
             .spawn()
             .unwrap();
@@ -59,16 +59,16 @@ impl Running {
         self.folder.path().join(name)
     }
 
-    /// Waits until the script has written a line into a file; returns that text.
-    pub(super) async fn wrote(&self, fixture: &Fixture, name: &str) -> String {
-        line_in(fixture, &self.file(name)).await
+    /// Waits until the script has written a line to a file, and returns it.
+    pub(super) async fn wait_for_line(&self, fixture: &Fixture, name: &str) -> String {
+        wait_for_line_in(fixture, &self.file(name)).await
     }
 
-    /// Waits until the messages of `sluice` contain a text.
-    pub(super) async fn says(&self, fixture: &Fixture, what: &str) {
-        let path = self.file("said");
+    /// Waits until the stderr of `sluice` contains `what`.
+    pub(super) async fn wait_for_stderr(&self, fixture: &Fixture, what: &str) {
+        let path = self.file("stderr");
         fixture
-            .eventually(&format!("word of {what}"), async || {
+            .eventually(&format!("{what:?} on stderr"), async || {
                 std::fs::read_to_string(&path).unwrap().contains(what)
             })
             .await;
@@ -78,23 +78,23 @@ impl Running {
         send(signal, self.child.id());
     }
 
-    /// Lets a script that waits by [`UNTIL_GO`] go on, and waits for its end.
-    pub(super) fn navigate(self) -> (ExitStatus, String, String) {
+    /// Unblocks a script that is waiting in [`UNTIL_GO`], and waits for `sluice` to exit.
+    pub(super) fn unblock_and_wait(self) -> (ExitStatus, String, String) {
         std::fs::write(self.file("go"), "").unwrap();
-        self.end()
+        self.wait()
     }
 
-    /// Waits for the end of `sluice`; returns its status, its output and its messages.
-    pub(super) fn end(self) -> (ExitStatus, String, String) {
-        let said = self.file("said");
+    /// Waits for `sluice` to exit, and returns its status, stdout and stderr.
+    pub(super) fn wait(self) -> (ExitStatus, String, String) {
+        let stderr = self.file("stderr");
         let output = self.child.wait_with_output().unwrap();
         let out = String::from_utf8(output.stdout).unwrap();
-        (output.status, out, std::fs::read_to_string(said).unwrap())
+        (output.status, out, std::fs::read_to_string(stderr).unwrap())
     }
 }
 
-/// Waits until a program has written a line into a file; returns that text.
-pub(super) async fn line_in(fixture: &Fixture, path: &Path) -> String {
+/// Waits until a program has written a line to a file, and returns it.
+pub(super) async fn wait_for_line_in(fixture: &Fixture, path: &Path) -> String {
     let text = || std::fs::read_to_string(path).unwrap_or_default();
     let what = format!("file {}", path.display());
     fixture
@@ -103,7 +103,7 @@ pub(super) async fn line_in(fixture: &Fixture, path: &Path) -> String {
     text().trim().to_owned()
 }
 
-/// The same command, started by another program.
+/// Wraps `command` so that `program` starts it.
 pub(super) fn under(program: &str, command: &Command) -> Command {
     let words: Vec<&str> = words(program);
     let mut whole = Command::new(words[0]);
@@ -125,38 +125,39 @@ pub(super) fn send(signal: &str, pid: u32) {
     assert!(status.success(), "kill {signal} {pid}");
 }
 
-/// Whether the process with this ID exists and has not ended.
-pub(super) fn lives(pid: &str) -> bool {
+/// Returns whether the process with this ID exists and is not a zombie.
+pub(super) fn is_alive(pid: &str) -> bool {
     let stat = std::fs::read_to_string(Path::new("/proc").join(pid).join("stat"));
     stat.is_ok_and(|it| !it.rsplit_once(')').unwrap().1.trim().starts_with('Z'))
 }
 
-/// The exit code as a shell reports it: for a signal, 128 plus its number.
+/// Returns the exit code as a shell reports it: for a signal, 128 plus its number.
 fn code(status: ExitStatus) -> Option<i32> {
     status.code().or_else(|| Some(128 + status.signal()?))
 }
 
-/// Runs a script to its end; returns the exit code, the output and the messages of `sluice`.
+/// Runs a script to completion, and returns the exit code, stdout and stderr of `sluice`.
 pub(super) fn run(fixture: &Fixture, line: &str, script: &str) -> (Option<i32>, String, String) {
-    let (status, out, said) = Running::start(fixture, line, script).end();
-    (code(status), out, said)
+    let (status, out, stderr) = Running::start(fixture, line, script).wait();
+    (code(status), out, stderr)
 }
 
-/// The claims of the namespace.
+/// Returns the names of the namespace's claims.
 fn claims(fixture: &Fixture) -> Vec<String> {
     let names = fixture.kubectl("get slotclaims -o name");
     names.lines().map(str::to_owned).collect()
 }
 
-/// A script that ignores SIGTERM and writes down its process ID.
-pub(super) const DEAF: &str = "trap '' TERM; echo $$ > pid; while :; do sleep 0.05; done";
+/// A script that ignores SIGTERM and records its process ID.
+pub(super) const IGNORES_SIGTERM: &str =
+    "trap '' TERM; echo $$ > pid; while :; do sleep 0.05; done";
 
-/// A script that waits for [`Running::go`].
+/// A script that waits for [`Running::unblock_and_wait`].
 pub(super) const UNTIL_GO: &str = "while [ ! -e go ]; do sleep 0.05; done";
 
 /// A script calls `sluice` like this when its variable is not set.
 #[tokio::test]
-async fn a_command_without_a_request_does_not_run() {
+async fn command_without_a_request_does_not_run() {
     let fixture = Fixture::builder("cli-run-nothing")
         .controllers(0)
         .start()
@@ -167,28 +168,28 @@ async fn a_command_without_a_request_does_not_run() {
         "run --slots gpu --lock ''",
         "lock ''",
     ] {
-        let (code, out, said) = run(&fixture, request, "echo ran");
-        assert_eq!((code, out.as_str()), (Some(2), ""), "{request}: {said}");
+        let (code, out, stderr) = run(&fixture, request, "echo ran");
+        assert_eq!((code, out.as_str()), (Some(2), ""), "{request}: {stderr}");
     }
 }
 
-/// Every user who may read claims can see the holder's description, so it must not contain secrets.
+/// Any user who can read claims sees the holder's description, so it must not contain secrets.
 #[tokio::test]
-async fn arguments_of_a_command_stay_out_of_its_claim() {
+async fn command_arguments_are_not_stored_in_the_claim() {
     let fixture = Fixture::with_limit("cli-run-secret", "gpu", 1).await;
     let script = format!("echo held > held; {UNTIL_GO} # hunter2");
     let running = Running::start(&fixture, "run --slots gpu", &script);
-    running.wrote(&fixture, "held").await;
+    running.wait_for_line(&fixture, "held").await;
     let claims = fixture.kubectl("get slotclaims -o yaml");
     assert!(!claims.contains("hunter2"), "{claims}");
-    let holder = &column(&shown(&fixture, "holders gpu"), "holder")[0];
+    let holder = &column(&output_json(&fixture, "holders gpu"), "holder")[0];
     assert!(holder.ends_with(": sh"), "{holder}");
-    assert!(running.navigate().0.success());
+    assert!(running.unblock_and_wait().0.success());
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_command_runs_with_tokens_and_keeps_its_exit_code() {
+async fn command_runs_with_tokens_and_keeps_its_exit_code() {
     let fixture = Fixture::with_limit("cli-run", "gpu", 3).await;
     fixture.limit("db", 1).await;
     fixture.lock("deploy").await;
@@ -196,13 +197,13 @@ async fn a_command_runs_with_tokens_and_keeps_its_exit_code() {
     let variables = "$SLUICE_TOKENS $SLUICE_LOCK_TOKENS $SLUICE_CLAIM";
     let script = format!("echo {variables} > env; {UNTIL_GO}; exit 7");
     let running = Running::start(&fixture, request, &script);
-    let environment = running.wrote(&fixture, "env").await;
+    let environment = running.wait_for_line(&fixture, "env").await;
     let words: Vec<&str> = environment.split(' ').collect();
-    let list = shown(&fixture, "holders gpu");
+    let list = output_json(&fixture, "holders gpu");
     assert_eq!(column(&list, "name"), [words[2]]);
     assert_eq!(column(&list, "holder"), ["me"]);
     assert_eq!(column(&list, "slots"), ["2"]);
-    let holders = |key: &str| shown(&fixture, &format!("holders {key}"));
+    let holders = |key: &str| output_json(&fixture, &format!("holders {key}"));
     let token = |key: &str| holders(key)["items"][0]["token"].to_string();
     let tokens = words[0].replace(',', " ");
     for key in ["gpu", "db"] {
@@ -210,8 +211,8 @@ async fn a_command_runs_with_tokens_and_keeps_its_exit_code() {
         assert!(tokens.split(' ').any(|it| it == expected), "{environment}");
     }
     assert_eq!(words[1], format!("deploy={}", token("lock/deploy")));
-    let (status, _, said) = running.navigate();
-    assert_eq!(status.code(), Some(7), "{said}");
+    let (status, _, stderr) = running.unblock_and_wait();
+    assert_eq!(status.code(), Some(7), "{stderr}");
     fixture.holders("gpu", []).await;
     fixture.lock_holders("deploy", []).await;
     fixture
@@ -221,24 +222,24 @@ async fn a_command_runs_with_tokens_and_keeps_its_exit_code() {
 }
 
 #[tokio::test]
-async fn a_newer_command_of_one_name_takes_the_place_of_one_that_waits() {
+async fn newer_command_supersedes_a_waiting_one() {
     let fixture = Fixture::new("cli-run-latest").await;
     fixture.lock("production").await;
     let script = format!("echo held > held; {UNTIL_GO}");
-    let holds = Running::start(&fixture, "lock production", &script);
-    holds.wrote(&fixture, "held").await;
+    let holder = Running::start(&fixture, "lock production", &script);
+    holder.wait_for_line(&fixture, "held").await;
     let request = "lock production --only-latest deploy-shop";
     let old = Running::start(&fixture, request, "echo ran");
     fixture
         .eventually("two claims", async || claims(&fixture).len() == 2)
         .await;
     let new = Running::start(&fixture, request, "echo ran");
-    let (status, out, said) = old.end();
-    assert_eq!((status.code(), out.as_str()), (Some(121), ""), "{said}");
-    assert!(said.contains("newer request"), "{said}");
-    assert!(holds.navigate().0.success());
-    let (status, out, said) = new.end();
-    assert_eq!((status.code(), out.trim()), (Some(0), "ran"), "{said}");
+    let (status, out, stderr) = old.wait();
+    assert_eq!((status.code(), out.as_str()), (Some(121), ""), "{stderr}");
+    assert!(stderr.contains("newer request"), "{stderr}");
+    assert!(holder.unblock_and_wait().0.success());
+    let (status, out, stderr) = new.wait();
+    assert_eq!((status.code(), out.trim()), (Some(0), "ran"), "{stderr}");
     fixture.finish().await;
 }
 
@@ -246,7 +247,7 @@ async fn a_newer_command_of_one_name_takes_the_place_of_one_that_waits() {
 async fn every_outcome_of_run_has_its_exit_code() {
     let fixture = Fixture::with_limit("cli-run-codes", "gpu", 1).await;
     let slots = "run --slots gpu";
-    for (line, script, expected, says) in [
+    for (line, script, expected, message) in [
         (slots, "exit 0", 0, ""),
         (slots, "kill -KILL $$", 137, ""),
         (slots, "kill -TERM $$", 143, ""),
@@ -255,9 +256,13 @@ async fn every_outcome_of_run_has_its_exit_code() {
         ("run --slots GPU", "echo ran", 2, "--slots"),
         ("run --lease 1s", "echo ran", 2, ""),
     ] {
-        let (code, out, said) = run(&fixture, line, script);
-        assert_eq!((code, out.as_str()), (Some(expected), ""), "{line}: {said}");
-        assert!(said.contains(says), "{said}");
+        let (code, out, stderr) = run(&fixture, line, script);
+        assert_eq!(
+            (code, out.as_str()),
+            (Some(expected), ""),
+            "{line}: {stderr}"
+        );
+        assert!(stderr.contains(message), "{stderr}");
     }
     let ns = fixture.namespace();
     for (program, expected) in [("/nowhere/program", 127), ("/etc/passwd", 126)] {
@@ -270,66 +275,66 @@ async fn every_outcome_of_run_has_its_exit_code() {
     assert_eq!(lost.0, Some(125), "{lost:?}");
 
     let holder = Running::start(&fixture, slots, "echo > held; exec sleep 600");
-    holder.wrote(&fixture, "held").await;
+    holder.wait_for_line(&fixture, "held").await;
     for timeout in ["0", "2s"] {
         let line = format!("{slots} --timeout {timeout}");
-        let (late, out, said) = run(&fixture, &line, "echo ran");
-        assert_eq!((late, out.as_str()), (Some(124), ""), "{timeout}: {said}");
-        assert!(said.contains("gpu"), "{said}");
+        let (late, out, stderr) = run(&fixture, &line, "echo ran");
+        assert_eq!((late, out.as_str()), (Some(124), ""), "{timeout}: {stderr}");
+        assert!(stderr.contains("gpu"), "{stderr}");
     }
-    // While a command waits, `sluice` says who holds the slot. A signal ends the wait.
+    // While a command is waiting, `sluice` reports who holds the slot. A signal cancels the wait.
     let waiting = Running::start(&fixture, slots, "echo ran");
     fixture.waiting("gpu", 1).await;
     let held = "waiting for gpu: 1 of 1 slots are held by claim-";
-    waiting.says(&fixture, held).await;
+    waiting.wait_for_stderr(&fixture, held).await;
     waiting.signal("-TERM");
-    let (status, out, said) = waiting.end();
-    // The parent process sees that `sluice` ended by the signal.
-    assert_eq!((status.signal(), out.as_str()), (Some(15), ""), "{said}");
+    let (status, out, stderr) = waiting.wait();
+    // The parent process sees that `sluice` was terminated by the signal.
+    assert_eq!((status.signal(), out.as_str()), (Some(15), ""), "{stderr}");
     fixture.waiting("gpu", 0).await;
     holder.signal("-TERM");
-    let (status, ..) = holder.end();
+    let (status, ..) = holder.wait();
     assert_eq!(code(status), Some(143));
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }
 
-/// Background processes run on without slots: the slots are free when the command has ended.
+/// Background processes keep running without slots, which are released when the command exits.
 #[tokio::test]
-async fn background_processes_of_a_command_run_on_after_its_end() {
+async fn background_processes_outlive_the_command() {
     let fixture = Fixture::with_limit("cli-run-left", "gpu", 1).await;
     let script = "sleep 600 > /dev/null 2>&1 & echo $! > left; exit 3";
     let running = Running::start(&fixture, "run --slots gpu", script);
-    let left = running.wrote(&fixture, "left").await;
-    let (status, _, said) = running.end();
-    assert_eq!(status.code(), Some(3), "{said}");
-    assert!(lives(&left), "{said}");
+    let left = running.wait_for_line(&fixture, "left").await;
+    let (status, _, stderr) = running.wait();
+    assert_eq!(status.code(), Some(3), "{stderr}");
+    assert!(is_alive(&left), "{stderr}");
     send("-KILL", left.parse().unwrap());
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_lost_lease_stops_the_command() {
+async fn lost_lease_stops_the_command() {
     let fixture = Fixture::with_limit("cli-run-lost", "gpu", 1).await;
-    let running = Running::start(&fixture, "run --slots gpu --lease 60s", DEAF);
-    let pid = running.wrote(&fixture, "pid").await;
+    let running = Running::start(&fixture, "run --slots gpu --lease 60s", IGNORES_SIGTERM);
+    let pid = running.wait_for_line(&fixture, "pid").await;
     let claim = holder_of(&fixture, "gpu");
     fixture.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
-    let (status, _, said) = running.end();
-    assert_eq!(status.code(), Some(122), "{said}");
+    let (status, _, stderr) = running.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
     assert!(
-        said.contains("ReleasedByOperator") || said.contains("operator"),
-        "{said}"
+        stderr.contains("ReleasedByOperator") || stderr.contains("operator"),
+        "{stderr}"
     );
-    assert!(!lives(&pid), "{said}");
+    assert!(!is_alive(&pid), "{stderr}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_lock_is_held_alone_or_shared() {
+async fn lock_is_exclusive_or_shared() {
     let fixture = Fixture::new("cli-lock").await;
     fixture.lock("door").await;
     let script = format!("echo > held; {UNTIL_GO}");
@@ -337,16 +342,16 @@ async fn a_lock_is_held_alone_or_shared() {
         .map(|_| Running::start(&fixture, "lock door:shared", &script))
         .collect();
     for reader in &readers {
-        reader.wrote(&fixture, "held").await;
+        reader.wait_for_line(&fixture, "held").await;
     }
-    let (late, _, said) = run(&fixture, "lock door --timeout 0", "echo ran");
-    assert_eq!(late, Some(124), "{said}");
+    let (late, _, stderr) = run(&fixture, "lock door --timeout 0", "echo ran");
+    assert_eq!(late, Some(124), "{stderr}");
     for reader in readers {
-        let (status, _, said) = reader.navigate();
-        assert_eq!(status.code(), Some(0), "{said}");
+        let (status, _, stderr) = reader.unblock_and_wait();
+        assert_eq!(status.code(), Some(0), "{stderr}");
     }
-    let (code, out, said) = run(&fixture, "lock door", "echo $SLUICE_LOCK_TOKENS");
-    assert_eq!(code, Some(0), "{said}");
+    let (code, out, stderr) = run(&fixture, "lock door", "echo $SLUICE_LOCK_TOKENS");
+    assert_eq!(code, Some(0), "{stderr}");
     assert!(out.starts_with("door="), "{out}");
     fixture.finish().await;
 }

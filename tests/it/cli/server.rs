@@ -11,7 +11,7 @@ use crate::support::tools::{run_to_exit, search_path, tool};
 use crate::support::{Fixture, SLUICE};
 
 #[tokio::test]
-async fn kubeconfig_context_and_namespace_as_for_kubectl() {
+async fn kubeconfig_context_and_namespace_match_kubectl() {
     let fixture = Fixture::builder("cli-server").namespaces(2).start().await;
     fixture.nth_namespace(0).limit("gpu", 1).await;
     fixture.nth_namespace(1).limit("db", 1).await;
@@ -30,8 +30,8 @@ async fn kubeconfig_context_and_namespace_as_for_kubectl() {
     let keys = |more: &str| {
         let line = format!("limits -o json --kubeconfig {path} {more}");
         let mut command = fixture.sluice_command(&line);
-        let (code, printed, said) = run_to_exit(command.env("KUBECONFIG", "/nowhere"));
-        assert_eq!(code, Some(0), "{more}: {said}");
+        let (code, printed, stderr) = run_to_exit(command.env("KUBECONFIG", "/nowhere"));
+        assert_eq!(code, Some(0), "{more}: {stderr}");
         column(&serde_json::from_str(&printed).unwrap(), "key")
     };
     assert_eq!(keys(""), ["gpu"]);
@@ -40,18 +40,18 @@ async fn kubeconfig_context_and_namespace_as_for_kubectl() {
     assert_eq!(keys(&format!("--context second -n {first}")), ["gpu"]);
 
     let third = format!("limits --kubeconfig {path} --context third");
-    let told = fixture.sluice_fails(&third);
+    let stderr = fixture.sluice_fails(&third);
     assert!(
-        told.contains("context third is not in the kubeconfig"),
-        "{told}"
+        stderr.contains("context third is not in the kubeconfig"),
+        "{stderr}"
     );
-    let told = fixture.sluice_fails("limits --kubeconfig /nowhere/config");
-    assert!(told.contains("/nowhere/config"), "{told}");
+    let stderr = fixture.sluice_fails("limits --kubeconfig /nowhere/config");
+    assert!(stderr.contains("/nowhere/config"), "{stderr}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn refusals_name_the_object_and_the_remedy() {
+async fn errors_name_the_object_and_the_fix() {
     let fixture = Fixture::builder("cli-refusal").controllers(0).start().await;
     let ns = fixture.namespace().to_owned();
     fixture.limit_with("gpu", json!({"slots": 1})).await;
@@ -87,21 +87,24 @@ async fn refusals_name_the_object_and_the_remedy() {
             "lock/production",
         ),
     ] {
-        let told = fixture.sluice_fails(line);
-        assert!(told.starts_with("sluice: "), "{told}");
-        assert!(told.contains(&object) && told.contains(remedy), "{told}");
+        let stderr = fixture.sluice_fails(line);
+        assert!(stderr.starts_with("sluice: "), "{stderr}");
+        assert!(
+            stderr.contains(&object) && stderr.contains(remedy),
+            "{stderr}"
+        );
     }
     let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
     let mut command = fixture.sluice_here("limits");
-    let (_, _, told) = run_to_exit(command.env("KUBECONFIG", stranger));
+    let (_, _, stderr) = run_to_exit(command.env("KUBECONFIG", stranger));
     assert!(
-        told.contains("failed to list concurrencylimits") && told.contains("sluice-viewer"),
-        "{told}"
+        stderr.contains("failed to list concurrencylimits") && stderr.contains("sluice-viewer"),
+        "{stderr}"
     );
 }
 
 #[tokio::test]
-async fn a_tenant_sees_only_what_its_rights_allow() {
+async fn tenant_output_respects_its_permissions() {
     let fixture = Fixture::builder("cli-tenant").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     own.limit("gpu", 1).await;
@@ -115,39 +118,39 @@ async fn a_tenant_sees_only_what_its_rights_allow() {
     let kubeconfig = own.user_with_rules(rules).await;
     let run = |line: &str| {
         let mut command = own.sluice_here(line);
-        let (code, out, told) = run_to_exit(command.env("KUBECONFIG", &kubeconfig));
-        assert_eq!(code, Some(0), "{line}: {told}");
-        (out, told)
+        let (code, out, stderr) = run_to_exit(command.env("KUBECONFIG", &kubeconfig));
+        assert_eq!(code, Some(0), "{line}: {stderr}");
+        (out, stderr)
     };
     own.holder("a", "gpu").await;
     own.pod("b").slots("gpu").create().await;
     own.waiting("gpu", 1).await;
-    let (out, told) = run("queue gpu");
-    assert!(told.contains("claims in namespace"), "{told}");
+    let (out, stderr) = run("queue gpu");
+    assert!(stderr.contains("claims in namespace"), "{stderr}");
     assert!(out.contains("limit") && out.contains("is full"), "{out}");
     let (out, _) = run("holders gpu");
     assert!(out.contains("Running") || out.contains("Pending"), "{out}");
     let foreign = format!("{}/shared=2", other.namespace());
     own.pod("c").slots(&foreign).create().await;
-    let (out, told) = run("why c");
+    let (out, stderr) = run("why c");
     let denied = format!(
         "permission denied reading limit {}/shared",
         other.namespace()
     );
     assert!(out.contains(&denied), "{out}");
     assert!(
-        told.contains(&format!(
+        stderr.contains(&format!(
             "you do not have permission to read limits and locks in namespace {}",
             other.namespace()
         )),
-        "{told}"
+        "{stderr}"
     );
     own.delete("c").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_command_works_as_a_kubectl_plugin() {
+async fn command_works_as_a_kubectl_plugin() {
     let fixture = Fixture::builder("cli-plugin").controllers(0).start().await;
     let folder = tempfile::tempdir().unwrap();
     let plugin = folder.path().join("kubectl-sluice");
@@ -165,8 +168,8 @@ async fn the_command_works_as_a_kubectl_plugin() {
         .plane()
         .kubectl(&["sluice", "limits", "-n", fixture.namespace()])
         .unwrap();
-    let (_, limits, said) = run_to_exit(kubectl.env("PATH", path));
-    assert!(limits.contains("gpu"), "{said}");
+    let (_, limits, stderr) = run_to_exit(kubectl.env("PATH", path));
+    assert!(limits.contains("gpu"), "{stderr}");
 
     for shell in ["elvish", "powershell"] {
         let mut completion = fixture.sluice_command(&format!("completion {shell}"));
@@ -176,18 +179,18 @@ async fn the_command_works_as_a_kubectl_plugin() {
     let plain = fixture.sluice("get gpu");
     assert!(!plain.contains('\u{1b}'), "{plain:?}");
     for (variable, is_coloured) in [("CLICOLOR_FORCE", true), ("NO_COLOR", false)] {
-        let (_, shown, _) = run_to_exit(fixture.sluice_here("get gpu").env(variable, "1"));
+        let (_, stdout, _) = run_to_exit(fixture.sluice_here("get gpu").env(variable, "1"));
         assert_eq!(
-            shown.contains('\u{1b}'),
+            stdout.contains('\u{1b}'),
             is_coloured,
-            "{variable}: {shown:?}"
+            "{variable}: {stdout:?}"
         );
     }
 }
 
 /// The shells themselves read the scripts. `tests/run` installs them.
 #[tokio::test]
-async fn shells_complete_names_of_the_cluster() {
+async fn shells_complete_object_names() {
     let fixture = Fixture::builder("cli-shells").controllers(0).start().await;
     let slots = json!({"slots": 1});
     fixture.limit_with("gpu", slots.clone()).await;
@@ -197,7 +200,7 @@ async fn shells_complete_names_of_the_cluster() {
     let folders = std::iter::once(folders).chain(std::env::split_paths(&system));
     let folders = std::env::join_paths(folders).unwrap();
     let home = tempfile::tempdir().unwrap();
-    // What zsh passes on to its own functions: `_describe` gets an array of candidates, in which colons are escaped.
+    // Stubs the zsh completion functions: `_describe` receives an array of candidates in which colons are escaped.
     let zsh = "compdef() { }; _describe() { print -rl -- ${(P)2} }; source <(sluice completion zsh)
         words=(${(z)LINE}) CURRENT=${#words}; _sluice";
     let bash = "source <(sluice completion bash); COMP_LINE=$LINE COMP_POINT=${#LINE}; _sluice; echo ${COMPREPLY[@]}";
@@ -209,7 +212,7 @@ async fn shells_complete_names_of_the_cluster() {
     ] {
         for (typed, completed) in [("g", "gpu"), ("build:w", worker)] {
             let line = format!("sluice get -n {} {typed}", fixture.namespace());
-            // A completion gives up after two seconds.
+            // Completion times out after two seconds.
             fixture
                 .eventually(&format!("{shell} to complete {typed}"), async || {
                     let mut shell = Command::new(tool(shell, shell));

@@ -20,7 +20,7 @@ fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
 }
 
 #[tokio::test]
-async fn the_spellings_of_kubectl_and_the_sdks_work() {
+async fn spellings_of_kubectl_and_the_sdks_work() {
     let fixture = Fixture::with_limit("cli-spellings", "gpu", 1).await;
     fixture.lock("deploy").await;
     let created = fixture.sluice("create api --slots 10 --decay 1/hour");
@@ -65,7 +65,7 @@ async fn every_write_names_its_field_manager() {
 }
 
 #[tokio::test]
-async fn an_exceeded_quota_is_not_blamed_on_a_missing_role() {
+async fn exceeded_quota_is_not_blamed_on_a_missing_role() {
     let fixture = Fixture::with_limit("cli-quota", "gpu", 1).await;
     let hard = json!({"count/slotclaims.sluice.dev": "0", "count/locks.sluice.dev": "0"});
     let quota = json!({
@@ -92,7 +92,7 @@ async fn an_exceeded_quota_is_not_blamed_on_a_missing_role() {
 }
 
 #[tokio::test]
-async fn a_nested_command_reports_that_it_waits_for_its_caller() {
+async fn nested_command_reports_that_it_waits_for_its_caller() {
     let fixture = Fixture::with_limit("cli-nested", "gpu", 2).await;
     fixture.lock("a").await;
     fixture.lock("b").await;
@@ -113,7 +113,7 @@ async fn a_nested_command_reports_that_it_waits_for_its_caller() {
 }
 
 #[tokio::test]
-async fn a_lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
+async fn lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
     let fixture = Fixture::new("cli-on-demand").await;
     let client = sluice::client::Client::builder().config(fixture.plane().config());
     let client = client

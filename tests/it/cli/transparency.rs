@@ -10,19 +10,19 @@ use futures::{StreamExt as _, stream};
 use crate::support::tools::{require_pid_namespaces, search_path, tool};
 use crate::support::{Fixture, SLUICE, repository};
 
-/// Situations that are tried at the same time. They mostly sleep.
-const AT_ONCE: usize = 6;
-/// Longest time that one situation may take.
+/// Number of situations that run concurrently. They mostly sleep.
+const CONCURRENCY: usize = 6;
+/// Timeout for one situation.
 const TIMEOUT_SECONDS: &str = "90";
 
-/// The names of all situations.
+/// Returns the names of all situations.
 fn situations(text: &str) -> Vec<String> {
     let (_, table) = text.split_once("# The situations.\n").unwrap();
     let names = table.lines().filter_map(|line| line.split_once("() {"));
     names.map(|(name, _)| name.to_owned()).collect()
 }
 
-/// The output of a situation whose commands are started with the prefix `run`.
+/// Returns the output of a situation whose commands are started with the prefix `run`.
 fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = repository().join("tests/it/cli/transparency/situations.sh");
@@ -43,7 +43,7 @@ fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
 }
 
 #[tokio::test]
-async fn a_command_behaves_the_same_with_and_without_sluice() {
+async fn command_behaves_the_same_with_and_without_sluice() {
     // Without one of these a situation fails the same way with and without `sluice`, which would count as a pass.
     require_pid_namespaces();
     for (program, package) in [
@@ -65,19 +65,19 @@ async fn a_command_behaves_the_same_with_and_without_sluice() {
     let file = repository().join("tests/it/cli/transparency/situations.sh");
     let names = situations(&std::fs::read_to_string(file).unwrap());
     assert!(names.len() > 30, "{names:?}");
-    let tried = stream::iter(names).map(|name| {
+    let runs = stream::iter(names).map(|name| {
         let (run, kubeconfig) = (run.clone(), fixture.plane().kubeconfig().to_owned());
         tokio::task::spawn_blocking(move || {
             let alone = observed(&name, "", &kubeconfig);
             let under = observed(&name, &run, &kubeconfig);
-            let is_alike = alone == under && !alone.is_empty() && !alone.contains("never");
+            let is_same = alone == under && !alone.is_empty() && !alone.contains("never");
             let report = format!("{name}, alone:\n{alone}\n{name}, under sluice:\n{under}");
-            (!is_alike).then_some(report)
+            (!is_same).then_some(report)
         })
     });
-    let reports: Vec<_> = tried.buffer_unordered(AT_ONCE).collect().await;
-    let wrong: Vec<String> = reports.into_iter().filter_map(|it| it.unwrap()).collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let reports: Vec<_> = runs.buffer_unordered(CONCURRENCY).collect().await;
+    let failures: Vec<String> = reports.into_iter().filter_map(|it| it.unwrap()).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     fixture.holders("many", []).await;
     fixture.finish().await;
 }

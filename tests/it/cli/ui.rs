@@ -18,7 +18,12 @@ fn serve(fixture: &Fixture) -> Page {
 }
 
 /// Waits until the elements that match the selector contain this text.
-pub(super) async fn shows(fixture: &Fixture, browser: &Browser, selector: &str, text: &str) {
+pub(super) async fn wait_for_text(
+    fixture: &Fixture,
+    browser: &Browser,
+    selector: &str,
+    text: &str,
+) {
     let script = format!(
         "return [...document.querySelectorAll({selector:?})].map(it => it.textContent).join('\\n')"
     );
@@ -31,7 +36,7 @@ pub(super) async fn shows(fixture: &Fixture, browser: &Browser, selector: &str, 
 }
 
 #[tokio::test]
-async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
+async fn page_updates_live_and_supports_keyboard_navigation() {
     let fixture = Fixture::with_limit("ui", "gpu", 1).await;
     fixture.limit("idle", 5).await;
     fixture.holder("first", "gpu").await;
@@ -44,9 +49,9 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
     let mut page = serve(&fixture);
     let browser = Browser::open();
     browser.navigate(&page.link);
-    shows(&fixture, &browser, "h1", "2 waiting for slots").await;
-    shows(&fixture, &browser, ".busy tbody", "gpu").await;
-    shows(&fixture, &browser, ".quiet tbody", "idle").await;
+    wait_for_text(&fixture, &browser, "h1", "2 waiting for slots").await;
+    wait_for_text(&fixture, &browser, ".busy tbody", "gpu").await;
+    wait_for_text(&fixture, &browser, ".quiet tbody", "idle").await;
     // The token is no longer in the address.
     assert!(
         !browser
@@ -58,22 +63,22 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
 
     browser.press("/");
     browser.press("gpu");
-    shows(&fixture, &browser, "h1", "Search results").await;
+    wait_for_text(&fixture, &browser, "h1", "Search results").await;
     browser.press(ENTER);
-    shows(&fixture, &browser, "h1", "gpu").await;
-    shows(&fixture, &browser, "section:nth-child(1) .people", "first").await;
-    shows(&fixture, &browser, ".queue", "second").await;
+    wait_for_text(&fixture, &browser, "h1", "gpu").await;
+    wait_for_text(&fixture, &browser, "section:nth-child(1) .people", "first").await;
+    wait_for_text(&fixture, &browser, ".queue", "second").await;
 
     // The row with the focus keeps it when the pod ahead of it moves from the queue to the holders.
-    shows(&fixture, &browser, ".queue tbody tr:last-child", "third").await;
+    wait_for_text(&fixture, &browser, ".queue tbody tr:last-child", "third").await;
     browser.run("document.querySelector('.queue tbody tr:last-child a').focus()");
     let focused = browser.focused();
     fixture.end("first").await;
     fixture.granted("second").await;
-    shows(&fixture, &browser, "section:nth-child(1) .people", "second").await;
+    wait_for_text(&fixture, &browser, "section:nth-child(1) .people", "second").await;
     assert_eq!(browser.focused(), focused);
     browser.press(ENTER);
-    shows(
+    wait_for_text(
         &fixture,
         &browser,
         ".answer",
@@ -82,40 +87,40 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
     .await;
 
     browser.run("location.hash = '#/'");
-    shows(&fixture, &browser, ".busy .use", "1 of 1").await;
+    wait_for_text(&fixture, &browser, ".busy .use", "1 of 1").await;
     fixture.edit_limit("gpu", json!({"slots": 3})).await;
-    shows(&fixture, &browser, ".quiet .use", "2 of 3").await;
+    wait_for_text(&fixture, &browser, ".quiet .use", "2 of 3").await;
     browser.press("/");
     browser.press(DOWN);
     let first = browser.run("return document.activeElement.closest('tr') !== null");
     assert_eq!(first, true);
 
     page.kill();
-    shows(&fixture, &browser, "#live", "No connection since").await;
-    shows(&fixture, &browser, ".quiet .use", "2 of 3").await;
+    wait_for_text(&fixture, &browser, "#live", "No connection since").await;
+    wait_for_text(&fixture, &browser, ".quiet .use", "2 of 3").await;
     fixture.finish().await;
 }
 
-/// A browser does not load a page anew for a link that differs only after the `#`.
+/// A browser does not reload the page for a link that differs only in its fragment.
 #[tokio::test]
-async fn a_new_link_works_in_a_page_that_is_open() {
+async fn new_link_works_in_an_open_page() {
     let fixture = Fixture::with_limit("ui-again", "gpu", 1).await;
     let mut page = serve(&fixture);
     let browser = Browser::open();
     browser.navigate(&page.link);
-    shows(&fixture, &browser, "#live", "Live").await;
+    wait_for_text(&fixture, &browser, "#live", "Live").await;
     let address = page.link.split('/').nth(2).unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
     page.kill();
     let again = Page::open(&mut fixture.sluice_here(&format!("ui --port {port}"))).unwrap();
-    shows(&fixture, &browser, "#live", "Open the link").await;
+    wait_for_text(&fixture, &browser, "#live", "Open the link").await;
     browser.navigate(&again.link);
-    shows(&fixture, &browser, "#live", "Live").await;
+    wait_for_text(&fixture, &browser, "#live", "Live").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_page_works_in_a_browser_that_blocks_storage_and_the_clipboard() {
+async fn page_works_without_storage_and_clipboard() {
     let fixture = Fixture::with_limit("ui-storage", "gpu", 1).await;
     let page = serve(&fixture);
     let browser = Browser::open();
@@ -124,16 +129,16 @@ async fn the_page_works_in_a_browser_that_blocks_storage_and_the_clipboard() {
          navigator.clipboard.writeText = () => Promise.reject(new Error('blocked'));",
     );
     browser.navigate(&page.link);
-    shows(&fixture, &browser, ".quiet tbody", "gpu").await;
+    wait_for_text(&fixture, &browser, ".quiet tbody", "gpu").await;
     let click = "const button = document.querySelector('#same button'); button.click(); setTimeout(() => done(button.textContent))";
     assert_eq!(browser.wait_for(click), "Clipboard is blocked");
     browser.run("location.reload()");
-    shows(&fixture, &browser, "#live", "has not stored the token").await;
+    wait_for_text(&fixture, &browser, "#live", "has not stored the token").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn names_with_markup_stay_text() {
+async fn markup_in_names_is_escaped() {
     let fixture = Fixture::with_limit("ui-text", "gpu", 1).await;
     let markup = "<img src=x onerror=\"document.title='owned'\"><b>bold</b>";
     fixture
@@ -157,21 +162,21 @@ async fn names_with_markup_stay_text() {
         "location.hash = '#/limit/{}/gpu'",
         fixture.namespace()
     ));
-    shows(&fixture, &browser, ".queue", markup).await;
-    shows(&fixture, &browser, ".people:not(.queue)", markup).await;
+    wait_for_text(&fixture, &browser, ".queue", markup).await;
+    wait_for_text(&fixture, &browser, ".people:not(.queue)", markup).await;
     assert_eq!(
         browser.run("return document.querySelectorAll('main img, main tbody b').length"),
         0
     );
-    // The page's security policy refuses this to a script of the test, so it refuses it to any script.
-    let refused = browser
+    // The page's security policy rejects this assignment in the test's script, so it does in any script.
+    let rejected = browser
         .run("try { document.body.innerHTML = '<b>x</b>'; return false } catch { return true }");
-    assert_eq!(refused, true);
+    assert_eq!(rejected, true);
     fixture.finish().await;
 }
 
-/// A queue of Jobs, a paused limit, and pods that cannot start.
-async fn busy_day() -> Fixture {
+/// Sets up a queue of Jobs, a paused limit, and pods that cannot start.
+async fn busy_cluster() -> Fixture {
     let fixture = Fixture::new("render").await;
     for (name, slots) in [("gpu", 4), ("matlab", 5), ("arnold", 12), ("nuke", 2)] {
         fixture.limit(name, slots).await;
@@ -198,9 +203,9 @@ async fn busy_day() -> Fixture {
 }
 
 #[tokio::test]
-async fn the_page_is_accessible_on_small_and_large_screens() {
-    let fixture = busy_day().await;
-    let pictures = std::env::var_os("SLUICE_PICTURES").map(|it| repository().join(it));
+async fn page_is_accessible_on_small_and_large_screens() {
+    let fixture = busy_cluster().await;
+    let screenshots = std::env::var_os("SLUICE_PICTURES").map(|it| repository().join(it));
     let page = serve(&fixture);
     let browser = Browser::open();
     browser.navigate(&page.link);
@@ -212,7 +217,7 @@ async fn the_page_is_accessible_on_small_and_large_screens() {
         ("pod", &pod, ".answer", "requested 8 slots of"),
     ] {
         browser.run(&format!("location.hash = {hash:?}"));
-        shows(&fixture, &browser, selector, text).await;
+        wait_for_text(&fixture, &browser, selector, text).await;
         for (width, dark) in [(390, true), (390, false), (1120, true), (1120, false)] {
             browser.set_viewport(width, 720, dark);
             let found = browser.accessibility_violations();
@@ -223,10 +228,10 @@ async fn the_page_is_accessible_on_small_and_large_screens() {
             let wider = browser.run("return document.documentElement.scrollWidth - innerWidth");
             assert!(
                 wider.as_i64().unwrap() <= 0,
-                "{name}, {width} wide: {wider} too much"
+                "{name}, {width} wide: overflows by {wider}"
             );
         }
-        if let Some(folder) = &pictures {
+        if let Some(folder) = &screenshots {
             browser.screenshot(&folder.join(format!("{name}.png")));
         }
     }
@@ -234,12 +239,12 @@ async fn the_page_is_accessible_on_small_and_large_screens() {
 }
 
 #[tokio::test]
-async fn requests_without_the_token_are_refused() {
+async fn requests_without_the_token_are_rejected() {
     let fixture = Fixture::builder("ui-closed").controllers(0).start().await;
     let page = serve(&fixture);
     let bearer = format!("Bearer {}", page.token);
-    let status = |path: &str, host: &str, proof: &str| {
-        let headers = [("Host", host), ("Authorization", proof)];
+    let status = |path: &str, host: &str, authorization: &str| {
+        let headers = [("Host", host), ("Authorization", authorization)];
         http_request(page.address, &format!("GET {path}"), &headers, "")
             .unwrap()
             .0

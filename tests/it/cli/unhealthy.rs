@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use super::json as shown;
+use super::output_json;
 use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, PodFacts as _};
 
@@ -25,7 +25,7 @@ fn output(fixture: &Fixture, line: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
+async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
     let fixture = Fixture::new("cli-awaiting-proof").await;
     let strict = json!({"slots": 1, "releasePolicy": "Confirmed"});
     fixture.granting("strict", strict).await;
@@ -60,7 +60,7 @@ async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
         .unwrap();
     all_report("has terminated (Failed) without confirmation");
     assert_eq!(
-        shown(&fixture, "why climit/strict")["reason"],
+        output_json(&fixture, "why climit/strict")["reason"],
         "AwaitingProof"
     );
 
@@ -92,7 +92,7 @@ async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
 }
 
 #[tokio::test]
-async fn a_waiter_is_told_that_its_holder_cannot_pull_its_image() {
+async fn why_reports_a_holders_image_pull_failure() {
     let fixture = Fixture::with_limit("cli-holder-image", "gpu", 1).await;
     // Without a node, no kubelet overwrites the status.
     fixture.pod("a").slots("gpu").fits_no_node().create().await;
@@ -109,7 +109,7 @@ async fn a_waiter_is_told_that_its_holder_cannot_pull_its_image() {
     let status = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
     let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_status("a", &params, &status).await.unwrap();
-    let why = shown(&fixture, "why b");
+    let why = output_json(&fixture, "why b");
     assert_eq!(why["reason"], "WaitingForSlots");
     let message = why["message"].as_str().unwrap();
     let problem = "and cannot pull its image (ImagePullBackOff)";

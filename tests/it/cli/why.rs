@@ -4,14 +4,14 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use sluice_testenv::Page;
 
-use super::json as shown;
-use super::ui::shows;
+use super::output_json;
+use super::ui::wait_for_text;
 use crate::support::Fixture;
 use crate::support::browser::Browser;
 use crate::support::tools::run_to_exit;
 
 #[tokio::test]
-async fn a_hold_is_displayed_with_its_user_reason_and_end() {
+async fn hold_is_displayed_with_its_user_reason_and_end() {
     let fixture = Fixture::with_limit("why-hold", "staging", 1).await;
     let end = Timestamp::now() + SignedDuration::from_hours(4);
     let until = format!("{end:.0}");
@@ -30,7 +30,7 @@ async fn a_hold_is_displayed_with_its_user_reason_and_end() {
         ("why next", "/holds/0"),
         ("why staging", "/holds/0"),
     ] {
-        let output = shown(&fixture, line);
+        let output = output_json(&fixture, line);
         let hold = output.pointer(pointer).unwrap();
         let fields = [&hold["user"], &hold["holder"], &hold["until"]];
         assert_eq!(fields, ["ana", "demo", until.as_str()], "{line}");
@@ -50,7 +50,7 @@ async fn a_hold_is_displayed_with_its_user_reason_and_end() {
             assert!(text.contains(part), "{line}: no {part} in {text}");
         }
     }
-    let limit = shown(&fixture, "why staging");
+    let limit = output_json(&fixture, "why staging");
     let holder = format!("claim {}/h (\"demo\")", fixture.namespace());
     assert_eq!(
         limit["message"],
@@ -67,15 +67,15 @@ async fn a_hold_is_displayed_with_its_user_reason_and_end() {
     ] {
         let namespace = fixture.namespace();
         browser.run(&format!("location.hash = '#/{kind}/{namespace}/{name}'"));
-        shows(&fixture, &browser, "h1", name).await;
-        shows(&fixture, &browser, selector, "Held by ana until ").await;
-        shows(&fixture, &browser, "main", "demo").await;
+        wait_for_text(&fixture, &browser, "h1", name).await;
+        wait_for_text(&fixture, &browser, selector, "Held by ana until ").await;
+        wait_for_text(&fixture, &browser, "main", "demo").await;
     }
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_hold_in_another_namespace_is_hidden_from_a_user_who_cannot_read_it() {
+async fn hold_is_hidden_without_read_permission() {
     let fixture = Fixture::builder("why-hidden").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
@@ -97,7 +97,10 @@ async fn a_hold_in_another_namespace_is_hidden_from_a_user_who_cannot_read_it() 
         assert_eq!(code, Some(0), "{line}: {notes}");
         assert!(!(out + &notes).contains("merger"), "{line}");
     }
-    assert_eq!(shown(&fixture, "why next")["holds"][0]["holder"], "merger");
+    assert_eq!(
+        output_json(&fixture, "why next")["holds"][0]["holder"],
+        "merger"
+    );
     fixture.finish().await;
 }
 
@@ -111,8 +114,8 @@ async fn why_and_queue_agree_on_overtaking() {
     fixture.waiting("gpu", 1).await;
     let created = large.metadata.creation_timestamp.unwrap().0;
     let until = format!("{:.0}", created + SignedDuration::from_mins(10));
-    let queue = shown(&fixture, "queue gpu");
-    for output in [&shown(&fixture, "why large"), &queue["items"][0]] {
+    let queue = output_json(&fixture, "queue gpu");
+    for output in [&output_json(&fixture, "why large"), &queue["items"][0]] {
         assert_eq!(output["overtakableBy"], "SamePriority", "{output}");
         assert_eq!(output["overtakableUntil"], until, "{output}");
     }
@@ -129,8 +132,8 @@ async fn mistakes_in_names_and_annotations_are_explained() {
     let fixture = Fixture::with_limit("why-mistakes", "warehouse", 1).await;
     fixture.lock("nightly").await;
     fixture.lock("warehouse").await;
-    assert_eq!(shown(&fixture, "why nightly")["kind"], "Lock");
-    let both = shown(&fixture, "why warehouse");
+    assert_eq!(output_json(&fixture, "why nightly")["kind"], "Lock");
+    let both = output_json(&fixture, "why warehouse");
     assert_eq!(both["kind"], "ConcurrencyLimit");
     let note = both["notes"].to_string();
     assert!(note.contains("`sluice why lock/warehouse -n "), "{note}");
@@ -164,7 +167,7 @@ async fn mistakes_in_names_and_annotations_are_explained() {
 }
 
 #[tokio::test]
-async fn the_fix_for_a_corrected_template_starts_the_workload() {
+async fn fix_for_a_corrected_template_starts_the_workload() {
     let fixture = Fixture::with_limit("why-template", "gpu", 2).await;
     let apply = async |slots: &str| {
         let mut template = fixture.pod("").slots(slots).template();

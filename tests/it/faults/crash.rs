@@ -11,15 +11,15 @@ use serde_json::json;
 
 use crate::support::{Fault, Fixture, PodFacts as _, three_names};
 
-/// Crash points that are tried at the same time.
-const AT_ONCE: usize = 4;
-/// More writes than any of these scenarios takes.
+/// Number of crash points that are tested concurrently.
+const CONCURRENCY: usize = 4;
+/// Upper bound on the writes of any of these scenarios.
 const WRITES_MAX: u32 = 80;
 
-/// Tries every crash point of a scenario: `begin` sets it up and starts it, `done` says whether it has come to its end.
+/// Tests every crash point of a scenario. `setup` starts the scenario, and `done` returns whether it has finished.
 async fn every_crash_point(
     name: &str,
-    begin: impl AsyncFn(&Fixture),
+    setup: impl AsyncFn(&Fixture),
     done: impl AsyncFn(&Fixture) -> bool,
 ) {
     let point = async |count: u32| {
@@ -29,9 +29,9 @@ async fn every_crash_point(
             .await;
         fixture.set_controller_fault(Fault::CrashAfterWrites(count));
         fixture.start_controller();
-        begin(&fixture).await;
+        setup(&fixture).await;
         fixture
-            .eventually("a crash or the end", async || {
+            .eventually("a crash or completion", async || {
                 fixture.crashed() || done(&fixture).await
             })
             .await;
@@ -40,19 +40,21 @@ async fn every_crash_point(
         fixture.clear_controller_faults();
         fixture.restart_controller().await;
         fixture
-            .eventually(&format!("the end after crash {count}"), async || {
+            .eventually(&format!("completion after crash {count}"), async || {
                 done(&fixture).await
             })
             .await;
         fixture.finish().await;
         crashed
     };
-    let mut outcomes = stream::iter(1..=WRITES_MAX).map(point).buffered(AT_ONCE);
+    let mut outcomes = stream::iter(1..=WRITES_MAX)
+        .map(point)
+        .buffered(CONCURRENCY);
     let mut crashes = 0;
     while let Some(true) = outcomes.next().await {
         crashes += 1;
     }
-    // At the very least: recount, lease, opening of the gate, and release.
+    // At the very least: recount, lease, ungating, and release.
     assert!(
         (4..WRITES_MAX).contains(&crashes),
         "{name}: {crashes} crash points"
@@ -70,8 +72,8 @@ async fn all_succeeded(fixture: &Fixture) -> bool {
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn while_it_grants_and_releases() {
-    let begin = async |fixture: &Fixture| {
+async fn crash_during_grant_and_release() {
+    let setup = async |fixture: &Fixture| {
         fixture.limit_with("left", json!({"slots": 1})).await;
         fixture.limit_with("right", json!({"slots": 2})).await;
         for (name, slots) in [
@@ -88,13 +90,13 @@ async fn while_it_grants_and_releases() {
                 .await;
         }
     };
-    every_crash_point("crash-grant", begin, all_succeeded).await;
+    every_crash_point("crash-grant", setup, all_succeeded).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn while_it_assigns_names() {
-    let begin = async |fixture: &Fixture| {
+async fn crash_during_name_assignment() {
+    let setup = async |fixture: &Fixture| {
         fixture.limit_with("env", three_names()).await;
         for (name, slots) in [("a", "env"), ("b", "env=2"), ("c", "env=2"), ("d", "env")] {
             fixture
@@ -105,13 +107,13 @@ async fn while_it_assigns_names() {
                 .await;
         }
     };
-    every_crash_point("crash-names", begin, all_succeeded).await;
+    every_crash_point("crash-names", setup, all_succeeded).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn while_it_recounts_and_counts_running_pods() {
-    let begin = async |fixture: &Fixture| {
+async fn crash_during_recount() {
+    let setup = async |fixture: &Fixture| {
         for (name, slots) in [("a", "left, right"), ("b", "right, left"), ("c", "right=2")] {
             fixture
                 .pod(name)
@@ -130,13 +132,13 @@ async fn while_it_recounts_and_counts_running_pods() {
             fixture.limit_with(name, json!({"slots": slots})).await;
         }
     };
-    every_crash_point("crash-recount", begin, all_succeeded).await;
+    every_crash_point("crash-recount", setup, all_succeeded).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn while_it_keeps_a_family_and_its_proof() {
-    let begin = async |fixture: &Fixture| {
+async fn crash_with_a_family_and_confirmed_release() {
+    let setup = async |fixture: &Fixture| {
         let spec =
             json!({"slots": 1, "releasePolicy": "Confirmed", "perWorker": {"idleSeconds": 0}});
         fixture.limit_with("build", spec).await;
@@ -156,5 +158,5 @@ async fn while_it_keeps_a_family_and_its_proof() {
         let children = fixture.all_limits().await.len() - 1;
         free && children == 0 && all_succeeded(fixture).await
     };
-    every_crash_point("crash-family", begin, done).await;
+    every_crash_point("crash-family", setup, done).await;
 }

@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use crate::support::{Fault, Fixture, PodFacts as _};
 
-/// Longest time until another controller grants, in seconds: ten until the driver counts as hung, three until the Lease has
-/// expired, and five to spare.
-const REPLACED_SECONDS: u64 = 10 + 3 + 5;
+/// Deadline for another controller to grant, in seconds: ten until the driver counts as hung, three until the Lease
+/// expires, and a margin of five.
+const FAILOVER_SECONDS: u64 = 10 + 3 + 5;
 
 #[tokio::test]
-async fn a_leader_whose_driver_hangs_is_replaced() {
+async fn leader_with_a_hung_driver_is_replaced() {
     let fixture = Fixture::builder("hung")
         .leader_election()
         .controllers(0)
@@ -31,7 +31,7 @@ async fn a_leader_whose_driver_hangs_is_replaced() {
     fixture.end("a").await;
     fixture
         .within(
-            REPLACED_SECONDS,
+            FAILOVER_SECONDS,
             "another controller to grant",
             async || !fixture.get("b").await.is_gated(),
         )
@@ -40,7 +40,10 @@ async fn a_leader_whose_driver_hangs_is_replaced() {
         "takeover from a hung driver: {:.1} s",
         hung.elapsed().as_secs_f64()
     );
-    assert!(!fixture.controllers()[0].is_healthy(), "it knows");
+    assert!(
+        !fixture.controllers()[0].is_healthy(),
+        "the hung controller reports healthy"
+    );
     assert!(fixture.controllers()[1].is_healthy());
     // The kubelet would kill the hung controller too.
     fixture.kill_nth(0);

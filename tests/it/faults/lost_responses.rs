@@ -7,8 +7,8 @@ use crate::support::{Fault, Fixture, FixtureBuilder};
 
 const PODS: usize = 16;
 
-/// Runs a crowd of pods through two limits and a family. One of the limits is created after the pods.
-async fn crowd(fixture: &Fixture) {
+/// Runs a batch of pods through two limits and a family. One of the limits is created after the pods.
+async fn run_pods(fixture: &Fixture) {
     fixture.limit_with("left", json!({"slots": 2})).await;
     fixture
         .limit_with(
@@ -28,43 +28,43 @@ async fn crowd(fixture: &Fixture) {
     fixture.all_succeeded().await;
 }
 
-/// Every pod of the crowd gets its turn although the controller meets these faults.
-async fn gets_through(prefix: &str, faults: &[Fault]) {
-    let with = |plan: FixtureBuilder, fault: &Fault| plan.fault(*fault);
+/// Checks that every pod succeeds despite these controller faults.
+async fn completes_under(prefix: &str, faults: &[Fault]) {
+    let with = |builder: FixtureBuilder, fault: &Fault| builder.fault(*fault);
     let fixture = faults
         .iter()
         .fold(Fixture::builder(prefix), with)
         .start()
         .await;
-    crowd(&fixture).await;
+    run_pods(&fixture).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn every_third_answer_is_lost() {
-    gets_through("lost-third", &[Fault::LoseResponses(3)]).await;
+async fn pods_complete_when_every_third_response_is_lost() {
+    completes_under("lost-third", &[Fault::LoseResponses(3)]).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn every_answer_is_lost() {
-    gets_through("lost-all", &[Fault::LoseResponses(1)]).await;
+async fn pods_complete_when_every_response_is_lost() {
+    completes_under("lost-all", &[Fault::LoseResponses(1)]).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn every_second_status_write_is_a_conflict() {
-    gets_through("conflicts", &[Fault::Conflicts(2)]).await;
+async fn pods_complete_when_every_second_status_write_conflicts() {
+    completes_under("conflicts", &[Fault::Conflicts(2)]).await;
 }
 
 #[tokio::test]
-async fn conflicts_and_lost_answers_together() {
-    gets_through("both", &[Fault::Conflicts(3), Fault::LoseResponses(4)]).await;
+async fn pods_complete_under_conflicts_and_lost_responses() {
+    completes_under("both", &[Fault::Conflicts(3), Fault::LoseResponses(4)]).await;
 }
 
 #[tokio::test]
-async fn a_limit_that_is_labelled_all_the_time_grants() {
+async fn continuously_relabelled_limit_still_grants() {
     let fixture = Fixture::with_limit("labeller", "gpu", 2).await;
     let label = async || {
         for count in 0_u64.. {
@@ -88,7 +88,7 @@ async fn a_limit_that_is_labelled_all_the_time_grants() {
     };
     futures::select_biased! {
         () = run.fuse() => {}
-        () = label().fuse() => unreachable!("it labels without an end"),
+        () = label().fuse() => unreachable!("the labelling loop never finishes"),
     }
     fixture.finish().await;
 }

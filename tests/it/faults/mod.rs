@@ -1,8 +1,8 @@
 //! Fault injection tests: controller crashes, competing controllers, API server failures and lost
 //! responses.
 
+mod combined;
 mod crash;
-mod everything;
 mod hung;
 mod lost_responses;
 mod named_slots;
@@ -12,5 +12,5 @@ mod split_brain;
 mod stop;
 mod webhook;
 
-/// Locked while a test measures seconds, or keeps the API server busy for seconds, so that such tests run one at a time.
-static SECONDS_COUNT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+/// Serializes the tests that measure latency or keep the API server busy for seconds.
+static TIMING_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -7,13 +7,13 @@ const PODS: usize = 6;
 
 #[tokio::test]
 async fn names_survive_failover_conflicts_and_lost_responses() {
-    let plan = Fixture::builder("names-failover")
+    let builder = Fixture::builder("names-failover")
         .leader_election()
         .controllers(2);
-    let plan = plan
+    let builder = builder
         .fault(Fault::Conflicts(3))
         .fault(Fault::LoseResponses(4));
-    let fixture = plan.start().await;
+    let fixture = builder.start().await;
     fixture.granting("staging", three_names()).await;
     let held = fixture.named_holder("holder", "staging").await;
 

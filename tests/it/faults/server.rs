@@ -9,7 +9,7 @@ use crate::support::{Fixture, PodFacts as _, crds_are_served};
 const PODS: usize = 40;
 
 #[tokio::test]
-async fn the_api_server_is_killed_and_restarted_twice() {
+async fn pods_complete_across_two_api_server_restarts() {
     let plane = ControlPlane::start(Options::default().without_controller_manager())
         .await
         .unwrap();
@@ -40,7 +40,7 @@ async fn the_api_server_is_killed_and_restarted_twice() {
     }
     for share in [PODS / 4, PODS / 2] {
         fixture
-            .eventually(&format!("{share} pods to have ended"), async || {
+            .eventually(&format!("{share} pods to terminate"), async || {
                 fixture
                     .all_pods()
                     .await
@@ -61,7 +61,7 @@ async fn the_api_server_is_killed_and_restarted_twice() {
     fixture.all_succeeded().await;
     assert!(
         !fixture.crashed(),
-        "the controller does not end with the API server"
+        "the controller exited when the API server was killed"
     );
     fixture.finish().await;
 }

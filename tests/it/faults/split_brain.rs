@@ -7,8 +7,8 @@ use crate::support::Fixture;
 
 const PODS: usize = 24;
 
-/// Pods that ask for slots of both limits, and end by themselves.
-async fn crowd(fixture: &Fixture) {
+/// Creates pods that request slots of both limits and terminate automatically.
+async fn create_pods(fixture: &Fixture) {
     for index in 0..PODS {
         let slots = ["left, right", "right=2", "left", "right, left"][index % 4];
         let pod = fixture
@@ -31,19 +31,19 @@ async fn two_controllers_serve_one_namespace() {
     fixture.limit_with("left", json!({"slots": 2})).await;
     fixture.limit_with("right", json!({"slots": 3})).await;
     fixture.lock_with("door", json!({})).await;
-    crowd(&fixture).await;
+    create_pods(&fixture).await;
     fixture.all_succeeded().await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn two_controllers_meet_a_new_limit_and_a_family() {
+async fn two_controllers_handle_a_new_limit_and_a_family() {
     let fixture = Fixture::builder("rivals-recount")
         .controllers(2)
         .start()
         .await;
-    crowd(&fixture).await;
+    create_pods(&fixture).await;
     for index in 0..6 {
         let pod = fixture
             .pod(&format!("f{index}"))
@@ -65,7 +65,7 @@ async fn two_controllers_meet_a_new_limit_and_a_family() {
 }
 
 #[tokio::test]
-async fn one_of_two_is_killed_and_another_comes() {
+async fn competing_controllers_are_killed_and_replaced() {
     let fixture = Fixture::builder("rivals-killed")
         .controllers(2)
         .start()
@@ -77,9 +77,9 @@ async fn one_of_two_is_killed_and_another_comes() {
         fixture.start_controller();
         fixture.kill_first();
         fixture.ready().await;
-        let some = fixture.all_pods().await.len();
-        if some == 0 {
-            crowd(&fixture).await;
+        let existing = fixture.all_pods().await.len();
+        if existing == 0 {
+            create_pods(&fixture).await;
         }
     }
     fixture.all_succeeded().await;

@@ -4,7 +4,7 @@
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn a_controller_that_is_told_to_stop_ends_well() {
+async fn controller_exits_cleanly_on_sigterm() {
     let fixture = Fixture::with_limit("sigterm", "gpu", 1).await;
     for name in ["a", "b"] {
         fixture.pod(name).slots("gpu").create().await;
@@ -12,7 +12,7 @@ async fn a_controller_that_is_told_to_stop_ends_well() {
     fixture.waiting("gpu", 1).await;
     fixture.controllers()[0].terminate();
     fixture
-        .eventually("the controller to end", async || fixture.crashed())
+        .eventually("the controller to exit", async || fixture.crashed())
         .await;
     assert_eq!(fixture.exit_codes(), [Some(0)]);
     fixture.restart_controller().await;
@@ -20,7 +20,7 @@ async fn a_controller_that_is_told_to_stop_ends_well() {
 }
 
 #[tokio::test]
-async fn what_happened_while_no_controller_ran_is_made_up_for() {
+async fn restarted_controller_catches_up() {
     let fixture = Fixture::with_limit("away", "gpu", 2).await;
     fixture.limit("db", 1).await;
     for name in ["ends", "deleted"] {

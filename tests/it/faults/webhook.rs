@@ -15,40 +15,46 @@ use serde_json::json;
 
 use crate::support::{Fixture, PodFacts as _};
 
-/// Pods whose writes hang: more than the controller writes at the same time in all namespaces.
+/// Number of pods whose writes hang: more than the controller's write concurrency across all namespaces.
 const HANGING: usize = 200;
 /// How long the API server waits for the webhook, in seconds.
-const HANGS_SECONDS: u64 = 10;
-/// How soon the gate of a pod in another namespace opens, in seconds.
-const PROMPT_SECONDS: u64 = 3;
+const WEBHOOK_TIMEOUT_SECONDS: u64 = 10;
+/// Deadline for ungating a pod in another namespace, in seconds.
+const UNGATE_SECONDS: u64 = 3;
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
+async fn hanging_webhook_does_not_delay_other_namespaces() {
     let fixture = Fixture::builder("webhook").namespaces(2).start().await;
-    let (hangs, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-    hangs.limit("gpu", 0).await;
+    let (affected, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+    affected.limit("gpu", 0).await;
     other.limit("gpu", 1).await;
     futures::stream::iter(0..HANGING)
         .for_each_concurrent(16, async |number| {
-            hangs.pod(&format!("p{number}")).slots("gpu").create().await;
+            affected
+                .pod(&format!("p{number}"))
+                .slots("gpu")
+                .create()
+                .await;
         })
         .await;
-    hangs.waiting("gpu", i64::try_from(HANGING).unwrap()).await;
-    let _alone = super::SECONDS_COUNT.lock().await;
-    // The kernel accepts connections to this listener, and nothing ever answers them.
+    affected
+        .waiting("gpu", i64::try_from(HANGING).unwrap())
+        .await;
+    let _timing_guard = super::TIMING_LOCK.lock().await;
+    // The kernel accepts connections to this listener, but nothing ever responds.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let webhooks: Api<ValidatingWebhookConfiguration> = Api::all(fixture.client());
-    let name = format!("hangs-in-{}", hangs.namespace());
+    let name = format!("hangs-in-{}", affected.namespace());
     let webhook = json!({
         "metadata": {"name": name},
         "webhooks": [{
             "name": "hangs.example.com",
             "clientConfig": {"url": format!("https://{}/", silent.local_addr().unwrap())},
             "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["UPDATE"]}],
-            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": hangs.namespace()}},
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": affected.namespace()}},
             "failurePolicy": "Ignore",
-            "timeoutSeconds": HANGS_SECONDS,
+            "timeoutSeconds": WEBHOOK_TIMEOUT_SECONDS,
             "sideEffects": "None",
             "admissionReviewVersions": ["v1"],
         }],
@@ -59,32 +65,32 @@ async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
         .await
         .unwrap();
     fixture
-        .eventually("writes that hang", async || {
-            let began = Instant::now();
-            hangs
+        .eventually("writes to hang", async || {
+            let started = Instant::now();
+            affected
                 .annotate("p0", "example.com/touched", Some("yes"))
                 .await;
-            began.elapsed().as_secs() >= HANGS_SECONDS / 2
+            started.elapsed().as_secs() >= WEBHOOK_TIMEOUT_SECONDS / 2
         })
         .await;
-    hangs
+    affected
         .patch_limit("gpu", json!({"spec": {"slots": HANGING}}))
         .await;
-    hangs
+    affected
         .limit_is("gpu", "full", |limit| limit.number("inUse") > 100)
         .await;
-    let began = Instant::now();
+    let started = Instant::now();
     other.pod("a").slots("gpu").create().await;
     other
         .within(
-            PROMPT_SECONDS,
-            "the pod of the other namespace to be let go",
+            UNGATE_SECONDS,
+            "the pod in the other namespace to be ungated",
             async || !other.get("a").await.is_gated(),
         )
         .await;
     eprintln!(
-        "beside a webhook that hangs: {:.2} s",
-        began.elapsed().as_secs_f64()
+        "ungating while a webhook hangs: {:.2} s",
+        started.elapsed().as_secs_f64()
     );
     webhooks
         .delete(&name, &DeleteParams::default())
@@ -95,7 +101,7 @@ async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
 
 /// The runbook switches gating off by deleting the configuration. Controllers must still be replaceable then.
 #[tokio::test]
-async fn a_controller_is_ready_without_its_webhook_configuration() {
+async fn controller_is_ready_without_its_webhook_configuration() {
     let name = "initially-missing";
     let fixture = Fixture::builder("unconfigured")
         .flag("--webhook-addr=127.0.0.1:0")
@@ -103,7 +109,7 @@ async fn a_controller_is_ready_without_its_webhook_configuration() {
         .flag("--webhook-host=localhost")
         .start()
         .await;
-    // `begin` has waited for readiness.
+    // `start` has waited for readiness.
     let log = std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
     let missing = "MutatingWebhookConfiguration not found";
     assert_eq!(log.matches(missing).count(), 1, "{log}");

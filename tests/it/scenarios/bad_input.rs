@@ -5,11 +5,11 @@ use serde_json::json;
 
 use crate::support::{Fixture, PodFacts as _};
 
-/// Most bytes that a server accepts for all annotations of an object together, less room for our other annotations.
+/// The API server's size limit for all annotations of an object, minus space for our other annotations.
 const HUGE: usize = 255 * 1024;
 
 #[tokio::test]
-async fn an_annotation_that_is_no_request_is_named() {
+async fn invalid_annotation_is_reported() {
     let fixture = Fixture::with_limit("bad-text", "gpu", 2).await;
     fixture.pod("weight").slots("gpu, gpu=0").create().await;
     fixture.pod("nothing").create().await;
@@ -48,7 +48,7 @@ async fn an_annotation_that_is_no_request_is_named() {
 }
 
 #[tokio::test]
-async fn a_request_for_the_most_limits_is_granted() {
+async fn request_for_the_maximum_number_of_limits_is_granted() {
     let fixture = Fixture::new("longest").await;
     let keys: Vec<String> = (0..64).map(|index| format!("limit-{index}")).collect();
     for key in &keys {
@@ -69,7 +69,7 @@ async fn a_request_for_the_most_limits_is_granted() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_larger_than_its_limit_waits_until_that_grows() {
+async fn oversized_request_waits_until_the_limit_grows() {
     let fixture = Fixture::with_limit("exceeds", "gpu", 2).await;
     fixture.pod("big").slots("gpu=3").create().await;
     fixture.holder("fine", "gpu=2").await;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::Fixture;
 
-/// A lease as the controller writes them.
+/// Returns a lease in the format that the controller writes.
 fn lease(uid: &str, name: &str, token: &Value) -> Value {
     json!({
         "uid": uid, "kind": "Pod", "name": name, "slots": 1, "token": token, "attempt": 0,
@@ -14,7 +14,7 @@ fn lease(uid: &str, name: &str, token: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_lease_of_a_pod_that_never_existed_ends_after_the_settling_time() {
+async fn lease_of_a_nonexistent_pod_is_released_after_settling() {
     let fixture = Fixture::new("ghost").await;
     fixture
         .granting("gpu", json!({"slots": 1, "settleSeconds": 1}))
@@ -30,30 +30,30 @@ async fn a_lease_of_a_pod_that_never_existed_ends_after_the_settling_time() {
 }
 
 #[tokio::test]
-async fn leases_that_were_deleted_by_hand_come_back() {
+async fn manually_deleted_leases_are_restored() {
     let fixture = Fixture::with_limit("wiped", "gpu", 2).await;
     for name in ["a", "b"] {
         fixture.holder(name, "gpu").await;
     }
     fixture.pod("c").slots("gpu").create().await;
     fixture.waiting("gpu", 1).await;
-    let passed = fixture.pod_ref("c");
+    let overcommitted = fixture.pod_ref("c");
     let none = json!({"leases": []});
-    let refusal = fixture
+    let error = fixture
         .try_patch_limit_status("gpu", none)
         .await
         .unwrap_err();
-    let refusal = refusal.to_string();
+    let error = error.to_string();
     let rule = "written by the controller only";
-    assert!(refusal.contains(rule), "{refusal}");
+    assert!(error.contains(rule), "{error}");
     let revision = fixture.forge_leases("gpu", json!([])).await;
-    // Until the controller sees that leases are missing, it may grant slots that look free. Afterwards all pods are counted.
+    // Until the controller notices the missing leases, it may grant slots that look free. Afterwards all pods are counted.
     fixture.assume(|it| {
         it.written_by_hand(revision)
-            .except(sluice_checker::Invariant::Physical, passed)
+            .except(sluice_checker::Invariant::Physical, overcommitted)
     });
     fixture
-        .limit_is("gpu", "counts both again", |it| {
+        .limit_is("gpu", "counting both pods again", |it| {
             it.holders()
                 .is_superset(&["a".to_owned(), "b".to_owned()].into())
         })
@@ -66,7 +66,7 @@ async fn leases_that_were_deleted_by_hand_come_back() {
 }
 
 #[tokio::test]
-async fn a_status_of_a_newer_version_is_left_alone() {
+async fn status_with_a_newer_schema_is_not_modified() {
     let fixture = Fixture::with_limit("newer", "gpu", 1).await;
     fixture.limit("other", 1).await;
     let revision = fixture
@@ -78,7 +78,7 @@ async fn a_status_of_a_newer_version_is_left_alone() {
     fixture.holder("b", "other").await;
     fixture.event("a", "LimitQuarantined").await;
     fixture
-        .limit_is("gpu", "set aside", |it| {
+        .limit_is("gpu", "quarantined", |it| {
             it.holds("Quarantined") == Some("NotUnderstood")
         })
         .await;
@@ -86,8 +86,8 @@ async fn a_status_of_a_newer_version_is_left_alone() {
     for field in ["schema", "batch", "lastToken", "leases"] {
         assert_eq!(limit.status()[field], before.status()[field]);
     }
-    let shown = fixture.sluice("get gpu");
-    assert!(shown.contains("in format 99"), "{shown}");
+    let output = fixture.sluice("get gpu");
+    assert!(output.contains("in format 99"), "{output}");
     fixture.is_gated("a").await;
     let revision = fixture
         .patch_limit_status("gpu", json!({"schema": 1}))
@@ -98,7 +98,7 @@ async fn a_status_of_a_newer_version_is_left_alone() {
 }
 
 #[tokio::test]
-async fn fields_that_this_version_does_not_know_are_kept() {
+async fn edited_informational_status_is_restored() {
     let fixture = Fixture::with_limit("unknown", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
     let revision = fixture
@@ -106,7 +106,7 @@ async fn fields_that_this_version_does_not_know_are_kept() {
         .await;
     fixture.assume(|it| it.written_by_hand(revision));
     fixture
-        .limit_is("gpu", "described again", |it| {
+        .limit_is("gpu", "reporting its conditions again", |it| {
             it.holds("Ready") == Some("Granting") && it.number("waiting") == 0
         })
         .await;
@@ -115,7 +115,7 @@ async fn fields_that_this_version_does_not_know_are_kept() {
 }
 
 #[tokio::test]
-async fn a_limit_recounts_when_its_status_is_no_longer_fenced() {
+async fn limit_recounts_when_its_status_is_no_longer_fenced() {
     let fixture = Fixture::with_limit("unfenced", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
     fixture.pod("b").slots("gpu").create().await;

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn a_limit_grows_by_kubectl_scale() {
+async fn limit_grows_by_kubectl_scale() {
     let fixture = Fixture::with_limit("grow", "gpu", 1).await;
     for name in ["a", "b", "c", "d"] {
         fixture.pod(name).slots("gpu").create().await;
@@ -17,7 +17,7 @@ async fn a_limit_grows_by_kubectl_scale() {
 }
 
 #[tokio::test]
-async fn a_limit_that_shrinks_evicts_no_pod() {
+async fn shrinking_a_limit_evicts_no_pod() {
     let fixture = Fixture::with_limit("shrink", "gpu", 3).await;
     for name in ["a", "b", "c"] {
         fixture.pod(name).slots("gpu").create().await;
@@ -46,7 +46,7 @@ async fn a_limit_that_shrinks_evicts_no_pod() {
 }
 
 #[tokio::test]
-async fn a_spec_that_changes_all_the_time_stops_no_pod() {
+async fn flapping_spec_blocks_no_pod() {
     let fixture = Fixture::with_limit("flapping", "gpu", 2).await;
     fixture
         .job(
@@ -66,7 +66,7 @@ async fn a_spec_that_changes_all_the_time_stops_no_pod() {
             break;
         }
         fixture
-            .limit_is("gpu", "the edit is seen", |it| {
+            .limit_is("gpu", "up to date with the edit", |it| {
                 it.status()["observedGeneration"] == it.object().metadata.generation.unwrap()
             })
             .await;

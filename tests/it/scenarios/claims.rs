@@ -5,9 +5,9 @@ use sluice::api::ClaimPhase;
 use crate::support::{Fixture, reason_of, tokens_of};
 
 #[tokio::test]
-async fn ended_claims_are_kept_for_as_long_as_the_operator_sets() {
-    let plan = Fixture::builder("claim-kept");
-    let fixture = plan
+async fn finished_claims_are_retained_for_the_configured_time() {
+    let builder = Fixture::builder("claim-kept");
+    let fixture = builder
         .flag("--released-claims-seconds=2")
         .flag("--ended-claims-seconds=2")
         .start()
@@ -31,7 +31,7 @@ async fn ended_claims_are_kept_for_as_long_as_the_operator_sets() {
 }
 
 #[tokio::test]
-async fn a_claim_of_several_is_all_or_nothing() {
+async fn multi_limit_claim_is_all_or_nothing() {
     let fixture = Fixture::with_limit("claim-several", "gpu", 2).await;
     fixture.limit("db", 1).await;
     fixture.lock("door").await;

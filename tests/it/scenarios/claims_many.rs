@@ -8,14 +8,14 @@ use sluice::api::ClaimPhase;
 
 use crate::support::{Fixture, phase_of};
 
-/// How many requests are under way at the same time.
-const AT_ONCE: usize = 16;
+/// Number of concurrent API requests.
+const CONCURRENCY: usize = 16;
 
 fn name(index: usize) -> String {
     format!("c{index}")
 }
 
-/// A fixture with this many claims of one limit, which all hold.
+/// Sets up `count` granted claims on one limit.
 async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
     let fixture = Fixture::builder(prefix)
         .flag("--events=false")
@@ -23,7 +23,7 @@ async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
         .await;
     fixture.limit("gpu", i32::try_from(count).unwrap()).await;
     stream::iter(0..count)
-        .for_each_concurrent(AT_ONCE, async |index| {
+        .for_each_concurrent(CONCURRENCY, async |index| {
             let name = name(index);
             let claim = fixture.claim(&name).slots("gpu", 1);
             claim
@@ -33,7 +33,7 @@ async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
         })
         .await;
     fixture
-        .eventually("all to hold", async || {
+        .eventually("all claims to be granted", async || {
             let claims = fixture.all_claims().await;
             claims.iter().all(|it| phase_of(it) == ClaimPhase::Granted)
         })
@@ -41,19 +41,19 @@ async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
     fixture
 }
 
-/// Renews every claim once; returns how many renewals were refused.
+/// Renews every claim once, and returns the number of rejected renewals.
 async fn renew_all(fixture: &Fixture, count: usize, seq: i64) -> usize {
     let renewed =
         stream::iter(0..count).map(async |index| fixture.renew_claim(&name(index), seq).await);
-    let taken = renewed
-        .buffer_unordered(AT_ONCE)
-        .filter(|taken| std::future::ready(*taken));
-    count - taken.count().await
+    let accepted = renewed
+        .buffer_unordered(CONCURRENCY)
+        .filter(|accepted| std::future::ready(*accepted));
+    count - accepted.count().await
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn a_hundred_claims_outlive_controllers() {
+async fn hundred_claims_survive_controller_restarts() {
     const COUNT: usize = 100;
     const LEASE_SECONDS: i32 = 15;
     let fixture = holders("claims-outlive", COUNT, LEASE_SECONDS).await;
@@ -76,7 +76,7 @@ async fn a_hundred_claims_outlive_controllers() {
         assert_eq!(
             renew_all(&fixture, COUNT, seq).await,
             0,
-            "renewal {seq} was refused"
+            "renewal {seq} was rejected"
         );
         let next = Duration::from_secs(3 * u64::try_from(seq).unwrap());
         fixture
@@ -97,7 +97,7 @@ async fn a_hundred_claims_outlive_controllers() {
 }
 
 #[tokio::test]
-async fn renewals_write_no_status_of_a_limit() {
+async fn renewals_do_not_write_the_limit_status() {
     const COUNT: usize = 50;
     const ROUNDS: i64 = 4;
     let fixture = holders("claims-renew", COUNT, 60).await;
@@ -107,7 +107,7 @@ async fn renewals_write_no_status_of_a_limit() {
     for seq in 1..=ROUNDS {
         assert_eq!(renew_all(&fixture, COUNT, seq).await, 0);
     }
-    // Longer than the controller may delay the parts of a status that only people read.
+    // Longer than the controller may delay informational status fields.
     fixture
         .eventually("some seconds", async || {
             since.elapsed() > Duration::from_secs(8)

@@ -9,7 +9,7 @@ use sluice::ledger::ahead_in;
 use crate::support::{Fixture, reason_of, tokens_of};
 
 #[tokio::test]
-async fn what_is_missing_or_too_small_is_denied_on_arrival() {
+async fn claim_for_a_missing_or_undersized_limit_is_denied() {
     let fixture = Fixture::with_limit("claim-denied", "gpu", 2).await;
     fixture.claim("missing").slots("none", 1).create().await;
     let claim = fixture.claim_is("missing", ClaimPhase::Denied).await;
@@ -17,8 +17,8 @@ async fn what_is_missing_or_too_small_is_denied_on_arrival() {
     fixture.claim("large").slots("gpu", 3).create().await;
     let claim = fixture.claim_is("large", ClaimPhase::Denied).await;
     assert_eq!(reason_of(&claim), "ExceedsLimit");
-    // `waits` waits for the missing limit, `ignores` does without it, and `late` waits already when its limit gets too
-    // small.
+    // `waits` waits for the missing limit, `ignores` proceeds without it, and `late` is already waiting when its limit
+    // becomes too small.
     fixture
         .claim("waits")
         .slots("none", 1)
@@ -44,7 +44,7 @@ async fn what_is_missing_or_too_small_is_denied_on_arrival() {
 }
 
 #[tokio::test]
-async fn a_worker_of_a_family_is_named_by_field_or_by_key() {
+async fn worker_of_a_family_is_named_by_field_or_by_key() {
     let fixture = Fixture::new("claim-family").await;
     fixture.family("build", 1).await;
     fixture
@@ -84,7 +84,9 @@ async fn locks_are_shared_or_exclusive_among_claims_and_pods() {
         .create()
         .await;
     fixture
-        .lock_is("door", "one waits", |it| it.number("waiting") == 1)
+        .lock_is("door", "blocking one request", |it| {
+            it.number("waiting") == 1
+        })
         .await;
     fixture.claim_waits("writer").await;
     fixture.release_claim("reader").await;
@@ -141,7 +143,7 @@ async fn stored_status(fixture: &Fixture, name: &str, reason: Option<&str>) -> V
 }
 
 #[tokio::test]
-async fn the_queue_position_is_a_field_and_also_in_the_message_for_earlier_sdks() {
+async fn queue_position_is_in_both_field_and_message() {
     let fixture = Fixture::with_limit("claim-ahead", "gpu", 1).await;
     fixture.claim("holder").slots("gpu", 1).create().await;
     fixture.claim_granted("holder").await;

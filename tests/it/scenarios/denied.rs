@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::support::{Fixture, TestNamespace};
 
-/// A fixture in which `a` and then `b` wait for the only slot of `gpu`, which is taken.
-async fn two_wait(name: &str) -> Fixture {
+/// Sets up `a` and then `b` waiting for the only slot of `gpu`, which is held.
+async fn two_waiters(name: &str) -> Fixture {
     let fixture = Fixture::with_limit(name, "gpu", 1).await;
     fixture.holder("first", "gpu").await;
     let first = fixture.pod("a").slots("gpu").create().await;
@@ -18,18 +18,18 @@ async fn two_wait(name: &str) -> Fixture {
     fixture
 }
 
-/// The slot stays with `a`, because a patch that starts it may still arrive. Its event and a metric say what is in its way.
-async fn the_refuser_is_named(fixture: &TestNamespace, refuser: &str) {
-    let told = fixture.event("a", "AbortRefused").await;
-    assert!(told.contains(refuser), "{told}");
+/// `a` keeps the slot, because a patch that starts it may still arrive. An event and a metric name the denier.
+async fn assert_denier_is_named(fixture: &TestNamespace, denier: &str) {
+    let message = fixture.event("a", "AbortRefused").await;
+    assert!(message.contains(denier), "{message}");
     let why = fixture.sluice("why a");
     assert!(
-        why.contains("AbortRefused") && why.contains(refuser),
+        why.contains("AbortRefused") && why.contains(denier),
         "{why}"
     );
-    let series = format!("sluice_refusals_total{{by=\"{refuser}\"}}");
+    let series = format!("sluice_refusals_total{{by=\"{denier}\"}}");
     fixture
-        .eventually("a metric that names it", async || {
+        .eventually("a metric that names the denier", async || {
             let controllers = fixture.controllers();
             controllers.iter().any(|it| it.metrics().contains(&series))
         })
@@ -39,44 +39,44 @@ async fn the_refuser_is_named(fixture: &TestNamespace, refuser: &str) {
     }
 }
 
-async fn one_of_them_runs(fixture: &TestNamespace) {
+async fn wait_for_one_running(fixture: &TestNamespace) {
     fixture
-        .eventually("one of them to run", async || {
+        .eventually("one pod to run", async || {
             fixture.in_progress().await.len() == 1
         })
         .await;
 }
 
 #[tokio::test]
-async fn a_pod_that_a_policy_refuses_to_change_keeps_its_slot_and_names_the_policy() {
-    let fixture = two_wait("denied").await;
+async fn pod_denied_by_a_policy_keeps_its_slot_and_names_it() {
+    let fixture = two_waiters("denied").await;
     let message = "hands off, says another team";
     let others = "object.metadata.name != 'a'";
     fixture.policy_of_edits("a", others, message).await;
     fixture.end("first").await;
-    the_refuser_is_named(&fixture, fixture.namespace()).await;
+    assert_denier_is_named(&fixture, fixture.namespace()).await;
     fixture.no_policy_of_edits("a").await;
-    one_of_them_runs(&fixture).await;
+    wait_for_one_running(&fixture).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_pod_names_the_webhook_of_a_mesh_that_is_down() {
-    let fixture = two_wait("mesh").await;
+async fn unavailable_webhook_is_named_in_the_pods_event() {
+    let fixture = two_waiters("mesh").await;
     let webhook = mesh(fixture.namespace());
     fixture.apply_json(webhook).await;
     fixture.can_be_edited("a", false).await;
     fixture.end("first").await;
-    the_refuser_is_named(&fixture, "injector.example.com").await;
+    assert_denier_is_named(&fixture, "injector.example.com").await;
     let webhooks: Api<MutatingWebhookConfiguration> = Api::all(fixture.client());
     let params = DeleteParams::default();
     let deleted = webhooks.delete(fixture.namespace(), &params).await;
     deleted.unwrap();
-    one_of_them_runs(&fixture).await;
+    wait_for_one_running(&fixture).await;
     fixture.finish().await;
 }
 
-/// A webhook that looks at updates of `a`, and whose Service does not exist.
+/// Returns a webhook that intercepts updates of `a`, and whose Service does not exist.
 fn mesh(namespace: &str) -> Value {
     let here = json!({"matchLabels": {"kubernetes.io/metadata.name": namespace}});
     json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",

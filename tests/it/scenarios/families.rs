@@ -8,7 +8,7 @@ use sluice::api::names;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn each_worker_has_a_limit_of_its_own() {
+async fn family_creates_one_limit_per_worker() {
     let fixture = Fixture::new("family").await;
     fixture
         .limit_with(
@@ -47,7 +47,7 @@ async fn each_worker_has_a_limit_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_worker_is_named_by_label_or_by_key() {
+async fn worker_is_named_by_label_or_by_key() {
     let fixture = Fixture::new("family-key").await;
     fixture
         .limit_with(
@@ -72,7 +72,7 @@ async fn a_worker_is_named_by_label_or_by_key() {
 }
 
 #[tokio::test]
-async fn the_slots_of_one_worker_can_be_set_where_kubectl_shows_them() {
+async fn worker_limit_can_be_scaled_with_kubectl() {
     let fixture = Fixture::new("family-scaled").await;
     let brief = json!({"slots": 1, "perWorker": {"idleSeconds": 1}});
     fixture.limit_with("build", brief).await;
@@ -83,7 +83,7 @@ async fn the_slots_of_one_worker_can_be_set_where_kubectl_shows_them() {
     fixture.waiting("build--w", 2).await;
     fixture.kubectl("scale climit/build--w --replicas=2");
     fixture.waiting("build--w", 1).await;
-    // It stays when the family changes for all workers, and while it is idle.
+    // The override survives a change to the whole family, and keeps an idle limit from being deleted.
     fixture.edit_limit("build", json!({"slots": 5})).await;
     fixture
         .limit_is("build--w", "up to date", |it| {
@@ -104,16 +104,16 @@ async fn the_slots_of_one_worker_can_be_set_where_kubectl_shows_them() {
     fixture.granted("other").await;
     fixture.end("other").await;
     fixture
-        .eventually("the idle limit of another worker to go", async || {
+        .eventually("another worker's idle limit to be deleted", async || {
             fixture.limit_if_any("build--x").await.is_none()
         })
         .await;
     assert_eq!(fixture.limit_now("build--w").await.spec()["slots"], 2);
-    // What the family says of this worker in particular goes first.
+    // The family's override for this worker takes precedence.
     let overrides = json!({"perWorker": {"overrides": {"w": 3}, "idleSeconds": 1}});
     fixture.edit_limit("build", overrides).await;
     fixture
-        .eventually("an ordinary idle limit to go", async || {
+        .eventually("the idle limit to be deleted", async || {
             fixture.limit_if_any("build--w").await.is_none()
         })
         .await;
@@ -122,7 +122,7 @@ async fn the_slots_of_one_worker_can_be_set_where_kubectl_shows_them() {
 
 /// Velero restores objects without their owners.
 #[tokio::test]
-async fn a_workers_limit_that_was_restored_serves_its_worker() {
+async fn restored_worker_limit_is_adopted() {
     let fixture = Fixture::new("family-restored").await;
     fixture.family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
@@ -161,7 +161,7 @@ async fn a_workers_limit_that_was_restored_serves_its_worker() {
 }
 
 #[tokio::test]
-async fn edits_of_a_workers_limit_by_hand_are_undone() {
+async fn manual_edits_of_a_worker_limit_are_reverted() {
     let fixture = Fixture::new("family-edit").await;
     fixture.family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
@@ -195,18 +195,18 @@ async fn edits_of_a_workers_limit_by_hand_are_undone() {
 }
 
 #[tokio::test]
-async fn a_child_that_is_deleted_while_held_comes_back_and_counts() {
+async fn deleted_worker_limit_is_recreated_with_its_holders() {
     let fixture = Fixture::new("family-deleted").await;
     fixture.family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
     fixture.granted("a").await;
     fixture.pod("b").slots("build").worker("w").create().await;
     fixture.waiting("build--w", 1).await;
-    let former = fixture.limit_now("build--w").await.id();
+    let previous = fixture.limit_now("build--w").await.id();
     fixture.delete_limit("build--w").await;
     fixture
-        .limit_is("build--w", "there again, with its holder", |it| {
-            it.id() != former && it.holders().contains("a")
+        .limit_is("build--w", "recreated with its holder", |it| {
+            it.id() != previous && it.holders().contains("a")
         })
         .await;
     fixture.end("a").await;
@@ -215,7 +215,7 @@ async fn a_child_that_is_deleted_while_held_comes_back_and_counts() {
 }
 
 #[tokio::test]
-async fn a_family_is_deleted_with_its_children() {
+async fn family_is_deleted_with_its_children() {
     let fixture = Fixture::new("family-gone").await;
     fixture.family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;

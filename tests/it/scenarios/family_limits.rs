@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn a_pod_without_a_worker_waits_and_is_told_why() {
+async fn pod_without_a_worker_waits_with_an_event() {
     let fixture = Fixture::new("no-worker").await;
     fixture.family("build", 9).await;
     fixture.pod("none").slots("build").create().await;
@@ -44,7 +44,7 @@ async fn a_pod_without_a_worker_waits_and_is_told_why() {
 }
 
 #[tokio::test]
-async fn a_limit_that_a_user_created_is_never_taken_over() {
+async fn user_created_limit_is_never_adopted() {
     let fixture = Fixture::new("name-taken").await;
     fixture.limit("build--w", 7).await;
     let theirs = fixture.limit_now("build--w").await;
@@ -68,7 +68,7 @@ async fn a_limit_that_a_user_created_is_never_taken_over() {
 }
 
 #[tokio::test]
-async fn many_workers_at_once() {
+async fn many_workers_run_concurrently() {
     let fixture = Fixture::new("many-workers").await;
     fixture
         .limit_with(
@@ -88,7 +88,7 @@ async fn many_workers_at_once() {
         fixture.succeeded(&format!("p{index}")).await;
     }
     fixture
-        .limit_is("build", "no workers are left", |it| {
+        .limit_is("build", "without workers", |it| {
             it.status().get("workers").is_none()
         })
         .await;
@@ -96,7 +96,7 @@ async fn many_workers_at_once() {
 }
 
 #[tokio::test]
-async fn a_pod_is_told_why_the_limit_of_its_worker_cannot_be_created() {
+async fn worker_limit_creation_failure_is_reported() {
     let fixture = Fixture::new("worker-refused").await;
     let creations = json!({
         "apiGroups": ["sluice.dev"], "apiVersions": ["*"], "resources": ["concurrencylimits"], "operations": ["CREATE"],
@@ -129,7 +129,7 @@ async fn a_pod_is_told_why_the_limit_of_its_worker_cannot_be_created() {
 }
 
 #[tokio::test]
-async fn a_worker_whose_limit_name_is_too_long_takes_no_place_of_max_workers() {
+async fn overlong_worker_name_does_not_count_towards_max_workers() {
     let fixture = Fixture::new("worker-name").await;
     let family = "f".repeat(240);
     let one = json!({"slots": 1, "perWorker": {"maxWorkers": 1}});

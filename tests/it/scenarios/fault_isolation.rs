@@ -6,21 +6,21 @@ use serde_json::json;
 
 use crate::support::{Fault, Fixture, PodFacts as _, TestNamespace};
 
-/// Most bytes that the annotations of an object may have, their names included.
+/// Maximum total size of an object's annotations, including their keys.
 const ANNOTATION_BYTES_MAX: usize = 256 * 1024;
-/// Pods that cannot be patched: more than the number whose attempts a recount raises at the same time.
+/// Number of unpatchable pods: more than a recount patches concurrently to raise their attempt numbers.
 const FULL_PODS: usize = 20;
 
-/// A pod that waits for a slot of `own` and whose annotations leave no room for one more.
-async fn full_pod(space: &TestNamespace, name: &str) {
+/// Creates a pod that requests a slot of `own`, and whose annotations are at the size limit.
+async fn full_pod(namespace: &TestNamespace, name: &str) {
     let taken = "sluice.dev/slots".len() + "own".len() + "pad".len();
     let pad = "x".repeat(ANNOTATION_BYTES_MAX - taken);
-    let pod = space.pod(name).slots("own").annotation("pad", &pad);
+    let pod = namespace.pod(name).slots("own").annotation("pad", &pad);
     pod.create().await;
 }
 
 #[tokio::test]
-async fn pods_that_cannot_be_patched_stop_neither_their_own_limit_nor_others() {
+async fn unpatchable_pods_block_no_limit() {
     let fixture = Fixture::builder("unpatchable").namespaces(2).start().await;
     let (tenant, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let names: Vec<String> = (0..FULL_PODS)
@@ -36,18 +36,17 @@ async fn pods_that_cannot_be_patched_stop_neither_their_own_limit_nor_others() {
         .limit_is("own", "being fenced", |it| it.status()["batch"].is_string())
         .await;
     other.limit_with("gpu", json!({"slots": 1})).await;
-    let is_granted = async |space: &TestNamespace, name: &str| !space.get(name).await.is_gated();
+    let is_granted =
+        async |namespace: &TestNamespace, name: &str| !namespace.get(name).await.is_gated();
     other
         .within(5, "a grant in the other namespace", async || {
             is_granted(other, "a").await
         })
         .await;
     tenant
-        .within(
-            15,
-            "a grant beside pods that cannot be patched",
-            async || is_granted(tenant, "ordinary").await,
-        )
+        .within(15, "a grant despite unpatchable pods", async || {
+            is_granted(tenant, "ordinary").await
+        })
         .await;
     for name in &names {
         tenant.delete(name).await;
@@ -56,7 +55,7 @@ async fn pods_that_cannot_be_patched_stop_neither_their_own_limit_nor_others() {
 }
 
 #[tokio::test]
-async fn a_limit_that_is_edited_without_end_grants() {
+async fn continuously_edited_limit_still_grants() {
     let fixture = Fixture::new("edited").await;
     for number in 0..60 {
         fixture
@@ -79,7 +78,7 @@ async fn a_limit_that_is_edited_without_end_grants() {
 }
 
 #[tokio::test]
-async fn a_clock_that_is_two_hours_ahead_fails_no_pod() {
+async fn clock_skew_does_not_time_out_pods() {
     let fixture = Fixture::builder("clock")
         .fault(Fault::ClockAheadSeconds(7_200))
         .start()

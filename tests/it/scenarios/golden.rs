@@ -19,11 +19,11 @@ use sluice_checker::{Held, Outcome, Scenario, Step};
 
 use crate::support::{Fixture, PodFacts as _, TIMEOUT_SECONDS, TestNamespace, repository};
 
-/// Words that have no meaning here, with the reason. Stories that use them are played by the core alone.
-const NOT_HERE: [(&str, &str); 7] = [
+/// Keywords that are unsupported here, with the reason. Scenarios that use them run only against the core.
+const UNSUPPORTED: [(&str, &str); 7] = [
     (
         "timeout=0",
-        "a claim that would not wait is refused where a controller has yet to hear that another one is gone: `claims.rs` tries once",
+        "a claim that does not wait fails if the controller has not yet observed another claim's removal: `claims.rs` covers a single attempt",
     ),
     (
         "confirmed",
@@ -31,100 +31,100 @@ const NOT_HERE: [(&str, &str); 7] = [
     ),
     (
         "job",
-        "whole Jobs need the Job controller: `jobs.rs` has them",
+        "whole Jobs need the Job controller: `jobs.rs` covers them",
     ),
     (
         "renew",
-        "how long a claim waited decides when its first renewal is due, and a busy machine makes it wait longer: `claims_ends.rs` renews",
+        "how long a claim waited decides when its first renewal is due, and a busy machine makes it wait longer: `claims_expiry.rs` covers renewals",
     ),
     (
         "queue",
-        "the core is asked for the order of the queue: `cli` tests ask `sluice queue`",
+        "queries the core for the queue order: the `cli` tests cover `sluice queue`",
     ),
     (
         "deny-next-patch",
-        "a real server denies what a policy denies: `denied.rs`",
+        "a real server needs a policy to deny a patch: `denied.rs`",
     ),
     (
         "lose-next-answer",
-        "no answer gets lost here: `faults/lost_responses.rs` has a controller that loses them",
+        "no response is lost here: `faults/lost_responses.rs` injects that fault",
     ),
 ];
 /// Commands after which the test does not wait for the controller to catch up.
 const PASSES_TIME: [&str; 3] = ["advance", "nothing", "crash"];
-/// A story is played up to the first step that takes longer than this, in seconds.
-const SCENE_SECONDS: u64 = 60;
-/// Stories that are played at the same time. More of them would keep the API server busy with reads of their state.
-const AT_ONCE: usize = 12;
-/// The pause between two reads of the state, at first and at most.
-const LOOKS: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
+/// A scenario runs up to the first step that takes longer than this, in seconds.
+const STEP_SECONDS_MAX: u64 = 60;
+/// Number of scenarios that run concurrently. More would overload the API server with state reads.
+const CONCURRENCY: usize = 12;
+/// Initial and maximum interval between reads of the state.
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
-/// The stories that can be played here.
-fn stories() -> impl Iterator<Item = Scenario> {
+/// Returns the scenarios that can run on a real control plane.
+fn scenarios() -> impl Iterator<Item = Scenario> {
     let folder = std::fs::read_dir(repository().join("tests/scenarios")).unwrap();
-    let stories = folder.map(|entry| {
+    let scenarios = folder.map(|entry| {
         let file = entry.unwrap().path();
         let name = file.file_stem().unwrap().to_str().unwrap();
         Scenario::read(name, &std::fs::read_to_string(&file).unwrap())
     });
-    let words = NOT_HERE.map(|(word, _)| word);
-    stories.filter(move |story| !story.uses(&words))
+    let words = UNSUPPORTED.map(|(word, _)| word);
+    scenarios.filter(move |scenario| !scenario.uses(&words))
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn every_story_comes_true() {
-    let stories: Vec<Scenario> = stories().filter(|it| !it.uses(&["crash"])).collect();
-    assert!(stories.len() >= 30, "only {} stories", stories.len());
-    play(&stories).await;
+async fn golden_scenarios_pass() {
+    let scenarios: Vec<Scenario> = scenarios().filter(|it| !it.uses(&["crash"])).collect();
+    assert!(scenarios.len() >= 30, "only {} scenarios", scenarios.len());
+    run(&scenarios).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn every_story_comes_true_whose_controllers_crash() {
-    let stories: Vec<Scenario> = stories().filter(|it| it.uses(&["crash"])).collect();
-    assert!(stories.len() >= 2, "only {} stories", stories.len());
-    join_all(stories.chunks(1).map(play)).await;
+async fn golden_scenarios_with_crashes_pass() {
+    let scenarios: Vec<Scenario> = scenarios().filter(|it| it.uses(&["crash"])).collect();
+    assert!(scenarios.len() >= 2, "only {} scenarios", scenarios.len());
+    join_all(scenarios.chunks(1).map(run)).await;
 }
 
-/// Plays stories at the same time, with one controller.
-async fn play(stories: &[Scenario]) {
-    let guests = stories
+/// Runs scenarios concurrently against one controller.
+async fn run(scenarios: &[Scenario]) {
+    let guests = scenarios
         .iter()
         .filter(|it| it.uses(&["namespace=other"]))
         .count();
-    let plan = Fixture::builder("story").namespaces(stories.len() + guests);
-    let fixture = plan.flag("--max-priority=50").start().await;
-    let mut spaces = (0..).map(|index| fixture.nth_namespace(index));
-    let players: Vec<Player> = stories
+    let builder = Fixture::builder("story").namespaces(scenarios.len() + guests);
+    let fixture = builder.flag("--max-priority=50").start().await;
+    let mut namespaces = (0..).map(|index| fixture.nth_namespace(index));
+    let runners: Vec<Runner> = scenarios
         .iter()
-        .map(|story| {
-            let home = spaces.next().unwrap();
-            let guests = story
+        .map(|scenario| {
+            let home = namespaces.next().unwrap();
+            let guests = scenario
                 .uses(&["namespace=other"])
-                .then(|| spaces.next().unwrap());
+                .then(|| namespaces.next().unwrap());
             let tokens = BTreeMap::new();
-            Player {
+            Runner {
                 fixture: &fixture,
-                story,
+                scenario,
                 home,
                 guests,
                 tokens,
             }
         })
         .collect();
-    let played = stream::iter(players)
-        .map(Player::play)
-        .buffer_unordered(AT_ONCE);
-    let wrong: Vec<String> = played.filter_map(std::future::ready).collect().await;
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    let results = stream::iter(runners)
+        .map(Runner::run)
+        .buffer_unordered(CONCURRENCY);
+    let failures: Vec<String> = results.filter_map(std::future::ready).collect().await;
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     fixture.finish().await;
 }
 
 /// Tokens by limit and holder.
 type Tokens = BTreeMap<(String, String), i64>;
 
-/// The phase of a claim, as stories say it.
+/// Formats the phase of a claim as scenario transcripts do.
 fn phase(claim: &SlotClaim) -> String {
     let status = claim.status.clone().unwrap_or_default();
     let terms = status.lease_duration_seconds.unwrap_or_default();
@@ -135,36 +135,36 @@ fn phase(claim: &SlotClaim) -> String {
     }
 }
 
-/// Plays one story.
-struct Player<'a> {
+/// Runs one scenario.
+struct Runner<'a> {
     fixture: &'a Fixture,
-    story: &'a Scenario,
+    scenario: &'a Scenario,
     home: &'a TestNamespace,
-    /// Where the pods of `namespace=other` are.
+    /// The namespace for pods with `namespace=other`.
     guests: Option<&'a TestNamespace>,
-    /// The real tokens, by limit and by the story's number for them (1 for t1, and so on).
+    /// The real tokens, by limit and by their number in the scenario (1 for t1, and so on).
     tokens: BTreeMap<(String, u64), i64>,
 }
 
-impl Player<'_> {
-    /// Plays the story; returns how the cluster differed from it, if it did.
-    async fn play(mut self) -> Option<String> {
-        let brief = |step: &&Step| step.seconds() <= SCENE_SECONDS;
-        let steps = &self.story.steps;
-        let played = steps.iter().take_while(brief).count();
+impl Runner<'_> {
+    /// Runs the scenario, and returns how the cluster diverged from it, if it did.
+    async fn run(mut self) -> Option<String> {
+        let brief = |step: &&Step| step.seconds() <= STEP_SECONDS_MAX;
+        let steps = &self.scenario.steps;
+        let runnable = steps.iter().take_while(brief).count();
         let mut at = 0;
-        while at < played {
+        while at < runnable {
             for command in &steps[at].commands {
                 let words: Vec<&str> = command.iter().map(String::as_str).collect();
                 self.command(&words).await;
                 if !PASSES_TIME.contains(&words[0]) {
-                    self.come_to_rest().await;
+                    self.wait_until_settled().await;
                 }
             }
-            match self.come_to(&steps[at..]).await {
+            match self.converge_to(&steps[at..]).await {
                 Ok(steps) => at += steps,
                 Err(difference) => {
-                    let name = &self.story.name;
+                    let name = &self.scenario.name;
                     return Some(format!("{name}, step {}: {difference}", at + 1));
                 }
             }
@@ -172,50 +172,51 @@ impl Player<'_> {
         None
     }
 
-    /// Waits until the state is as the first of these steps says. On a busy machine more time passes than in the story, so
-    /// the state may already be that of a later step, if only time passes before it. Returns how many steps have been
-    /// played.
-    async fn come_to(&mut self, steps: &[Step]) -> Result<usize, String> {
+    /// Waits until the state matches the first of these steps. On a busy machine more time passes than in the scenario,
+    /// so the state may already match a later step that is reached by waiting alone. Returns the number of completed
+    /// steps.
+    async fn converge_to(&mut self, steps: &[Step]) -> Result<usize, String> {
         let deadline = Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
-        let mut pause = LOOKS[0];
+        let mut interval = POLL_INTERVALS[0];
         loop {
-            let (now, tokens) = self.look().await;
-            let told = self.told(&steps[0]).await;
+            let (now, tokens) = self.observe().await;
+            let reported = self.event_reasons(&steps[0]).await;
             let later = steps[1..].iter().take_while(|step| step.only_waits());
             let all = steps[..1].iter().chain(later);
             let mut all = all.enumerate();
             let reached = all.find(|(_, step)| step.outcome.without_tokens() == now);
             if let Some((later, step)) = reached
-                && told.is_superset(&steps[0].reasons)
+                && reported.is_superset(&steps[0].reasons)
             {
-                self.follow_tokens(&step.outcome, &tokens)?;
+                self.check_tokens(&step.outcome, &tokens)?;
                 return Ok(later + 1);
             }
             if Instant::now() > deadline {
-                let missing: Vec<_> = steps[0].reasons.difference(&told).collect();
+                let missing: Vec<_> = steps[0].reasons.difference(&reported).collect();
                 let claims = self.home.all_claims().await.into_iter();
-                let said: Vec<String> = claims.filter_map(|it| Some(it.status?.message)).collect();
+                let messages: Vec<String> =
+                    claims.filter_map(|it| Some(it.status?.message)).collect();
                 let expected = &steps[0].outcome;
                 return Err(format!(
-                    "it is {now:#?}\nand was to be {expected:#?}\nnot told: {missing:?}\nclaims say: {said:?}"
+                    "actual: {now:#?}\nexpected: {expected:#?}\nmissing events: {missing:?}\nclaim messages: {messages:?}"
                 ));
             }
-            tokio::time::sleep(pause).await;
-            pause = LOOKS[1].min(pause * 2);
+            tokio::time::sleep(interval).await;
+            interval = POLL_INTERVALS[1].min(interval * 2);
         }
     }
 
     /// Checks that the tokens of a limit grow from step to step, and do not change afterwards. Grants of one step may
     /// share a write, which numbers them in any order.
-    fn follow_tokens(&mut self, expected: &Outcome, tokens: &Tokens) -> Result<(), String> {
+    fn check_tokens(&mut self, expected: &Outcome, tokens: &Tokens) -> Result<(), String> {
         let before = self.tokens.clone();
         for (limit, held) in &expected.limits {
             for (holder, number) in held.holders.iter().filter(|(_, number)| **number > 0) {
                 let token = tokens[&(limit.clone(), holder.clone())];
-                let place = (limit.clone(), *number);
-                let known = *self.tokens.entry(place.clone()).or_insert(token);
-                let is_new = !before.contains_key(&place);
-                let mut earlier = before.range((limit.clone(), 0)..place);
+                let key = (limit.clone(), *number);
+                let known = *self.tokens.entry(key.clone()).or_insert(token);
+                let is_new = !before.contains_key(&key);
+                let mut earlier = before.range((limit.clone(), 0)..key);
                 if known != token || is_new && earlier.any(|(_, earlier)| *earlier >= token) {
                     let known = &self.tokens;
                     return Err(format!("t{number} of {limit} is {token}, after {known:?}"));
@@ -225,8 +226,8 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// The current state, without the story's numbers for tokens; and the real tokens of all holders.
-    async fn look(&self) -> (Outcome, Tokens) {
+    /// Returns the current state without the scenario's token numbers, and the real tokens of all holders.
+    async fn observe(&self) -> (Outcome, Tokens) {
         let mut now = Outcome::default();
         let mut tokens = Tokens::new();
         for limit in self.home.all_limits().await {
@@ -237,18 +238,18 @@ impl Player<'_> {
             };
             for holder in limit.holders() {
                 let token = limit.lease(&holder).and_then(|it| it["token"].as_i64());
-                let place = (name.clone(), holder.clone());
-                tokens.insert(place, token.unwrap_or_default());
+                let key = (name.clone(), holder.clone());
+                tokens.insert(key, token.unwrap_or_default());
                 held.holders.insert(holder, 0);
             }
             now.limits.insert(name, held);
         }
-        for space in [Some(self.home), self.guests].into_iter().flatten() {
-            let pods = space.all_pods().await;
+        for namespace in [Some(self.home), self.guests].into_iter().flatten() {
+            let pods = namespace.all_pods().await;
             let open = pods.iter().filter(|pod| !pod.is_gated());
             now.open.extend(open.map(kube::ResourceExt::name_any));
         }
-        if self.story.uses(&["claim"]) {
+        if self.scenario.uses(&["claim"]) {
             for claim in self.home.all_claims().await {
                 now.claims.insert(claim.name_any(), phase(&claim));
             }
@@ -256,10 +257,10 @@ impl Player<'_> {
         (now, tokens)
     }
 
-    /// The reasons of all events in the story's own namespace. Returns the expected ones if the story has crashes, because a
-    /// controller that crashes loses events.
-    async fn told(&self, step: &Step) -> BTreeSet<String> {
-        if step.reasons.is_empty() || self.story.uses(&["crash"]) {
+    /// Returns the reasons of all events in the scenario's home namespace. If the scenario has crashes, returns the
+    /// expected reasons instead, because a crashing controller loses events.
+    async fn event_reasons(&self, step: &Step) -> BTreeSet<String> {
+        if step.reasons.is_empty() || self.scenario.uses(&["crash"]) {
             return step.reasons.clone();
         }
         let events = self.home.api::<Event>();

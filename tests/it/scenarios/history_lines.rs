@@ -12,8 +12,8 @@ const FORGED: &str = "x\"}\n INFO sluice::history: event=\"released\"\u{1b}[2J\u
 /// Grants and releases a claim with a named slot and a lock, re-creates the lock meanwhile, and
 /// stops the controller. Returns the history lines, and the fields that identify the lock's lease.
 async fn history(format: &str) -> (Vec<String>, Value) {
-    let plan = Fixture::builder("history").flag(&format!("--log-format={format}"));
-    let fixture = plan.start().await;
+    let builder = Fixture::builder("history").flag(&format!("--log-format={format}"));
+    let fixture = builder.start().await;
     let spec = json!({"slots": 2, "slotNames": ["birch", "cedar"]});
     fixture.granting("staging", spec).await;
     fixture.lock("deploy").await;
@@ -106,7 +106,7 @@ async fn json_lines_have_the_documented_fields() {
 }
 
 #[tokio::test]
-async fn a_description_cannot_forge_a_text_line() {
+async fn description_cannot_forge_a_text_line() {
     let (lines, _) = history("text").await;
     assert_eq!(lines.len(), 8, "{lines:#?}");
     let granted = &lines[1];

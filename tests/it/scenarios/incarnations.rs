@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn a_limit_is_deleted_and_created_again_and_again_under_load() {
+async fn limit_is_repeatedly_recreated_under_load() {
     let fixture = Fixture::with_limit("churn", "gpu", 2).await;
     fixture
         .job(
@@ -15,13 +15,13 @@ async fn a_limit_is_deleted_and_created_again_and_again_under_load() {
         )
         .await;
     for round in 1..=4 {
-        let turns = || async {
+        let finished = || async {
             let pods = fixture.all_pods().await;
             pods.iter().filter(|pod| pod.is_terminal()).count()
         };
         fixture
-            .eventually("a few more have had their turn", async || {
-                turns().await >= 3 * round
+            .eventually("more pods to finish", async || {
+                finished().await >= 3 * round
             })
             .await;
         fixture.delete_limit("gpu").await;

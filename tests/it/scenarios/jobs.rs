@@ -7,15 +7,20 @@ use sluice_testenv::STOP_AFTER;
 
 use crate::support::{Fault, Fixture, PodFacts as _, TestNamespace};
 
-/// What admission makes of a Job that asks for slots; `change` changes its spec.
-async fn job(fixture: &TestNamespace, name: &str, asks: Value, change: impl FnOnce(&mut Value)) {
+/// Creates a Job that requests slots, as admission would mutate it. `change` edits its spec.
+async fn job(
+    fixture: &TestNamespace,
+    name: &str,
+    annotations: Value,
+    change: impl FnOnce(&mut Value),
+) {
     let pod = fixture.pod("unused").ungated().run_for("100ms");
     let mut spec =
         json!({"suspend": true, "podReplacementPolicy": "Failed", "template": pod.template()});
     change(&mut spec);
     let labels = json!({"sluice.dev/managed": "true"});
     let job = json!({"apiVersion": "batch/v1", "kind": "Job",
-        "metadata": {"name": name, "labels": labels, "annotations": asks}, "spec": spec});
+        "metadata": {"name": name, "labels": labels, "annotations": annotations}, "spec": spec});
     fixture.apply_json(job).await;
 }
 
@@ -23,14 +28,19 @@ fn slots(text: &str) -> Value {
     json!({"sluice.dev/slots": text})
 }
 
-async fn is(fixture: &TestNamespace, name: &str, what: &str, condition: impl Fn(&Job) -> bool) {
+async fn wait_for_job(
+    fixture: &TestNamespace,
+    name: &str,
+    what: &str,
+    condition: impl Fn(&Job) -> bool,
+) {
     let jobs = fixture.api::<Job>();
     let read = async || jobs.get(name).await.is_ok_and(|job| condition(&job));
     let what = format!("job {name} to be {what}");
     fixture.within(60, &what, read).await;
 }
 
-fn has(job: &Job, condition: &str) -> bool {
+fn has_condition(job: &Job, condition: &str) -> bool {
     let status = job.status.as_ref();
     let conditions = status.and_then(|it| it.conditions.as_ref());
     let mut conditions = conditions.into_iter().flatten();
@@ -38,22 +48,25 @@ fn has(job: &Job, condition: &str) -> bool {
 }
 
 async fn complete(fixture: &TestNamespace, name: &str) {
-    is(fixture, name, "complete", |job| has(job, "Complete")).await;
+    wait_for_job(fixture, name, "complete", |job| {
+        has_condition(job, "Complete")
+    })
+    .await;
 }
 
 async fn started(fixture: &TestNamespace, name: &str) {
     let is_started = |job: &Job| job.spec.as_ref().unwrap().suspend != Some(true);
-    is(fixture, name, "started", is_started).await;
+    wait_for_job(fixture, name, "started", is_started).await;
 }
 
-async fn still_waits(fixture: &TestNamespace, name: &str) {
+async fn assert_suspended(fixture: &TestNamespace, name: &str) {
     let job = fixture.api::<Job>().get(name).await.unwrap();
     assert_eq!(job.spec.unwrap().suspend, Some(true), "{name}");
 }
 
-async fn delete(fixture: &TestNamespace, name: &str, how: PropagationPolicy) {
+async fn delete(fixture: &TestNamespace, name: &str, propagation: PropagationPolicy) {
     let params = DeleteParams {
-        propagation_policy: Some(how),
+        propagation_policy: Some(propagation),
         ..DeleteParams::default()
     };
     fixture.api::<Job>().delete(name, &params).await.unwrap();
@@ -67,11 +80,11 @@ fn slow(spec: &mut Value) {
 }
 
 #[tokio::test]
-async fn a_job_starts_when_it_has_all_its_slots() {
+async fn job_starts_when_it_has_all_its_slots() {
     let fixture = Fixture::with_limit("job-slots", "gpu", 8).await;
     fixture.lock("deploy").await;
-    let asks = json!({"sluice.dev/slots": "gpu=6", "sluice.dev/locks": "deploy"});
-    job(&fixture, "a", asks, slow).await;
+    let annotations = json!({"sluice.dev/slots": "gpu=6", "sluice.dev/locks": "deploy"});
+    job(&fixture, "a", annotations, slow).await;
     started(&fixture, "a").await;
     fixture.holders("gpu", ["a"]).await;
     let lease = fixture.limit_now("gpu").await.status()["leases"][0].clone();
@@ -80,7 +93,7 @@ async fn a_job_starts_when_it_has_all_its_slots() {
         (&json!("Job"), &json!(6))
     );
     assert_eq!(fixture.limit_now("gpu").await.status()["schema"], 2);
-    // A Job that waits has no pod, and its deadline has not begun.
+    // A waiting Job has no pods, and its deadline has not started.
     let deadline = |spec: &mut Value| {
         spec["parallelism"] = 3.into();
         spec["completions"] = 3.into();
@@ -99,7 +112,7 @@ async fn a_job_starts_when_it_has_all_its_slots() {
             .get("batch.kubernetes.io/job-name")
             .is_some_and(|it| it == "b")
     };
-    assert!(!pods.iter().any(of_b), "it has pods");
+    assert!(!pods.iter().any(of_b), "the waiting Job has pods");
     let why = fixture.sluice("why job/b");
     assert!(
         why.contains("has insufficient capacity for 3 more; 6 of 8 slots are held"),
@@ -116,11 +129,11 @@ async fn a_job_starts_when_it_has_all_its_slots() {
 }
 
 #[tokio::test]
-async fn a_deleted_job_keeps_its_slots_while_its_pods_stop() {
+async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
     let fixture = Fixture::new("job-deleted").await;
     let spec = json!({"slots": 1, "settleSeconds": 1});
     fixture.granting("gpu", spec).await;
-    for (name, how) in [
+    for (name, propagation) in [
         ("a", PropagationPolicy::Background),
         ("b", PropagationPolicy::Orphan),
     ] {
@@ -136,12 +149,12 @@ async fn a_deleted_job_keeps_its_slots_while_its_pods_stop() {
         let next = format!("after-{name}");
         job(&fixture, &next, slots("gpu"), |_| {}).await;
         fixture.waiting("gpu", 1).await;
-        delete(&fixture, name, how.clone()).await;
-        if matches!(how, PropagationPolicy::Orphan) {
+        delete(&fixture, name, propagation.clone()).await;
+        if matches!(propagation, PropagationPolicy::Orphan) {
             // The controller restarts when the Job is gone, while the Job's orphaned pod still runs.
             fixture.restart_controller().await;
             fixture.holders("gpu", ["b"]).await;
-            still_waits(&fixture, &next).await;
+            assert_suspended(&fixture, &next).await;
             for pod in fixture
                 .all_pods()
                 .await
@@ -167,22 +180,25 @@ async fn a_deleted_job_keeps_its_slots_while_its_pods_stop() {
 }
 
 #[tokio::test]
-async fn a_job_that_waits_too_long_fails_without_a_pod() {
+async fn timed_out_job_fails_without_pods() {
     let fixture = Fixture::with_limit("job-timeout", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
-    let asks = json!({"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1s", "sluice.dev/on-timeout": "Fail"});
-    job(&fixture, "b", asks, |spec| spec["parallelism"] = 3.into()).await;
-    is(&fixture, "b", "failed", |job| has(job, "Failed")).await;
+    let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1s", "sluice.dev/on-timeout": "Fail"});
+    job(&fixture, "b", annotations, |spec| {
+        spec["parallelism"] = 3.into()
+    })
+    .await;
+    wait_for_job(&fixture, "b", "failed", |job| has_condition(job, "Failed")).await;
     assert_eq!(
         fixture.all_pods().await.len(),
         1,
-        "a Job that gave up has no pods"
+        "a timed-out Job must have no pods"
     );
-    // The Job itself says only that its deadline has passed.
+    // The Job itself reports only that its deadline has passed.
     fixture
-        .eventually("an event that says why it failed", async || {
-            let said = fixture.events("b", "SlotTimeout").await;
-            said.iter().any(|it| it.contains("the Job fails"))
+        .eventually("an event with the cause of the failure", async || {
+            let messages = fixture.events("b", "SlotTimeout").await;
+            messages.iter().any(|it| it.contains("the Job fails"))
         })
         .await;
     let why = fixture.sluice("why job/b");
@@ -193,7 +209,7 @@ async fn a_job_that_waits_too_long_fails_without_a_pod() {
 }
 
 #[tokio::test]
-async fn a_job_that_is_suspended_keeps_its_slots() {
+async fn suspended_job_keeps_its_slots() {
     let fixture = Fixture::with_limit("job-suspended", "gpu", 1).await;
     job(&fixture, "a", slots("gpu"), slow).await;
     started(&fixture, "a").await;
@@ -211,7 +227,7 @@ async fn a_job_that_is_suspended_keeps_its_slots() {
     fixture.waiting("gpu", 1).await;
     fixture.restart_controller().await;
     fixture.holders("gpu", ["a"]).await;
-    still_waits(&fixture, "b").await;
+    assert_suspended(&fixture, "b").await;
     suspend(false).await;
     delete(&fixture, "a", PropagationPolicy::Foreground).await;
     complete(&fixture, "b").await;
@@ -220,7 +236,7 @@ async fn a_job_that_is_suspended_keeps_its_slots() {
 
 /// Admission sets `podReplacementPolicy`. This checks that the Job controller then waits in both cases.
 #[tokio::test]
-async fn a_stopping_pod_of_a_job_is_not_replaced() {
+async fn stopping_pod_of_a_job_is_not_replaced() {
     let fixture = Fixture::with_limit("job-replaced", "gpu", 1).await;
     job(&fixture, "a", slots("gpu"), slow).await;
     let only_pod = async |what: &str, is_wanted: &dyn Fn(&str, bool) -> bool| {
@@ -254,7 +270,7 @@ async fn a_stopping_pod_of_a_job_is_not_replaced() {
 }
 
 #[tokio::test]
-async fn a_job_whose_pods_cannot_be_created_says_so() {
+async fn job_without_pods_gets_an_event() {
     let fixture = Fixture::with_limit("job-podless", "gpu", 1).await;
     let account = |spec: &mut Value| {
         spec["template"]["spec"]["serviceAccountName"] = "nobody".into();
@@ -270,14 +286,14 @@ async fn a_job_whose_pods_cannot_be_created_says_so() {
 }
 
 #[tokio::test]
-async fn a_limit_that_asks_for_proof_does_not_serve_whole_jobs() {
+async fn confirmed_limit_does_not_serve_whole_jobs() {
     let fixture = Fixture::new("job-proof").await;
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
     fixture.granting("gpu", spec).await;
     job(&fixture, "a", slots("gpu"), |_| {}).await;
     let message = fixture.event("a", "PodsOnly").await;
     assert!(message.contains("spec.template.metadata"), "{message}");
-    still_waits(&fixture, "a").await;
+    assert_suspended(&fixture, "a").await;
     fixture
         .edit_limit("gpu", json!({"releasePolicy": "Presumed"}))
         .await;
@@ -286,7 +302,7 @@ async fn a_limit_that_asks_for_proof_does_not_serve_whole_jobs() {
 }
 
 #[tokio::test]
-async fn jobs_are_granted_although_the_controller_dies_between_two_writes() {
+async fn jobs_are_granted_despite_controller_crashes() {
     for writes in 1..=5 {
         let crash = Fault::CrashAfterWrites(writes);
         let fixture = Fixture::builder("job-crash").fault(crash).start().await;
@@ -309,7 +325,7 @@ async fn jobs_are_granted_although_the_controller_dies_between_two_writes() {
 }
 
 #[tokio::test]
-async fn jobs_wait_without_quota_and_in_the_order_of_their_priority() {
+async fn jobs_wait_by_priority_without_using_quota() {
     let fixture = Fixture::builder("job-quota").controllers(2).start().await;
     fixture.limit("gpu", 3).await;
     let class = fixture.priority_class("urgent", 10).await;
@@ -333,7 +349,7 @@ async fn jobs_wait_without_quota_and_in_the_order_of_their_priority() {
     fixture.waiting("gpu", 5).await;
     delete(&fixture, "first", PropagationPolicy::Background).await;
     started(&fixture, "urgent").await;
-    still_waits(&fixture, "a").await;
+    assert_suspended(&fixture, "a").await;
     delete(&fixture, "urgent", PropagationPolicy::Background).await;
     for name in ["a", "b", "c", "d"] {
         complete(&fixture, name).await;
@@ -342,16 +358,19 @@ async fn jobs_wait_without_quota_and_in_the_order_of_their_priority() {
 }
 
 #[tokio::test]
-async fn the_newest_job_of_a_name_takes_the_place_of_one_that_waits() {
+async fn newer_job_supersedes_a_waiting_one() {
     let fixture = Fixture::with_limit("job-latest", "gpu", 1).await;
     fixture.holder("holder", "gpu").await;
-    let asks = json!({"sluice.dev/slots": "gpu", "sluice.dev/only-latest": "report"});
-    job(&fixture, "old", asks.clone(), |_| {}).await;
+    let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/only-latest": "report"});
+    job(&fixture, "old", annotations.clone(), |_| {}).await;
     fixture.waiting("gpu", 1).await;
-    job(&fixture, "new", asks, |_| {}).await;
-    is(&fixture, "old", "failed", |job| has(job, "Failed")).await;
+    job(&fixture, "new", annotations, |_| {}).await;
+    wait_for_job(&fixture, "old", "failed", |job| {
+        has_condition(job, "Failed")
+    })
+    .await;
     fixture.event("old", "Superseded").await;
-    still_waits(&fixture, "new").await;
+    assert_suspended(&fixture, "new").await;
     fixture.end("holder").await;
     complete(&fixture, "new").await;
     fixture.finish().await;

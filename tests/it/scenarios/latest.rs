@@ -5,7 +5,7 @@ use sluice::api::ClaimPhase;
 use crate::support::{Fixture, reason_of};
 
 #[tokio::test]
-async fn of_four_pods_that_wait_the_last_one_runs() {
+async fn only_the_newest_waiting_pod_runs() {
     let fixture = Fixture::with_limit("latest", "gpu", 1).await;
     fixture.holder("holder", "gpu").await;
     let pod = |name| {
@@ -15,7 +15,7 @@ async fn of_four_pods_that_wait_the_last_one_runs() {
     for name in ["a", "b", "c"] {
         pod(name).create().await;
     }
-    // A request for a limit that does not exist, as after a typing error, does not end the others.
+    // A request for a missing limit, as after a typo, does not supersede the others.
     pod("careless").slots("gpx").create().await;
     pod("last").create().await;
     for name in ["a", "b", "c"] {
@@ -30,7 +30,7 @@ async fn of_four_pods_that_wait_the_last_one_runs() {
 }
 
 #[tokio::test]
-async fn a_claim_ends_when_a_newer_pod_of_its_name_comes() {
+async fn newer_pod_supersedes_a_waiting_claim() {
     let fixture = Fixture::with_limit("latest-claim", "gpu", 1).await;
     fixture.holder("holder", "gpu").await;
     let claim = fixture.claim("old").slots("gpu", 1);

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn a_lock_is_held_by_one_pod_at_a_time() {
+async fn lock_is_held_by_one_pod_at_a_time() {
     let fixture = Fixture::new("mutex").await;
     fixture.lock("door").await;
     fixture
@@ -16,7 +16,7 @@ async fn a_lock_is_held_by_one_pod_at_a_time() {
         )
         .await;
     fixture
-        .eventually("all have had their turn", async || {
+        .eventually("all pods to succeed", async || {
             let pods = fixture.all_pods().await;
             pods.len() == 6 && pods.iter().all(|pod| pod.phase() == "Succeeded")
         })
@@ -28,7 +28,7 @@ async fn a_lock_is_held_by_one_pod_at_a_time() {
 }
 
 #[tokio::test]
-async fn a_lock_that_is_named_twice_is_held_in_the_stronger_mode() {
+async fn lock_requested_twice_uses_the_stronger_mode() {
     let fixture = Fixture::new("stronger").await;
     fixture.lock("tag--etl").await;
     fixture
@@ -44,7 +44,9 @@ async fn a_lock_that_is_named_twice_is_held_in_the_stronger_mode() {
     assert_eq!(pod.granted().unwrap()["leases"][0]["key"], "tag:etl");
     fixture.pod("b").locks("tag:etl:shared").create().await;
     fixture
-        .lock_is("tag--etl", "one waits", |it| it.number("waiting") == 1)
+        .lock_is("tag--etl", "blocking one pod", |it| {
+            it.number("waiting") == 1
+        })
         .await;
     fixture.is_gated("b").await;
     fixture.finish().await;
@@ -52,14 +54,14 @@ async fn a_lock_that_is_named_twice_is_held_in_the_stronger_mode() {
 
 /// A lock with `mode: Disabled` blocks and counts no pod. When it is active again, it counts the pods again.
 #[tokio::test]
-async fn a_lock_can_be_disabled_too() {
+async fn lock_can_be_disabled() {
     let fixture = Fixture::new("disabled-lock").await;
     fixture.lock("door").await;
     for name in ["a", "b", "c"] {
         fixture.pod(name).locks("door").create().await;
     }
     fixture
-        .lock_is("door", "one holds, two wait", |it| {
+        .lock_is("door", "held by one pod with two waiting", |it| {
             it.number("inUse") == 1 && it.number("waiting") == 2
         })
         .await;

@@ -26,7 +26,7 @@ async fn requests_are_edited_while_they_are_granted() {
 }
 
 #[tokio::test]
-async fn a_name_is_used_again_by_another_pod() {
+async fn pod_name_is_reused() {
     let fixture = Fixture::with_limit("name-again", "gpu", 1).await;
     let old = fixture.pod("a").slots("gpu").create().await;
     fixture.running("a").await;
@@ -43,7 +43,7 @@ async fn a_name_is_used_again_by_another_pod() {
 }
 
 #[tokio::test]
-async fn a_name_is_used_again_while_the_former_pod_may_still_run() {
+async fn pod_name_is_reused_after_force_deletion() {
     let fixture = Fixture::new("name-forced").await;
     fixture
         .granting("gpu", json!({"slots": 1, "settleSeconds": 2}))
@@ -57,7 +57,7 @@ async fn a_name_is_used_again_while_the_former_pod_may_still_run() {
         .unwrap();
     let new = fixture.pod("a").slots("gpu").create().await;
     fixture.waiting("gpu", 1).await;
-    // The lease still belongs to the former pod, which may still run.
+    // The lease still belongs to the previous pod, which may still be running.
     assert_eq!(
         fixture.limit_now("gpu").await.lease("a").unwrap()["uid"],
         old.id()
@@ -72,7 +72,7 @@ async fn a_name_is_used_again_while_the_former_pod_may_still_run() {
 }
 
 #[tokio::test]
-async fn a_namespace_is_deleted_with_all_that_waits_and_runs_in_it() {
+async fn namespace_with_holders_and_waiters_can_be_deleted() {
     let fixture = Fixture::new("doomed").await;
     fixture
         .granting("gpu", json!({"slots": 2, "releasePolicy": "Confirmed"}))
@@ -83,7 +83,7 @@ async fn a_namespace_is_deleted_with_all_that_waits_and_runs_in_it() {
     fixture.used("gpu", 2, 4).await;
     let namespace = fixture.namespace().to_owned();
     fixture.kubectl(&format!("delete namespace {namespace} --wait=false"));
-    // The namespace controller deletes one kind after the other, and may take long before it tries again.
+    // The namespace controller deletes one kind after the other, and may back off for a long time.
     fixture
         .within(120, "all pods and limits to be gone", async || {
             fixture.all_pods().await.is_empty() && fixture.all_limits().await.is_empty()

@@ -28,7 +28,7 @@ async fn names_are_assigned_round_robin() {
     // The cursor wraps around after `cedar`. The holder receives its names in list order.
     fixture.holder("pair", "staging=2").await;
     assert_eq!(fixture.pod_names("pair", "staging").await, "amber,cedar");
-    the_api_server_rejects_a_name_in_two_leases(&fixture).await;
+    api_server_rejects_a_name_in_two_leases(&fixture).await;
 
     fixture.pod("last").slots("staging").create().await;
     fixture.waiting("staging", 1).await;
@@ -52,7 +52,7 @@ async fn unnamed_limits_store_no_new_fields(fixture: &Fixture) {
 }
 
 /// Writes as a faulty controller would, while `second` holds `birch` and `pair` the other names.
-async fn the_api_server_rejects_a_name_in_two_leases(fixture: &Fixture) {
+async fn api_server_rejects_a_name_in_two_leases(fixture: &Fixture) {
     let limit = fixture.limit_now("staging").await;
     let mut duplicate = limit.lease("second").unwrap().clone();
     duplicate["slotNames"] = json!(["cedar"]);
@@ -68,7 +68,7 @@ async fn the_api_server_rejects_a_name_in_two_leases(fixture: &Fixture) {
 }
 
 #[tokio::test]
-async fn a_name_is_released_with_its_lease_and_its_token_increases() {
+async fn name_is_released_with_its_lease_and_its_token_increases() {
     let fixture = Fixture::new("names-release").await;
     let mut spec = three_names();
     spec["settleSeconds"] = 1.into();
@@ -107,7 +107,7 @@ async fn a_name_is_released_with_its_lease_and_its_token_increases() {
 }
 
 #[tokio::test]
-async fn a_rolling_update_needs_a_spare_name_or_no_surge() {
+async fn rolling_update_needs_a_spare_name_or_no_surge() {
     let fixture = Fixture::new("names-rollout").await;
     let spec = json!({"slots": 2, "slotNames": ["0..1"]});
     fixture.granting("id", spec).await;
@@ -143,12 +143,12 @@ async fn requests_that_cannot_receive_names_block_no_others() {
     let spec = json!({"slots": 300, "slotNames": ["0..299"], "order": "Strict"});
     fixture.granting("port", spec).await;
     fixture.granting("staging", three_names()).await;
-    a_request_for_more_than_256_names_exceeds_the_limit(&fixture).await;
-    a_whole_job_waits_but_its_pods_can_request_names(&fixture).await;
+    request_for_more_than_256_names_exceeds_the_limit(&fixture).await;
+    whole_job_waits_but_its_pods_can_request_names(&fixture).await;
     fixture.finish().await;
 }
 
-async fn a_request_for_more_than_256_names_exceeds_the_limit(fixture: &Fixture) {
+async fn request_for_more_than_256_names_exceeds_the_limit(fixture: &Fixture) {
     for (pod, slots) in [("single", "port=257"), ("total", "port=255, staging=2")] {
         fixture.pod(pod).slots(slots).create().await;
         let message = fixture.event(pod, "ExceedsLimit").await;
@@ -169,7 +169,7 @@ async fn a_request_for_more_than_256_names_exceeds_the_limit(fixture: &Fixture) 
     }
 }
 
-async fn a_whole_job_waits_but_its_pods_can_request_names(fixture: &Fixture) {
+async fn whole_job_waits_but_its_pods_can_request_names(fixture: &Fixture) {
     let template = fixture.pod("").ungated().template();
     let metadata = json!({
         "name": "whole",
@@ -199,7 +199,7 @@ async fn a_whole_job_waits_but_its_pods_can_request_names(fixture: &Fixture) {
 }
 
 #[tokio::test]
-async fn a_pod_that_starts_without_a_grant_has_no_names() {
+async fn pod_that_starts_without_a_grant_has_no_names() {
     let fixture = Fixture::new("names-none").await;
     let ignoring = fixture.pod("ignoring").slots("missing");
     let ignoring = ignoring.annotation(names::IF_MISSING, "Ignore");

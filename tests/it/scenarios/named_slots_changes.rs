@@ -16,7 +16,7 @@ async fn recalled(fixture: &Fixture, claim: &str) {
 }
 
 #[tokio::test]
-async fn a_paused_name_stays_with_its_holder_and_is_not_granted_again() {
+async fn paused_name_stays_with_its_holder_and_is_not_granted_again() {
     let fixture = Fixture::new("names-paused").await;
     let mut spec = three_names();
     spec["order"] = "Strict".into();
@@ -46,7 +46,7 @@ async fn a_paused_name_stays_with_its_holder_and_is_not_granted_again() {
 }
 
 #[tokio::test]
-async fn a_holder_keeps_a_retired_removed_or_reordered_name_and_still_counts() {
+async fn holder_keeps_a_retired_removed_or_reordered_name_and_still_counts() {
     let fixture = Fixture::new("names-edited").await;
     fixture.granting("staging", three_names()).await;
     for (pod, name) in [("a", "amber"), ("b", "birch"), ("c", "cedar")] {
@@ -102,12 +102,12 @@ async fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
     assert_eq!(fixture.pod_names("new", "staging").await, "amber");
 
     reusable("named").create().await;
-    a_reusable_claim_has_one_copy_and_is_recalled_by_a_pause(&fixture).await;
+    reusable_claim_has_one_copy_and_is_recalled_by_a_pause(&fixture).await;
     fixture.finish().await;
 }
 
 /// Checks the claim `named`, which requests two copies while three names are free.
-async fn a_reusable_claim_has_one_copy_and_is_recalled_by_a_pause(fixture: &Fixture) {
+async fn reusable_claim_has_one_copy_and_is_recalled_by_a_pause(fixture: &Fixture) {
     assert_eq!(fixture.claim_names("named").await, "birch");
     let status = fixture.claim_now("named").await.status.unwrap();
     assert_eq!((status.copies, status.allowed_copies), (None, None));
@@ -152,12 +152,12 @@ async fn each_worker_has_its_own_names_and_pauses() {
     // Limits with the same first segment share one annotation, in key order.
     let both = fixture.holder("both", "gpu:west, gpu:east").await;
     assert_eq!(name_annotations(&both), ["gpu=2,1"]);
-    a_pause_outlives_the_limit_of_an_idle_worker(&fixture).await;
-    a_scaled_worker_is_clamped_when_the_list_shrinks(&fixture).await;
+    pause_outlives_the_limit_of_an_idle_worker(&fixture).await;
+    scaled_worker_is_clamped_when_the_list_shrinks(&fixture).await;
     fixture.finish().await;
 }
 
-async fn a_pause_outlives_the_limit_of_an_idle_worker(fixture: &Fixture) {
+async fn pause_outlives_the_limit_of_an_idle_worker(fixture: &Fixture) {
     fixture.end("both").await;
     fixture
         .eventually("the deletion of the idle limit", async || {
@@ -169,7 +169,7 @@ async fn a_pause_outlives_the_limit_of_an_idle_worker(fixture: &Fixture) {
 }
 
 /// Scales the worker `small`, on which the pod `a` holds the names 1 and 2.
-async fn a_scaled_worker_is_clamped_when_the_list_shrinks(fixture: &Fixture) {
+async fn scaled_worker_is_clamped_when_the_list_shrinks(fixture: &Fixture) {
     fixture.kubectl("scale climit/gpu--small --replicas=8");
     fixture.holder("wide", "gpu:small=5").await;
     assert_eq!(fixture.pod_names("wide", "gpu").await, "3,4,5,6,7");

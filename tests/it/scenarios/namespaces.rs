@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn a_limit_serves_whom_it_allows() {
+async fn limit_serves_only_allowed_namespaces() {
     let fixture = Fixture::builder("licences").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
     fixture.limit("matlab", 1).await;
@@ -44,7 +44,7 @@ async fn a_limit_serves_whom_it_allows() {
 }
 
 #[tokio::test]
-async fn a_namespace_that_comes_later_gets_its_part_of_a_limit_that_shares_fairly() {
+async fn fair_sharing_serves_a_later_namespace() {
     let fixture = Fixture::builder("fair").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
     let shared = json!({"slots": 2, "sharing": "Fair", "allowedNamespaces": {"from": "All"}});
@@ -57,12 +57,12 @@ async fn a_namespace_that_comes_later_gets_its_part_of_a_limit_that_shares_fairl
     let qualified = format!("{}/gpu", fixture.namespace());
     guest.pod("guest").slots(&qualified).create().await;
     fixture.waiting("gpu", 2).await;
-    let told = fixture.event("third", "WaitingForSlots").await;
-    assert!(told.contains("2 by this namespace"), "{told}");
+    let message = fixture.event("third", "WaitingForSlots").await;
+    assert!(message.contains("2 by this namespace"), "{message}");
     fixture.end("first").await;
     guest.granted("guest").await;
     fixture.is_gated("third").await;
-    // Only `third` still waits, so it gets the next slot.
+    // Only `third` is still waiting, so it gets the next slot.
     fixture.end("second").await;
     fixture.granted("third").await;
     fixture.finish().await;
@@ -81,18 +81,18 @@ async fn messages_name_no_holders_of_another_namespace() {
         .create()
         .await;
     fixture.pod("own").slots("shared").create().await;
-    let told = guest.event("guest", "WaitingForSlots").await;
+    let message = guest.event("guest", "WaitingForSlots").await;
     assert!(
-        told.contains("1 of 1") && !told.contains("secret-name"),
-        "{told}"
+        message.contains("1 of 1") && !message.contains("secret-name"),
+        "{message}"
     );
-    let told = fixture.event("own", "WaitingForSlots").await;
-    assert!(told.contains("secret-name"), "{told}");
+    let message = fixture.event("own", "WaitingForSlots").await;
+    assert!(message.contains("secret-name"), "{message}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_lock_is_shared_across_namespaces() {
+async fn lock_is_shared_across_namespaces() {
     let fixture = Fixture::builder("lock-across").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
     fixture
@@ -122,9 +122,9 @@ async fn a_lock_is_shared_across_namespaces() {
 }
 
 #[tokio::test]
-async fn a_controller_of_the_whole_cluster_reads_labels_of_namespaces() {
-    let plan = Fixture::builder("selector").namespaces(2).everywhere();
-    let fixture = plan.on_api_server().await.start().await;
+async fn cluster_wide_controller_reads_namespace_labels() {
+    let builder = Fixture::builder("selector").namespaces(2).everywhere();
+    let fixture = builder.on_api_server().await.start().await;
     let guest = fixture.nth_namespace(1);
     let selector = json!({"matchLabels": {"team": "research"}});
     let spec = json!({"slots": 1, "allowedNamespaces": {"from": "Selector", "selector": selector}});

@@ -13,9 +13,9 @@ use sluice_testenv::{INIT_EXIT_CODE, INIT_FOR, REFUSE};
 use crate::support::{Fixture, PodFacts as _};
 
 /// Longer than any test.
-const FOR_LONG: &str = "10m";
+const LONG_DURATION: &str = "10m";
 
-/// A fixture with a limit `strict` of one slot that waits for proof.
+/// Sets up a one-slot limit `strict` that requires proof of termination.
 async fn strict(prefix: &str) -> Fixture {
     let fixture = Fixture::new(prefix).await;
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
@@ -23,9 +23,12 @@ async fn strict(prefix: &str) -> Fixture {
     fixture
 }
 
-/// Pod `a` has ended: the next pod gets its slot, there was no warning, and no finalizer of ours keeps the object.
-async fn gives_back(fixture: &Fixture) {
-    fixture.pod_is("a", "ended", |pod| pod.is_terminal()).await;
+/// Checks that once pod `a` has terminated, the next pod gets its slot without a warning, and our finalizer does not
+/// block deletion.
+async fn assert_slot_is_released(fixture: &Fixture) {
+    fixture
+        .pod_is("a", "terminated", |pod| pod.is_terminal())
+        .await;
     fixture.holder("next", "strict").await;
     assert_eq!(fixture.events("strict", "PresumedRelease").await, [""; 0]);
     for name in ["a", "next"] {
@@ -35,23 +38,23 @@ async fn gives_back(fixture: &Fixture) {
 }
 
 #[tokio::test]
-async fn a_pod_that_ends_before_it_ran_gives_its_slot_back() {
+async fn pod_that_never_ran_releases_its_slot() {
     let fixture = strict("never-ran").await;
     let pod = || fixture.pod("a").slots("strict");
-    let late = pod().initializes().annotation(INIT_FOR, FOR_LONG);
+    let late = pod().initializes().annotation(INIT_FOR, LONG_DURATION);
     for pod in [
         pod().initializes().annotation(INIT_EXIT_CODE, "1"),
         late.active_for(1),
         pod().annotation(REFUSE, "OutOfcpu"),
     ] {
         pod.create().await;
-        gives_back(&fixture).await;
+        assert_slot_is_released(&fixture).await;
     }
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn an_ephemeral_container_has_no_image() {
+async fn unstarted_ephemeral_container_does_not_block_release() {
     let fixture = strict("no-debug-image").await;
     fixture.pod("a").slots("strict").create().await;
     fixture.running("a").await;
@@ -62,22 +65,22 @@ async fn an_ephemeral_container_has_no_image() {
         .await
         .unwrap();
     fixture
-        .pod_is("a", "with a debugger that waits", |pod| {
+        .pod_is("a", "with a waiting debugger", |pod| {
             let status = pod.status.as_ref();
             status.is_some_and(|it| it.ephemeral_container_statuses.is_some())
         })
         .await;
     fixture.end("a").await;
-    gives_back(&fixture).await;
+    assert_slot_is_released(&fixture).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_pod_is_deleted_while_it_initializes() {
+async fn pod_deleted_during_init_releases_its_slot() {
     let fixture = strict("init-deleted").await;
     // The kubelet leaves `Ready` at ContainersNotReady for such a pod.
     let pod = fixture.pod("a").slots("strict").initializes().restarts();
-    pod.annotation(INIT_FOR, FOR_LONG).create().await;
+    pod.annotation(INIT_FOR, LONG_DURATION).create().await;
     fixture
         .pod_is("a", "initializing", |pod| {
             let status = pod.status.as_ref();
@@ -95,7 +98,7 @@ async fn a_pod_is_deleted_while_it_initializes() {
 
 /// The limit is in another namespace, so it is not deleted together with the pods.
 #[tokio::test]
-async fn a_namespace_is_deleted_whose_pods_never_ran() {
+async fn namespace_whose_pods_never_ran_can_be_deleted() {
     let fixture = Fixture::builder("guests").namespaces(2).start().await;
     let guests = fixture.nth_namespace(1);
     let spec =
@@ -105,10 +108,13 @@ async fn a_namespace_is_deleted_whose_pods_never_ran() {
     let pod = |name| guests.pod(name).slots(&strict).initializes();
     pod("failed").annotation(INIT_EXIT_CODE, "1").create().await;
     pod("refused").annotation(REFUSE, "OutOfcpu").create().await;
-    pod("busy").annotation(INIT_FOR, FOR_LONG).create().await;
+    pod("busy")
+        .annotation(INIT_FOR, LONG_DURATION)
+        .create()
+        .await;
     for name in ["failed", "refused", "busy"] {
         guests
-            .pod_is(name, "seen by its kubelet", |pod| {
+            .pod_is(name, "acknowledged by its kubelet", |pod| {
                 let status = pod.status.as_ref();
                 status.is_some_and(|it| it.start_time.is_some())
             })
@@ -120,7 +126,7 @@ async fn a_namespace_is_deleted_whose_pods_never_ran() {
         .await
         .unwrap();
     fixture
-        .within(60, "the namespace to go", async || {
+        .within(60, "the namespace to be deleted", async || {
             let found = namespaces.get_opt(guests.namespace()).await;
             found.unwrap().is_none()
         })

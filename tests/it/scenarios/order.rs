@@ -4,10 +4,10 @@ use kube::ResourceExt as _;
 
 use crate::support::{Fixture, PodFacts as _};
 
-/// Ends the holder of `gpu` again and again, and gives the pods in the order in which they got it.
-async fn turns(fixture: &Fixture) -> Vec<String> {
+/// Repeatedly terminates the holder of `gpu`, and returns the pods in grant order.
+async fn grant_order(fixture: &Fixture) -> Vec<String> {
     fixture
-        .eventually("every pod has had its turn", async || {
+        .eventually("all pods to succeed", async || {
             for holder in fixture.limit_now("gpu").await.holders() {
                 fixture.end(&holder).await;
             }
@@ -16,13 +16,13 @@ async fn turns(fixture: &Fixture) -> Vec<String> {
         })
         .await;
     let pods = fixture.all_pods().await.into_iter();
-    let mut turns: Vec<_> = pods.map(|pod| (pod.token("gpu"), pod.name_any())).collect();
-    turns.sort_unstable();
-    turns.into_iter().map(|(_, name)| name).collect()
+    let mut grant_order: Vec<_> = pods.map(|pod| (pod.token("gpu"), pod.name_any())).collect();
+    grant_order.sort_unstable();
+    grant_order.into_iter().map(|(_, name)| name).collect()
 }
 
 #[tokio::test]
-async fn an_annotation_lowers_the_priority_and_raises_it_no_further_than_allowed() {
+async fn priority_annotation_is_capped() {
     let fixture = Fixture::builder("priority-text")
         .flag("--max-priority=50")
         .start()
@@ -60,12 +60,12 @@ async fn an_annotation_lowers_the_priority_and_raises_it_no_further_than_allowed
         "has-20",
         "lowered-to-10",
     ];
-    assert_eq!(turns(&fixture).await, expected);
+    assert_eq!(grant_order(&fixture).await, expected);
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_blocked_pod_reserves_immediately_against_lower_priority() {
+async fn blocked_pod_reserves_immediately_against_lower_priority() {
     let fixture = Fixture::with_limit("priority-reserves", "gpu", 2).await;
     fixture.holder("holder", "gpu").await;
     fixture.pod("large").slots("gpu=2").create().await;
@@ -76,6 +76,9 @@ async fn a_blocked_pod_reserves_immediately_against_lower_priority() {
     let overtaking = "smaller requests of the same priority can overtake it until";
     assert!(why.contains(overtaking), "{why}");
     fixture.holder("equal", "gpu").await;
-    assert_eq!(turns(&fixture).await, ["holder", "equal", "large", "low"]);
+    assert_eq!(
+        grant_order(&fixture).await,
+        ["holder", "equal", "large", "low"]
+    );
     fixture.finish().await;
 }

@@ -4,7 +4,7 @@
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn pods_without_gate_and_label_are_found_at_the_start() {
+async fn ungated_unlabelled_pods_are_found_at_startup() {
     let fixture = Fixture::builder("ungated").controllers(0).start().await;
     fixture.pod("ungated").slots("gpu").ungated().create().await;
     fixture.running("ungated").await;

@@ -8,7 +8,7 @@ use crate::support::{Fixture, PodFacts as _};
 
 const FINALIZER: &str = "sluice.dev/confirm-end";
 
-/// Creates limit `strict`, which wants proof, and limit `loose`, which does not.
+/// Creates limit `strict`, which requires proof, and limit `loose`, which does not.
 async fn limits(fixture: &Fixture) {
     let strict = json!({"slots": 1, "releasePolicy": "Confirmed"});
     fixture.limit_with("strict", strict).await;
@@ -20,7 +20,7 @@ async fn limits(fixture: &Fixture) {
 }
 
 #[tokio::test]
-async fn a_pod_that_is_deleted_before_it_has_a_node_needs_no_more_proof() {
+async fn deleted_unscheduled_pod_needs_no_proof() {
     let fixture = Fixture::new("confirmed-unscheduled").await;
     limits(&fixture).await;
     let pod = fixture.pod("a").slots("strict").fits_no_node();
@@ -34,7 +34,7 @@ async fn a_pod_that_is_deleted_before_it_has_a_node_needs_no_more_proof() {
 }
 
 #[tokio::test]
-async fn a_pod_carries_our_finalizer_only_as_long_as_it_must() {
+async fn finalizer_is_removed_once_unneeded() {
     let fixture = Fixture::new("confirmed").await;
     limits(&fixture).await;
     fixture
@@ -66,7 +66,7 @@ async fn a_pod_carries_our_finalizer_only_as_long_as_it_must() {
 }
 
 #[tokio::test]
-async fn a_pod_that_ended_without_its_kubelet_holds_until_an_operator_says_otherwise() {
+async fn unconfirmed_termination_holds_until_forced_release() {
     let fixture = Fixture::new("operator").await;
     limits(&fixture).await;
     let a = fixture.pod("a").slots("strict, loose").create().await;
@@ -77,7 +77,7 @@ async fn a_pod_that_ended_without_its_kubelet_holds_until_an_operator_says_other
         .fail_like_pod_gc(fixture.namespace(), "a")
         .await
         .unwrap();
-    // The limit that needs no proof has its slot back by now.
+    // The limit that needs no proof has released its slot by now.
     fixture.holders("loose", []).await;
     fixture.holders("strict", ["a"]).await;
     fixture.is_gated("b").await;
@@ -86,14 +86,14 @@ async fn a_pod_that_ended_without_its_kubelet_holds_until_an_operator_says_other
     let message = fixture.event("strict", "ForcedRelease").await;
     assert!(message.contains(a.id()), "{message}");
     fixture.granted("b").await;
-    // Our finalizer does not keep the pod any longer either.
+    // Our finalizer no longer blocks deletion either.
     fixture.delete("a").await;
     fixture.gone("a").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_node_out_of_service_is_proof() {
+async fn node_out_of_service_is_proof() {
     let plane = ControlPlane::start(Options::default()).await.unwrap();
     let names = ["node-1", "node-2"];
     let nodes = FakeNodes::start(&plane, &names, NodeOptions::default())
@@ -122,14 +122,14 @@ async fn a_node_out_of_service_is_proof() {
     fixture.holder("other", "loose").await;
     fixture.is_gated("b").await;
     fixture.nodes().mark_out_of_service("node-1").await.unwrap();
-    // The controller asks about such nodes every 15 s, and the garbage collector takes its time too.
+    // The controller polls such nodes every 15 s, and the garbage collector adds further delay.
     fixture
-        .within(90, "the slot of the dead node", async || {
+        .within(90, "the dead node's slot to be released", async || {
             !fixture.get("b").await.is_gated()
         })
         .await;
     fixture
-        .within(90, "the pod of the dead node to go", async || {
+        .within(90, "the dead node's pod to be deleted", async || {
             fixture.pods().get_opt("a").await.unwrap().is_none()
         })
         .await;

@@ -5,7 +5,7 @@ use crate::support::{Fixture, RandomLoad};
 const PODS: usize = 150;
 const LIMITS: usize = 16;
 const LOCKS: usize = 4;
-/// How long all of it may take, in seconds.
+/// Timeout for the whole workload, in seconds.
 const TIMEOUT_SECONDS: u64 = 180;
 
 #[tokio::test]

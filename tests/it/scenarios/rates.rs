@@ -8,25 +8,25 @@ use sluice::api::{ClaimPhase, names};
 use crate::support::{ClaimBuilder, Fixture, PodFacts as _, reason_of};
 
 /// Far longer than anything here takes.
-const AT_MOST: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn rated(fixture: &Fixture, name: &str, slots: i32, decay: Value) {
+async fn create_rate_limit(fixture: &Fixture, name: &str, slots: i32, decay: Value) {
     let spec = json!({"slots": slots, "decay": decay});
     fixture.granting(name, spec).await;
 }
 
-/// A claim that takes slots for a rate.
-fn takes<'a>(fixture: &'a Fixture, name: &str, limit: &str, slots: i32) -> ClaimBuilder<'a> {
+/// Builds a claim that consumes slots of a rate limit.
+fn rate_claim<'a>(fixture: &'a Fixture, name: &str, limit: &str, slots: i32) -> ClaimBuilder<'a> {
     let claim = fixture.claim(name).slots(limit, slots);
     claim.with("kind", "RateLimit")
 }
 
 #[tokio::test]
-async fn pods_go_as_slots_come_back() {
+async fn pods_start_as_slots_refill() {
     let fixture = Fixture::new("rate-pods").await;
-    rated(&fixture, "api", 3, json!({"slots": 2})).await;
+    create_rate_limit(&fixture, "api", 3, json!({"slots": 2})).await;
     fixture.limit("gpu", 8).await;
-    let began = Instant::now();
+    let started = Instant::now();
     let pods: Vec<String> = (1..=8).map(|number| format!("p{number}")).collect();
     for pod in &pods {
         let pod = fixture.pod(pod).slots("gpu");
@@ -34,15 +34,15 @@ async fn pods_go_as_slots_come_back() {
     }
     for pod in &pods {
         let pod = fixture.granted(pod).await;
-        // The pod's record lists only what it holds. Slots that were taken for a rate are not held.
+        // The pod's grant record lists only held slots, not those consumed from a rate limit.
         let leases = pod.granted().unwrap()["leases"].clone();
         assert_eq!(leases.as_array().unwrap().len(), 1, "{leases}");
         assert_eq!(leases[0]["key"], "gpu");
     }
-    let took = began.elapsed();
+    let took = started.elapsed();
     // Three pods start immediately, and five more at two a second.
     assert!(
-        took >= Duration::from_millis(2_500) && took < AT_MOST,
+        took >= Duration::from_millis(2_500) && took < TIMEOUT,
         "{took:?}"
     );
     fixture
@@ -50,11 +50,9 @@ async fn pods_go_as_slots_come_back() {
             it.holders().is_empty() && it.number("inUse") == 0
         })
         .await;
-    // The controller writes the status once more when all slots have come back.
+    // The controller writes the status once more when all slots have refilled.
     fixture
-        .limit_is("api", "back to nothing used", |it| {
-            it.status()["level"].is_null()
-        })
+        .limit_is("api", "fully refilled", |it| it.status()["level"].is_null())
         .await;
     let gpu = fixture.limit_now("gpu").await;
     assert_eq!(
@@ -67,7 +65,7 @@ async fn pods_go_as_slots_come_back() {
 #[tokio::test]
 async fn held_slots_drain_after_their_release_only() {
     let fixture = Fixture::new("rate-held").await;
-    rated(&fixture, "api", 4, json!({"slots": 1, "perSeconds": 3600})).await;
+    create_rate_limit(&fixture, "api", 4, json!({"slots": 1, "perSeconds": 3600})).await;
     fixture.pod("a").slots("api=2").create().await;
     fixture.pod("b").slots("api=1").create().await;
     fixture.granted("a").await;
@@ -84,39 +82,39 @@ async fn held_slots_drain_after_their_release_only() {
                 && it.number("inUse") == 1
         })
         .await;
-    let waits = fixture.pod("c").annotation(names::RATE_LIMITS, "api=2");
-    waits.create().await;
+    let waiter = fixture.pod("c").annotation(names::RATE_LIMITS, "api=2");
+    waiter.create().await;
     let message = fixture.event("c", "WaitingForSlots").await;
-    let says = format!(
+    let expected = format!(
         "limit {}/api has insufficient capacity for 2 more: 3 of 4 used, refilling 1 per hour",
         fixture.namespace()
     );
-    assert!(message.contains(&says), "{message}");
+    assert!(message.contains(&expected), "{message}");
     fixture.is_gated("c").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_claim_takes_for_a_rate_and_holds_nothing() {
+async fn rate_claim_consumes_slots_without_holding() {
     let fixture = Fixture::new("rate-claims").await;
-    rated(&fixture, "api", 2, json!({"slots": 1})).await;
-    let began = Instant::now();
-    takes(&fixture, "first", "api", 2).create().await;
+    create_rate_limit(&fixture, "api", 2, json!({"slots": 1})).await;
+    let started = Instant::now();
+    rate_claim(&fixture, "first", "api", 2).create().await;
     let granted = fixture.claim_granted("first").await.status.unwrap();
     assert!(granted.grants[0].rate, "{granted:?}");
     assert!(
         granted.expires_at.is_none() && granted.granted_at.is_some(),
         "{granted:?}"
     );
-    takes(&fixture, "second", "api", 2).create().await;
+    rate_claim(&fixture, "second", "api", 2).create().await;
     fixture.claim_granted("second").await;
-    let took = began.elapsed();
-    assert!(took >= Duration::from_secs(2) && took < AT_MOST, "{took:?}");
-    // A claim that would not wait so long is told how slowly slots come back, and takes nothing.
-    let hurried = takes(&fixture, "hurried", "api", 2).with("timeoutSeconds", 0);
+    let took = started.elapsed();
+    assert!(took >= Duration::from_secs(2) && took < TIMEOUT, "{took:?}");
+    // A claim with too short a timeout reports the refill rate, and consumes nothing.
+    let hurried = rate_claim(&fixture, "hurried", "api", 2).with("timeoutSeconds", 0);
     hurried.create().await;
-    let refused = fixture.claim_is("hurried", ClaimPhase::TimedOut).await;
-    let message = refused.status.unwrap().message;
+    let timed_out = fixture.claim_is("hurried", ClaimPhase::TimedOut).await;
+    let message = timed_out.status.unwrap().message;
     assert!(message.contains("refilling 1 per second"), "{message}");
     fixture.release_claim("first").await;
     fixture.claim_gone("first").await;
@@ -125,9 +123,9 @@ async fn a_claim_takes_for_a_rate_and_holds_nothing() {
 }
 
 #[tokio::test]
-async fn without_a_decay_nothing_is_taken() {
+async fn rate_request_needs_a_limit_with_decay() {
     let fixture = Fixture::with_limit("rate-none", "plain", 3).await;
-    takes(&fixture, "c", "plain", 1).create().await;
+    rate_claim(&fixture, "c", "plain", 1).create().await;
     let denied = fixture.claim_is("c", ClaimPhase::Denied).await;
     assert_eq!(reason_of(&denied), "NoDecay");
     let pod = fixture.pod("p").annotation(names::RATE_LIMITS, "plain");

@@ -3,7 +3,7 @@
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn mentions_of_one_limit_add_up() {
+async fn repeated_entries_for_one_limit_add_up() {
     let fixture = Fixture::with_limit("mentions", "gpu", 3).await;
     let qualified = format!("gpu, {}/gpu=2", fixture.namespace());
     fixture.pod("a").slots(&qualified).create().await;
@@ -43,7 +43,7 @@ async fn opposite_orders_do_not_deadlock() {
 }
 
 #[tokio::test]
-async fn a_pod_is_told_its_tokens() {
+async fn pod_is_annotated_with_its_tokens() {
     let fixture = Fixture::with_limit("tokens", "gpu", 1).await;
     fixture.lock("door").await;
     fixture

@@ -6,7 +6,7 @@ use sluice_testenv::STOP_AFTER;
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn a_pod_that_fails_gives_its_slot_back() {
+async fn failed_pod_releases_its_slot() {
     let fixture = Fixture::with_limit("fails", "gpu", 1).await;
     fixture
         .pod("a")
@@ -26,7 +26,7 @@ async fn a_pod_that_fails_gives_its_slot_back() {
 }
 
 #[tokio::test]
-async fn a_waiting_pod_that_is_being_deleted_gets_nothing() {
+async fn terminating_waiter_is_not_granted() {
     let fixture = Fixture::with_limit("deleting-waiting", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
     let finalizer = "example.com/keep";
@@ -51,7 +51,7 @@ async fn a_waiting_pod_that_is_being_deleted_gets_nothing() {
 }
 
 #[tokio::test]
-async fn a_pod_is_deleted_that_was_granted_and_fits_no_node() {
+async fn deleted_unschedulable_pod_releases_immediately() {
     let fixture = Fixture::with_limit("deleted-unscheduled", "gpu", 1).await;
     fixture.pod("a").slots("gpu").fits_no_node().create().await;
     fixture.granted("a").await;
@@ -59,14 +59,14 @@ async fn a_pod_is_deleted_that_was_granted_and_fits_no_node() {
     fixture.waiting("gpu", 1).await;
     fixture.is_gated("b").await;
     fixture.delete("a").await;
-    // The pod never had a node, so nothing of it can run, and its slot needs no settling time.
+    // The pod never had a node, so none of its containers can be running, and its slot needs no settling time.
     fixture.granted("b").await;
     assert_eq!(fixture.events("gpu", "PresumedRelease").await, [""; 0]);
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_running_pod_that_is_deleted_holds_its_slot_until_it_has_stopped() {
+async fn deleted_pod_holds_its_slot_until_it_stops() {
     let fixture = Fixture::with_limit("deleted-running", "gpu", 1).await;
     fixture
         .pod("a")
@@ -90,7 +90,7 @@ async fn a_running_pod_that_is_deleted_holds_its_slot_until_it_has_stopped() {
 }
 
 #[tokio::test]
-async fn a_deployment_is_scaled_down_and_up() {
+async fn deployment_is_scaled_down_and_up() {
     let fixture = Fixture::with_limit("deployment", "gpu", 2).await;
     let mut template = fixture
         .pod("unused")
@@ -103,22 +103,22 @@ async fn a_deployment_is_scaled_down_and_up() {
         "spec": {"replicas": 4, "selector": {"matchLabels": {"app": "x"}}, "template": template},
     }))
     .await;
-    let are = async |running: usize, pods: usize| {
+    let wait_for_pods = async |running: usize, pods: usize| {
         fixture
             .eventually(&format!("{running} of {pods} to run"), async || {
                 let all = fixture.all_pods().await;
-                let on = all
+                let running_now = all
                     .iter()
                     .filter(|pod| crate::support::PodFacts::phase(*pod) == "Running")
                     .count();
-                (on, all.len()) == (running, pods)
+                (running_now, all.len()) == (running, pods)
             })
             .await;
     };
-    are(2, 4).await;
+    wait_for_pods(2, 4).await;
     fixture.kubectl("scale deployment/web --replicas=1");
-    are(1, 1).await;
+    wait_for_pods(1, 1).await;
     fixture.kubectl("scale deployment/web --replicas=3");
-    are(2, 3).await;
+    wait_for_pods(2, 3).await;
     fixture.finish().await;
 }

@@ -3,7 +3,7 @@
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn a_pod_fails_when_its_time_is_over() {
+async fn pod_fails_on_timeout() {
     let fixture = Fixture::with_limit("timeout-fail", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
     let impatient = fixture.pod("b").slots("gpu").waits_at_most("1s");
@@ -24,11 +24,11 @@ async fn a_pod_fails_when_its_time_is_over() {
         fixture.kubectl("get events --field-selector=type=Warning,involvedObject.name=b");
     assert!(warnings.contains("SlotTimeout"), "{warnings}");
     assert_eq!(pod.annotation("sluice.dev/attempt"), Some("timed-out"));
-    // `kubectl get` does not show the pod as one that waits.
+    // `kubectl get` does not show the pod as waiting.
     let list = fixture.kubectl("get pod b --no-headers");
     assert!(list.contains("SlotTimeout"), "{list}");
     fixture.waiting("gpu", 0).await;
-    // Nothing is granted to it any more, though there is room.
+    // The pod is no longer granted, even when a slot is free.
     fixture.end("a").await;
     fixture.holder("c", "gpu").await;
     fixture.is_gated("b").await;
@@ -36,7 +36,7 @@ async fn a_pod_fails_when_its_time_is_over() {
 }
 
 #[tokio::test]
-async fn a_pod_goes_on_waiting_when_its_time_is_over() {
+async fn pod_keeps_waiting_after_timeout_by_default() {
     let fixture = Fixture::with_limit("timeout-wait", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
     fixture

@@ -12,7 +12,7 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
             it.has_condition("Unguarded", ["True", "PoliciesMissing"], "sluice-gate")
         })
         .await;
-    // The controller has looked at all pods when it started. It looks again within seconds, not after ten minutes.
+    // The controller listed all pods at startup. It sweeps again within seconds, not after ten minutes.
     for name in ["one", "two"] {
         fixture.pod(name).slots("gpu").ungated().create().await;
         fixture.running(name).await;
@@ -29,8 +29,8 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
         .eventually("the warning", async || log().contains(warning))
         .await;
     let log = log();
-    let told = |line: &&str| line.contains("WARN") && line.contains(warning);
-    assert_eq!(log.lines().filter(told).count(), 1, "{log}");
+    let is_warning = |line: &&str| line.contains("WARN") && line.contains(warning);
+    assert_eq!(log.lines().filter(is_warning).count(), 1, "{log}");
     let (before, _) = log.split_once(warning).unwrap();
     assert!(before.contains("waiting for admission policies"), "{log}");
     fixture.finish().await;

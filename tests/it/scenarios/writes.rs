@@ -10,7 +10,7 @@ use crate::support::{Fixture, PodFacts as _, tokens_of};
 
 const PODS: u64 = 300;
 
-/// How many events were written, and how many objects of the kinds that the controller writes.
+/// Returns the number of event writes, and of writes to the other kinds that the controller writes.
 async fn writes(fixture: &Fixture) -> (u64, u64) {
     let all = fixture.plane().api_requests().await.unwrap();
     let count = |resources: &[&str]| {
@@ -23,23 +23,23 @@ async fn writes(fixture: &Fixture) -> (u64, u64) {
 }
 
 #[tokio::test]
-async fn a_grant_costs_one_patch_and_its_share_of_a_status_write() {
-    let plan = Fixture::builder("writes").flag("--events=false");
-    let fixture = plan.on_api_server().await.start().await;
-    a_claim_alone_costs_six_writes(&fixture).await;
+async fn grant_costs_one_patch_and_its_share_of_a_status_write() {
+    let builder = Fixture::builder("writes").flag("--events=false");
+    let fixture = builder.on_api_server().await.start().await;
+    single_claim_costs_six_writes(&fixture).await;
     let (events, _) = many_pods_are_granted(&fixture).await;
     assert_eq!(events, 0);
-    let plan = Fixture::builder("events").beside(&fixture);
+    let builder = Fixture::builder("events").beside(&fixture);
     fixture.finish().await;
 
-    let fixture = plan.start().await;
+    let fixture = builder.start().await;
     let (events, took) = many_pods_are_granted(&fixture).await;
-    let most = EVENTS_BURST + EVENTS_PER_SECOND * (took.as_secs() + 1);
-    assert!(events <= most, "{events} events in {took:?}");
+    let max_events = EVENTS_BURST + EVENTS_PER_SECOND * (took.as_secs() + 1);
+    assert!(events <= max_events, "{events} events in {took:?}");
     fixture.finish().await;
 }
 
-async fn a_claim_alone_costs_six_writes(fixture: &Fixture) {
+async fn single_claim_costs_six_writes(fixture: &Fixture) {
     fixture.limit("one", 1).await;
     let (_, before) = writes(fixture).await;
     fixture.claim("a").slots("one", 1).create().await;

@@ -7,18 +7,18 @@ use kube::Api;
 use kube::api::ListParams;
 use sluice::client::{Client, EventKind, LeaseState};
 
-use super::stage::{builder, client, empty, finish_empty};
+use super::helpers::{builder, client, empty, finish_empty};
 use crate::sdk_shared::EventLog;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn a_client_holds_its_slots_until_it_releases_them() {
+async fn client_holds_its_slots_until_it_releases_them() {
     let fixture = Fixture::with_limit("sdk-basics", "gpu", 3).await;
     fixture.limit("db", 1).await;
     fixture.lock("deploy").await;
-    let told = EventLog::default();
+    let event_log = EventLog::default();
     let client = builder(&fixture)
-        .on_event(told.listener())
+        .on_event(event_log.listener())
         .connect()
         .await
         .unwrap();
@@ -50,9 +50,9 @@ async fn a_client_holds_its_slots_until_it_releases_them() {
     empty(&fixture, "db").await;
     fixture.claim_gone(&name).await;
     fixture
-        .eventually("two events", async || told.all().len() == 2)
+        .eventually("two events", async || event_log.all().len() == 2)
         .await;
-    let events = told.all();
+    let events = event_log.all();
     assert!(matches!(events[0].kind, EventKind::Acquired { .. }));
     assert_eq!(events[0].request, "db=1, gpu=2, lock deploy");
     match events[1].kind {
@@ -87,7 +87,7 @@ async fn processes_and_pods_wait_in_one_queue() {
 }
 
 #[tokio::test]
-async fn a_request_for_nothing_sends_nothing() {
+async fn empty_request_creates_no_claim() {
     let fixture = Fixture::new("sdk-nothing").await;
     let client = client(&fixture).await;
     let none: [&str; 0] = [];
@@ -104,7 +104,7 @@ async fn a_request_for_nothing_sends_nothing() {
 }
 
 #[tokio::test]
-async fn a_limit_named_twice_counts_once_and_occupy_applies_to_each() {
+async fn limit_named_twice_counts_once_and_occupy_applies_to_each() {
     let fixture = Fixture::with_limit("sdk-occupy", "a", 2).await;
     fixture.limit("b", 2).await;
     let client = client(&fixture).await;
@@ -122,7 +122,7 @@ async fn a_limit_named_twice_counts_once_and_occupy_applies_to_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_of_a_given_client_go_on_after_the_sdk_has_ended() {
+async fn supplied_kube_client_works_after_sdk_shutdown() {
     let fixture = Fixture::with_limit("sdk-given", "gpu", 8).await;
     let kube = fixture.client();
     for _ in 0..10 {
@@ -132,13 +132,13 @@ async fn requests_of_a_given_client_go_on_after_the_sdk_has_ended() {
         let all = futures::future::try_join_all(all).await.unwrap();
         let pods: Api<Pod> = Api::namespaced(kube.clone(), fixture.namespace());
         let params = ListParams::default();
-        let looks = (0..50).map(|_| pods.list(&params));
-        let ends = async {
+        let lists = (0..50).map(|_| pods.list(&params));
+        let shutdown = async {
             drop(all);
             client.close(Duration::from_secs(10)).await;
         };
-        let (looked, ()) = tokio::join!(futures::future::try_join_all(looks), ends);
-        looked.unwrap();
+        let (listed, ()) = tokio::join!(futures::future::try_join_all(lists), shutdown);
+        listed.unwrap();
         pods.list(&params).await.unwrap();
     }
     fixture.finish().await;

@@ -7,7 +7,7 @@ use sluice::api::claim::ClaimPhase;
 use sluice::client::{AcquireError, Wait as _};
 use tokio::task::JoinSet;
 
-use super::stage::{client, finish_empty};
+use super::helpers::{client, finish_empty};
 use crate::support::{Fixture, phase_of};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,7 +34,7 @@ async fn threads_with_mixed_weights_all_get_their_slots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_waiting_tasks_have_few_claims_and_leave_other_locks_alone() {
+async fn ten_thousand_waiters_use_few_claims_and_block_no_locks() {
     let fixture = Fixture::with_limit("bursts-waiters", "pool", 1).await;
     fixture.lock("other").await;
     let client = client(&fixture).await;
@@ -57,7 +57,7 @@ async fn ten_thousand_waiting_tasks_have_few_claims_and_leave_other_locks_alone(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timeout_shorter_than_a_round_trip_works_like_trying_once() {
+async fn timeout_shorter_than_a_round_trip_works_like_trying_once() {
     let fixture = Fixture::with_limit("bursts-short", "pool", 1).await;
     let client = client(&fixture).await;
     // The connection is open, and the controller has counted the new limit.
@@ -65,11 +65,11 @@ async fn a_timeout_shorter_than_a_round_trip_works_like_trying_once() {
     first.unwrap().release().await.unwrap();
     let request = |limit| client.concurrency(limit).timeout(Duration::from_millis(1));
     let held = request("pool").acquire().await.unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     let full = request("pool").acquire().await.unwrap_err();
     assert!(matches!(full, AcquireError::Timeout { .. }), "{full:?}");
     assert!(full.to_string().contains("1 of 1 slots"), "{full}");
-    assert!(begun.elapsed() < Duration::from_secs(5));
+    assert!(started.elapsed() < Duration::from_secs(5));
     let missing = request("none").acquire().await.unwrap_err();
     assert!(
         matches!(missing, AcquireError::Missing { .. }),

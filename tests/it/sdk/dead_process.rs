@@ -4,94 +4,98 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::killed::{Running, client_of_program, said, say, start};
-use super::stage::{LEASE, client, finish_empty};
+use super::helpers::{LEASE, client, finish_empty};
+use super::killed::{Running, child_client, first_message, notify_parent, start};
 use crate::support::Fixture;
 
-/// How long the next program may wait for slots that no process uses.
-const SOON: Duration = Duration::from_secs(5);
+/// Deadline for the next process to acquire slots that no process is using.
+const RECLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Uses a slot several times, so that its client keeps the slot. Then it does nothing until it is killed.
+/// Uses a slot several times so that its client pools the claim, then idles until it is killed.
 #[tokio::test]
-#[ignore = "a program that the other tests run"]
-async fn program() {
-    let client = client_of_program().await;
+#[ignore = "run as a subprocess by other tests"]
+async fn idle_child() {
+    let client = child_client().await;
     for _ in 0..5 {
         let slots = client.concurrency("gpu").acquire().await.unwrap();
         slots.release().await.unwrap();
     }
-    say("done");
+    notify_parent("done");
     std::future::pending::<()>().await;
 }
 
-fn signal(program: &Running, signal: &str) {
-    let pid = program.0.id().to_string();
+fn signal(child: &Running, signal: &str) {
+    let pid = child.0.id().to_string();
     let sent = Command::new("kill").args(["-s", signal, &pid]).status();
     assert!(sent.unwrap().success());
 }
 
-/// Ends right after it has given a slot back, before the release is sent.
+/// Aborts right after dropping its slots, before the release is sent.
 #[tokio::test]
-#[ignore = "a program that another test runs"]
-async fn hasty_program() {
-    let client = client_of_program().await;
+#[ignore = "run as a subprocess by another test"]
+async fn aborting_child() {
+    let client = child_client().await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
-    say("holds");
+    notify_parent("holds");
     drop(slots);
     std::process::abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_program_gave_back_with_its_last_step_is_free_soon() {
+async fn slots_dropped_just_before_a_crash_are_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-hasty", "gpu", 1).await;
-    let (mut program, _) = said(start(&fixture, "sdk::dead_process::hasty_program")).await;
+    let (mut child, _) = first_message(start(&fixture, "sdk::dead_process::aborting_child")).await;
     let client = client(&fixture).await;
-    let ended = tokio::task::spawn_blocking(move || program.0.wait().unwrap());
-    assert!(!ended.await.unwrap().success());
-    let begun = Instant::now();
+    let exited = tokio::task::spawn_blocking(move || child.0.wait().unwrap());
+    assert!(!exited.await.unwrap().success());
+    let started = Instant::now();
     let next = client.concurrency("gpu").acquire().await.unwrap();
-    assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+    assert!(
+        started.elapsed() < RECLAIM_TIMEOUT,
+        "{:?}",
+        started.elapsed()
+    );
     next.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_killed_program_kept_unused_is_free_soon() {
+async fn idle_claim_of_a_killed_process_is_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-killed", "gpu", 1).await;
-    let (program, _) = said(start(&fixture, "sdk::dead_process::program")).await;
+    let (child, _) = first_message(start(&fixture, "sdk::dead_process::idle_child")).await;
     assert_eq!(
         fixture.limit_now("gpu").await.holders().len(),
         1,
-        "it keeps its slot"
+        "the idle claim must stay pooled"
     );
-    drop(program);
+    drop(child);
     let killed = Instant::now();
     let client = client(&fixture).await;
     let next = client.concurrency("gpu").acquire().await.unwrap();
-    assert!(killed.elapsed() < SOON, "{:?}", killed.elapsed());
+    assert!(killed.elapsed() < RECLAIM_TIMEOUT, "{:?}", killed.elapsed());
     next.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
 }
 
 /// Starts another use of a pooled claim, and keeps using it until it is killed.
 #[tokio::test]
-#[ignore = "a program that another test runs"]
-async fn busy_program() {
-    let client = client_of_program().await;
+#[ignore = "run as a subprocess by another test"]
+async fn busy_child() {
+    let client = child_client().await;
     for _ in 0..5 {
         let slots = client.concurrency("gpu").acquire().await.unwrap();
         slots.release().await.unwrap();
     }
     let _slots = client.concurrency("gpu").acquire().await.unwrap();
-    say("holds");
+    notify_parent("holds");
     std::future::pending::<()>().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pooled_claim_that_is_in_use_at_a_kill_stays_taken_for_its_lease() {
+async fn busy_claim_of_a_killed_process_lasts_for_its_lease() {
     let fixture = Fixture::with_limit("sdk-kept-busy", "gpu", 1).await;
-    let (program, _) = said(start(&fixture, "sdk::dead_process::busy_program")).await;
-    drop(program);
+    let (child, _) = first_message(start(&fixture, "sdk::dead_process::busy_child")).await;
+    drop(child);
     let killed = Instant::now();
     let client = client(&fixture).await;
     let next = client.concurrency("gpu").acquire().await.unwrap();
@@ -101,12 +105,12 @@ async fn a_pooled_claim_that_is_in_use_at_a_kill_stays_taken_for_its_lease() {
     finish_empty(fixture, "gpu").await;
 }
 
-/// A stopped process is as silent as a dead one. It can go on, so its slots are not free before its lease is over.
+/// A stopped process is as silent as a dead one, but it can resume, so its slots are not free until its lease expires.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_stopped_program_keeps_is_not_free() {
+async fn idle_claim_of_a_stopped_process_is_not_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-stopped", "gpu", 1).await;
-    let (program, _) = said(start(&fixture, "sdk::dead_process::program")).await;
-    signal(&program, "STOP");
+    let (child, _) = first_message(start(&fixture, "sdk::dead_process::idle_child")).await;
+    signal(&child, "STOP");
     let stopped = Instant::now();
     let client = client(&fixture).await;
     let next = tokio::spawn(client.concurrency("gpu").acquire());
@@ -117,9 +121,9 @@ async fn what_a_stopped_program_keeps_is_not_free() {
         "{:?}",
         stopped.elapsed()
     );
-    signal(&program, "CONT");
+    signal(&child, "CONT");
     assert_eq!(next.check(), Ok(()));
     next.release().await.unwrap();
-    drop(program);
+    drop(child);
     finish_empty(fixture, "gpu").await;
 }

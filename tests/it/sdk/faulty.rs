@@ -16,10 +16,10 @@ use sluice::client::store::{
 use sluice::client::{Client, ClientBuilder, Cluster};
 use tokio::sync::watch;
 
-use super::stage::LEASE;
+use super::helpers::LEASE;
 use crate::support::Fixture;
 
-/// What a call is for.
+/// The kind of a store call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Call {
     User,
@@ -31,34 +31,34 @@ pub(super) enum Call {
     Delete,
 }
 
-/// A store that can be told to go wrong.
+/// A store with injectable faults.
 #[derive(Debug)]
-pub(super) struct Faulty {
+pub(super) struct FaultyStore {
     inner: Cluster,
-    /// Set when the watch must show nothing any more.
-    blind: Arc<AtomicBool>,
-    /// Set when a delayed create has made its claim.
+    /// Set when the watch must stop delivering events.
+    watch_muted: Arc<AtomicBool>,
+    /// Set when a delayed create has created its claim.
     pub(super) late_arrived: Arc<AtomicBool>,
     /// Calls of these kinds are not sent.
     cut: Mutex<HashSet<Call>>,
     /// Releases of these claims are not sent.
     stuck: Mutex<HashSet<String>>,
-    /// How many answers of creates are still to be lost.
+    /// Number of create responses that are still to be dropped.
     pub(super) creates_lost: AtomicU32,
-    /// How many creates are still to be delayed, and by how long. They are not answered.
+    /// How many creates are still to be delayed, and by how long. They get no response.
     pub(super) creates_late: Mutex<(u32, Duration)>,
-    /// Counts the begins and ends of calls.
+    /// Counts call starts and completions.
     steps: watch::Sender<usize>,
     /// Renewals sent.
     pub(super) renewals: AtomicUsize,
 }
 
-impl Faulty {
+impl FaultyStore {
     pub(super) fn new(fixture: &Fixture) -> Arc<Self> {
         let namespace = Some(fixture.namespace().to_owned());
         Arc::new(Self {
             inner: Cluster::connect(fixture.plane().config(), namespace).unwrap(),
-            blind: Arc::default(),
+            watch_muted: Arc::default(),
             late_arrived: Arc::default(),
             cut: Mutex::default(),
             stuck: Mutex::default(),
@@ -69,61 +69,61 @@ impl Faulty {
         })
     }
 
-    /// A builder of clients whose calls go through this store.
+    /// Returns a builder for clients that use this store.
     pub(super) fn builder(self: &Arc<Self>) -> ClientBuilder {
         Client::builder().store(self.clone()).lease(LEASE)
     }
 
-    /// From now on the watch shows nothing.
-    pub(super) fn blind(&self) {
-        self.blind.store(true, Ordering::Relaxed);
+    /// Drops all further watch events.
+    pub(super) fn mute_watch(&self) {
+        self.watch_muted.store(true, Ordering::Relaxed);
     }
 
-    /// From now on calls of this kind are not sent, and not answered.
+    /// Drops all further calls of this kind, so they get no response.
     pub(super) fn cut(&self, call: Call) {
         self.cut.lock().unwrap().insert(call);
     }
 
-    /// From now on releases of this claim are not sent, and not answered.
-    pub(super) fn stick(&self, claim: &str) {
+    /// Drops all further releases of this claim, so they get no response.
+    pub(super) fn drop_releases_of(&self, claim: &str) {
         self.stuck.lock().unwrap().insert(claim.to_owned());
     }
 
-    /// From now on all calls are sent.
+    /// Stops dropping calls.
     pub(super) fn heal(&self) {
         self.cut.lock().unwrap().clear();
         self.stuck.lock().unwrap().clear();
     }
 
-    /// Waits until this many begins and ends of calls were counted.
+    /// Waits until this many call starts and completions have been counted.
     pub(super) async fn step(&self, number: usize) {
         let mut steps = self.steps.subscribe();
         steps.wait_for(|now| *now >= number).await.unwrap();
     }
 
-    async fn through<T>(
+    async fn intercept<T>(
         &self,
         call: Call,
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         self.steps.send_modify(|count| *count += 1);
         if self.cut.lock().unwrap().contains(&call) {
-            return Err(StoreError::Unknown(format!("{call:?} was cut")));
+            return Err(StoreError::Unknown(format!("{call:?} was dropped")));
         }
-        let answer = request.await;
+        let response = request.await;
         self.steps.send_modify(|count| *count += 1);
-        answer
+        response
     }
 }
 
 #[async_trait]
-impl Store for Faulty {
+impl Store for FaultyStore {
     fn namespace(&self) -> &str {
         self.inner.namespace()
     }
 
     async fn user(&self) -> Result<String, StoreError> {
-        self.through(Call::User, self.inner.user()).await
+        self.intercept(Call::User, self.inner.user()).await
     }
 
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
@@ -142,21 +142,21 @@ impl Store for Faulty {
                     arrived.store(true, Ordering::Relaxed);
                 }
             });
-            return Err(StoreError::Unknown("it is late".to_owned()));
+            return Err(StoreError::Unknown("the request was delayed".to_owned()));
         }
-        let answer = self.through(Call::Create, self.inner.create(claim)).await;
+        let response = self.intercept(Call::Create, self.inner.create(claim)).await;
         let lost = |left: u32| left.checked_sub(1);
         let lost = self
             .creates_lost
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, lost);
         match lost {
-            Ok(_) => Err(StoreError::Unknown("its answer was lost".to_owned())),
-            Err(_) => answer,
+            Ok(_) => Err(StoreError::Unknown("the response was lost".to_owned())),
+            Err(_) => response,
         }
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
-        self.through(Call::Get, self.inner.get(name)).await
+        self.intercept(Call::Get, self.inner.get(name)).await
     }
 
     async fn get_with_position(
@@ -164,11 +164,11 @@ impl Store for Faulty {
         name: &str,
     ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
         let get = self.inner.get_with_position(name);
-        self.through(Call::Get, get).await
+        self.intercept(Call::Get, get).await
     }
 
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
-        self.through(Call::Get, self.inner.of_pod(uid)).await
+        self.intercept(Call::Get, self.inner.of_pod(uid)).await
     }
 
     async fn renew(
@@ -189,35 +189,35 @@ impl Store for Faulty {
     ) -> Result<ClaimVersion, StoreError> {
         self.renewals.fetch_add(1, Ordering::Relaxed);
         let renewed = self.inner.renew_after(at, last, seq, copies);
-        self.through(Call::Renew, renewed).await
+        self.intercept(Call::Renew, renewed).await
     }
 
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError> {
-        self.through(Call::Adopt, self.inner.adopt(swap)).await
+        self.intercept(Call::Adopt, self.inner.adopt(swap)).await
     }
 
     async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
-        self.through(Call::Release, self.inner.release(at)).await
+        self.intercept(Call::Release, self.inner.release(at)).await
     }
 
     async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
         if self.stuck.lock().unwrap().contains(&at.name) {
-            return Err(StoreError::Unknown("this release was cut".to_owned()));
+            return Err(StoreError::Unknown("this release was dropped".to_owned()));
         }
-        self.through(Call::Release, self.inner.release_after(at, last))
+        self.intercept(Call::Release, self.inner.release_after(at, last))
             .await
     }
 
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError> {
-        self.through(Call::Delete, self.inner.delete(name, uid))
+        self.intercept(Call::Delete, self.inner.delete(name, uid))
             .await
     }
 
     fn watch(&self, session: &str) -> BoxStream<'static, Watched> {
-        let blind = Arc::clone(&self.blind);
-        let shown = self.inner.watch(session);
-        shown
-            .filter(move |_| std::future::ready(!blind.load(Ordering::Relaxed)))
+        let watch_muted = Arc::clone(&self.watch_muted);
+        let events = self.inner.watch(session);
+        events
+            .filter(move |_| std::future::ready(!watch_muted.load(Ordering::Relaxed)))
             .boxed()
     }
 

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::stage::{builder, finish_empty};
+use super::helpers::{builder, finish_empty};
 use crate::support::Fixture;
 
-/// Logins that are prepared: the test takes less than a minute, and needs a new login about every six seconds.
+/// Number of prepared logins. The test takes less than a minute, and needs a new login about every six seconds.
 const LOGINS: usize = 20;
 
 /// A credential plugin: it returns the certificate of the next login, which is valid for nine seconds.
@@ -16,18 +16,18 @@ sed "s/UNTIL/$(date -u -d '+9 seconds' +%Y-%m-%dT%H:%M:%SZ)/" "$1/$n.json"
 "#;
 
 #[tokio::test]
-async fn a_claim_follows_its_holder_to_the_next_login() {
+async fn claim_follows_its_holder_to_the_next_login() {
     let fixture = Fixture::with_limit("sdk-login", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
     for login in 1..=LOGINS {
         let user = format!("dev/session-{login}");
-        let made = fixture.plane().client_certificate(&user, "system:masters");
-        let (certificate, key) = made.unwrap();
+        let issued = fixture.plane().client_certificate(&user, "system:masters");
+        let (certificate, key) = issued.unwrap();
         let status = json!({"clientCertificateData": certificate, "clientKeyData": key, "expirationTimestamp": "UNTIL"});
-        let answer = json!({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": status});
+        let credential = json!({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": status});
         std::fs::write(
             folder.path().join(format!("{login}.json")),
-            answer.to_string(),
+            credential.to_string(),
         )
         .unwrap();
     }

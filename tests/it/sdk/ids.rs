@@ -5,33 +5,33 @@ use std::time::Instant;
 use serde_json::json;
 use sluice::client::{AcquireError, Loss};
 
+use super::helpers::{LEASE, client, empty, finish_empty};
 use super::holder_log::HolderLog;
-use super::stage::{LEASE, client, empty, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn another_process_takes_over_an_id_when_the_former_lease_has_expired() {
+async fn id_is_taken_over_after_the_previous_lease_expires() {
     let fixture = Fixture::with_limit("sdk-adopt", "gpu", 1).await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
-    let beliefs = HolderLog::default();
+    let holder_log = HolderLog::default();
     let first = here.concurrency("gpu").id("job").acquire().await.unwrap();
-    let belief = beliefs.begin(&first.uid().unwrap(), 1);
-    let begun = Instant::now();
-    let losing = beliefs.end_with(belief, first.lost());
+    let first_interval = holder_log.begin(&first.uid().unwrap(), 1);
+    let started = Instant::now();
+    let losing = holder_log.end_with(first_interval, first.lost());
     let second = there.concurrency("gpu").id("job").acquire().await.unwrap();
-    let believed = beliefs.begin(&second.uid().unwrap(), 1);
-    assert!(begun.elapsed() >= LEASE, "{:?}", begun.elapsed());
+    let second_interval = holder_log.begin(&second.uid().unwrap(), 1);
+    assert!(started.elapsed() >= LEASE, "{:?}", started.elapsed());
     assert_eq!(losing.await.unwrap(), Loss::Adopted);
-    assert_eq!(beliefs.check(1), 1);
+    assert_eq!(holder_log.check(1), 1);
     assert_eq!(second.uid(), first.uid());
-    beliefs.end(believed);
+    holder_log.end(second_interval);
     second.release().await.unwrap();
     empty(&fixture, "gpu").await;
-    fixture.finish_with(&beliefs.for_history()).await;
+    fixture.finish_with(&holder_log.for_history()).await;
 }
 
 #[tokio::test]
-async fn a_claim_that_has_ended_makes_room() {
+async fn id_of_a_finished_claim_can_be_reused() {
     let fixture = Fixture::with_limit("sdk-room", "gpu", 1).await;
     let client = client(&fixture).await;
     let request = || client.concurrency("gpu").occupy(2).id("job").acquire();
@@ -39,7 +39,7 @@ async fn a_claim_that_has_ended_makes_room() {
     assert_eq!(
         fixture.all_claims().await.len(),
         1,
-        "the denied one is still there"
+        "the denied claim must still exist"
     );
     fixture.edit_limit("gpu", json!({"slots": 2})).await;
     let first = request().await.unwrap();
@@ -52,7 +52,7 @@ async fn a_claim_that_has_ended_makes_room() {
 }
 
 #[tokio::test]
-async fn a_claim_records_the_host_of_its_current_process() {
+async fn claim_records_the_host_of_its_current_process() {
     use kube::api::{Patch, PatchParams};
     use sluice::api::{SlotClaim, names};
 

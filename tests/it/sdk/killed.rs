@@ -6,34 +6,34 @@ use std::time::Instant;
 
 use sluice::client::Client;
 
-use super::stage::{LEASE, client, finish_empty};
+use super::helpers::{LEASE, client, finish_empty};
 use crate::support::Fixture;
 
-/// The environment variable with the namespace for the program.
+/// The environment variable with the namespace for the child process.
 const NAMESPACE: &str = "SLUICE_TEST_NAMESPACE";
-/// The beginning of a line that a program prints for its test.
-const SAYS: &str = "program says ";
+/// Prefix of the lines that a child process prints for its parent test.
+const MESSAGE_PREFIX: &str = "child message: ";
 
 /// Holds a slot until the process is killed.
 #[tokio::test]
-#[ignore = "a program that the other test runs"]
-async fn program() {
-    let client = client_of_program().await;
+#[ignore = "run as a subprocess by another test"]
+async fn holding_child() {
+    let client = child_client().await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
-    say(&slots.claim().unwrap());
+    notify_parent(&slots.claim().unwrap());
     std::future::pending::<()>().await;
 }
 
-/// The client of a program that a test runs.
-pub(super) async fn client_of_program() -> Client {
+/// Connects the client of a child process.
+pub(super) async fn child_client() -> Client {
     let namespace = std::env::var(NAMESPACE).unwrap();
     let client = Client::builder().namespace(namespace).lease(LEASE);
     client.connect().await.unwrap()
 }
 
-/// Tells the test something.
-pub(super) fn say(what: &str) {
-    println!("\n{SAYS}{what}");
+/// Sends a message to the parent test.
+pub(super) fn notify_parent(what: &str) {
+    println!("\n{MESSAGE_PREFIX}{what}");
 }
 
 /// A process that does not outlive its test.
@@ -46,41 +46,42 @@ impl Drop for Running {
     }
 }
 
-/// Starts an ignored test as a program of its own.
-pub(super) fn start(fixture: &Fixture, program: &str) -> Running {
-    let program = Command::new(std::env::current_exe().unwrap())
-        .args([program, "--exact", "--ignored", "--nocapture"])
+/// Starts an ignored test as a child process.
+pub(super) fn start(fixture: &Fixture, test: &str) -> Running {
+    let child = Command::new(std::env::current_exe().unwrap())
+        .args([test, "--exact", "--ignored", "--nocapture"])
         .env("KUBECONFIG", fixture.plane().kubeconfig())
         .env(NAMESPACE, fixture.namespace())
         .stdout(Stdio::piped())
         .spawn();
-    Running(program.unwrap())
+    Running(child.unwrap())
 }
 
-/// Waits for what the program says first.
-pub(super) async fn said(mut program: Running) -> (Running, String) {
-    let said = tokio::task::spawn_blocking(move || {
-        let output = BufReader::new(program.0.stdout.take().unwrap());
+/// Waits for the child's first message.
+pub(super) async fn first_message(mut child: Running) -> (Running, String) {
+    let reader = tokio::task::spawn_blocking(move || {
+        let output = BufReader::new(child.0.stdout.take().unwrap());
         let lines = output.lines().map(Result::unwrap);
-        let mut said = lines.filter_map(|line| line.strip_prefix(SAYS).map(ToOwned::to_owned));
-        let said = said.next().expect("it ended before it said anything");
-        (program, said)
+        let mut messages =
+            lines.filter_map(|line| line.strip_prefix(MESSAGE_PREFIX).map(ToOwned::to_owned));
+        let message = messages.next().expect("the child exited without a message");
+        (child, message)
     });
-    said.await.unwrap()
+    reader.await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_killed_program_held_passes_on_when_its_lease_is_over() {
+async fn slots_of_a_killed_process_are_freed_on_expiry() {
     let fixture = Fixture::with_limit("sdk-killed", "gpu", 1).await;
-    let (program, claim) = said(start(&fixture, "sdk::killed::program")).await;
+    let (child, claim) = first_message(start(&fixture, "sdk::killed::holding_child")).await;
     assert_eq!(fixture.limit_now("gpu").await.holders(), [claim].into());
     let client = client(&fixture).await;
     let next = tokio::spawn(client.concurrency("gpu").acquire());
     fixture.waiting("gpu", 1).await;
-    drop(program);
+    drop(child);
     let killed = Instant::now();
     let next = next.await.unwrap().unwrap();
-    // The program had renewed its lease at most a third of the lease before it was killed.
+    // The child had renewed its lease at most a third of the lease before it was killed.
     assert!(
         killed.elapsed() > LEASE.mul_f64(0.6),
         "{:?}",

@@ -6,11 +6,11 @@ use serde_json::{from_value, json};
 use sluice::api::{Lock, LockSpec};
 use sluice::client::{Client, Denial, LockError, LockManager as _, OnDemandLock};
 
-use super::stage::client;
+use super::helpers::client;
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn a_lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
+async fn lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
     let fixture = Fixture::new("sdk-on-demand").await;
     let client = client(&fixture).await;
     let lock = OnDemandLock::new("feature/ABC_12").template(LockSpec {
@@ -32,7 +32,7 @@ async fn a_lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
 }
 
 #[tokio::test]
-async fn a_claimer_that_cannot_create_a_lock_is_told_the_missing_permission() {
+async fn lock_creation_error_names_the_missing_permission() {
     let fixture = Fixture::new("sdk-no-create").await;
     let metadata = json!({"name": "claimer"});
     let role = json!({"metadata": metadata, "rules": [
@@ -74,7 +74,7 @@ async fn a_claimer_that_cannot_create_a_lock_is_told_the_missing_permission() {
 }
 
 #[tokio::test]
-async fn a_release_that_no_controller_processes_is_an_error() {
+async fn release_that_no_controller_processes_is_an_error() {
     let fixture = Fixture::new("sdk-still-held").await;
     fixture.nth_namespace(0).lock("report").await;
     let locks = client(&fixture).await.lock_manager();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::stage::{builder, client, finish_empty};
+use super::helpers::{builder, client, finish_empty};
 use crate::support::Fixture;
 
 async fn staging(prefix: &str) -> Fixture {
@@ -16,7 +16,7 @@ async fn staging(prefix: &str) -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
+async fn loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
     let fixture = staging("names-reuse").await;
     let client = client(&fixture).await;
     let (mut claims, mut pairs) = (BTreeSet::new(), BTreeSet::new());
@@ -38,7 +38,7 @@ async fn a_loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
 }
 
 #[tokio::test]
-async fn a_restarted_container_gets_the_same_name() {
+async fn restarted_container_gets_the_same_name() {
     let fixture = staging("names-restart").await;
     let pod = fixture.client_pod("w").await;
     let connect = || builder(&fixture).pod(pod.clone()).own_claims().connect();

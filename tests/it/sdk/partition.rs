@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{Client, Loss, Pod};
 
+use super::helpers::{LEASE, builder, client, empty};
 use super::holder_log::HolderLog;
-use super::stage::{LEASE, builder, client, empty};
 use crate::support::{Fixture, Link, PodFacts as _, Proxy};
 
-/// A client that reaches the API server only through this proxy.
+/// Connects a client that reaches the API server only through this proxy.
 async fn client_through(fixture: &Fixture, proxy: &Proxy, pod: Option<Pod>) -> Client {
     let mut config = fixture.plane().config();
     config.cluster_url = proxy.url().parse().unwrap();
@@ -22,78 +22,78 @@ async fn client_through(fixture: &Fixture, proxy: &Proxy, pod: Option<Pod>) -> C
     builder.connect().await.unwrap()
 }
 
-/// Cuts a holder off in this way while another process waits.
-async fn cut_off(name: &str, wire: Link) {
+/// Partitions a holder from the API server while another process is waiting.
+async fn run_partitioned(name: &str, link: Link) {
     let fixture = Fixture::new(name).await;
     fixture.limit("gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
-    let (far, near) = (
+    let (proxied, direct) = (
         client_through(&fixture, &proxy, None).await,
         client(&fixture).await,
     );
-    let beliefs = HolderLog::default();
-    let slots = far.concurrency("gpu").acquire().await.unwrap();
-    let first = beliefs.begin(&slots.uid().unwrap(), 1);
-    let losing = beliefs.end_with(first, slots.lost());
-    let next = tokio::spawn(near.concurrency("gpu").acquire());
+    let holder_log = HolderLog::default();
+    let slots = proxied.concurrency("gpu").acquire().await.unwrap();
+    let first = holder_log.begin(&slots.uid().unwrap(), 1);
+    let losing = holder_log.end_with(first, slots.lost());
+    let next = tokio::spawn(direct.concurrency("gpu").acquire());
     fixture.waiting("gpu", 1).await;
-    let begun = Instant::now();
-    proxy.set(wire);
+    let started = Instant::now();
+    proxy.set(link);
     let next = next.await.unwrap().unwrap();
-    let second = beliefs.begin(&next.uid().unwrap(), 1);
+    let second = holder_log.begin(&next.uid().unwrap(), 1);
     assert!(
         losing.is_finished(),
-        "it believed for {:?}",
-        begun.elapsed()
+        "the holder still considered its lease valid after {:?}",
+        started.elapsed()
     );
     assert_eq!(losing.await.unwrap(), Loss::Expired);
-    assert_eq!(beliefs.check(1), 1);
-    // Late calls of the former holder do not affect the next one. Its new request waits in the queue like any other.
+    assert_eq!(holder_log.check(1), 1);
+    // Late calls from the previous holder do not affect the next one. Its new request waits in the queue like any other.
     proxy.set(Link::Healthy);
     assert!(slots.release().await.is_err());
-    let again = tokio::spawn(far.concurrency("gpu").acquire());
+    let again = tokio::spawn(proxied.concurrency("gpu").acquire());
     fixture.waiting("gpu", 1).await;
     assert_eq!(next.check(), Ok(()));
-    beliefs.end(second);
+    holder_log.end(second);
     next.release().await.unwrap();
     let again = again.await.unwrap().unwrap();
-    let third = beliefs.begin(&again.uid().unwrap(), 1);
-    beliefs.end(third);
+    let third = holder_log.begin(&again.uid().unwrap(), 1);
+    holder_log.end(third);
     again.release().await.unwrap();
     empty(&fixture, "gpu").await;
-    fixture.finish_with(&beliefs.for_history()).await;
+    fixture.finish_with(&holder_log.for_history()).await;
 }
 
 #[tokio::test]
-async fn a_holder_whose_connections_are_reset_stops_before_the_next_one_holds() {
-    cut_off("sdk-cut", Link::Reset).await;
+async fn reset_holder_stops_before_the_next_starts() {
+    run_partitioned("sdk-cut", Link::Reset).await;
 }
 
 #[tokio::test]
-async fn a_holder_that_hears_nothing_stops_before_the_next_one_holds() {
-    cut_off("sdk-silent", Link::Stalled).await;
+async fn stalled_holder_stops_before_the_next_starts() {
+    run_partitioned("sdk-silent", Link::Stalled).await;
 }
 
-/// The claim of a living pod is not taken away. After a silence of a whole lease, its program only stops believing that it
-/// holds.
+/// The claim of a live pod is not revoked. After a whole lease without contact, its process merely stops considering
+/// the lease valid.
 #[tokio::test]
-async fn a_program_of_a_pod_finds_its_claim_again_after_a_silence() {
+async fn pod_bound_claim_survives_a_partition() {
     let fixture = Fixture::with_limit("sdk-silent-pod", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
     let proxy = Proxy::to_server(&fixture);
-    let far = client_through(&fixture, &proxy, Some(pod)).await;
-    let beliefs = HolderLog::default();
-    let slots = far.concurrency("gpu").acquire().await.unwrap();
-    let (uid, first) = (slots.uid(), beliefs.begin(&slots.uid().unwrap(), 1));
+    let proxied = client_through(&fixture, &proxy, Some(pod)).await;
+    let holder_log = HolderLog::default();
+    let slots = proxied.concurrency("gpu").acquire().await.unwrap();
+    let (uid, first) = (slots.uid(), holder_log.begin(&slots.uid().unwrap(), 1));
     proxy.set(Link::Stalled);
-    let begun = Instant::now();
+    let started = Instant::now();
     assert_eq!(slots.lost().await, Loss::Expired);
-    beliefs.end(first);
-    assert!(begun.elapsed() < LEASE, "{:?}", begun.elapsed());
+    holder_log.end(first);
+    assert!(started.elapsed() < LEASE, "{:?}", started.elapsed());
     // Without the pod, the claim would have expired by now. It still holds its slot.
     fixture
         .within(60, "another lease", async || {
-            begun.elapsed() > LEASE.mul_f64(1.3)
+            started.elapsed() > LEASE.mul_f64(1.3)
         })
         .await;
     let held = fixture.limit_now("gpu").await.holders();
@@ -101,13 +101,13 @@ async fn a_program_of_a_pod_finds_its_claim_again_after_a_silence() {
     proxy.set(Link::Healthy);
     // The guard is dropped, so the work has stopped, and the claim is released.
     drop(slots);
-    let again = far.concurrency("gpu").timeout(Duration::from_secs(30));
+    let again = proxied.concurrency("gpu").timeout(Duration::from_secs(30));
     let again = again.acquire().await.unwrap();
-    let second = beliefs.begin(&again.uid().unwrap(), 1);
+    let second = holder_log.begin(&again.uid().unwrap(), 1);
     assert_ne!(again.uid(), uid);
-    beliefs.end(second);
+    holder_log.end(second);
     again.release().await.unwrap();
     empty(&fixture, "gpu").await;
     assert!(fixture.get("w").await.is_bound());
-    fixture.finish_with(&beliefs.for_history()).await;
+    fixture.finish_with(&holder_log.for_history()).await;
 }

@@ -12,25 +12,24 @@ use kube::ResourceExt as _;
 use sluice::api::SlotClaim;
 use sluice::client::{AcquireError, Client, Loss, Pod};
 
-use super::faulty::{Call, Faulty};
+use super::faulty::{Call, FaultyStore};
+use super::helpers::{LEASE, builder, client, finish_empty};
 use super::holder_log::HolderLog;
-use super::stage::{LEASE, builder, client, finish_empty};
 use crate::support::Fixture;
 
 async fn client_in(fixture: &Fixture, pod: &Pod) -> Client {
     builder(fixture).pod(pod.clone()).connect().await.unwrap()
 }
 
-/// A client whose process will die. Each acquisition has a claim of its own: a shared claim would be released with its last
-/// guard, and a dead process releases nothing.
-async fn mortal_client_in(fixture: &Fixture, pod: &Pod) -> Client {
+/// Connects a client whose process will crash. Each acquisition has a dedicated claim: a shared claim would be released
+/// with its last guard, whereas a dead process releases nothing.
+async fn crashing_client_in(fixture: &Fixture, pod: &Pod) -> Client {
     let builder = builder(fixture).pod(pod.clone()).own_claims();
     builder.connect().await.unwrap()
 }
 
-/// Waits until no process has the socket for the name of a claim. A program that another test starts has a copy for a
-/// moment.
-async fn nobody_has(name: &str) {
+/// Waits until no process has the socket for a claim name open. A child process started by another test briefly inherits a copy.
+async fn wait_until_name_is_free(name: &str) {
     let address = SocketAddr::from_abstract_name(format!("sluice/claim/{name}")).unwrap();
     let socket = UnixDatagram::unbound().unwrap();
     let deadline = Instant::now() + LEASE;
@@ -46,13 +45,13 @@ async fn only_claim(fixture: &Fixture) -> SlotClaim {
     all.remove(0)
 }
 
-/// Ends a client as if its process had died: its claims have no holder from then on, and stay as they are.
-async fn dies(client: Client) {
+/// Closes a client as if its process had crashed: its claims are left unchanged, without a holder.
+async fn crash(client: Client) {
     client.close(Duration::ZERO).await;
 }
 
 #[tokio::test]
-async fn a_claim_of_a_pod_is_held_without_renewals_until_the_pod_has_ended() {
+async fn pod_bound_claim_lasts_until_the_pod_terminates() {
     let fixture = Fixture::with_limit("sdk-pod-end", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
     let inside = client_in(&fixture, &pod).await;
@@ -60,10 +59,10 @@ async fn a_claim_of_a_pod_is_held_without_renewals_until_the_pod_has_ended() {
     let granted = only_claim(&fixture).await;
     let reference = granted.spec.pod_ref.clone().unwrap();
     assert_eq!(reference.name, "w");
-    let begun = Instant::now();
+    let started = Instant::now();
     fixture
         .eventually("more than a lease later", async || {
-            begun.elapsed() > LEASE.mul_f64(1.2)
+            started.elapsed() > LEASE.mul_f64(1.2)
         })
         .await;
     assert_eq!(slots.check(), Ok(()));
@@ -71,7 +70,7 @@ async fn a_claim_of_a_pod_is_held_without_renewals_until_the_pod_has_ended() {
     assert_eq!(
         (held.spec.renew.seq, held.resource_version()),
         (0, granted.resource_version()),
-        "it was not written since"
+        "the claim was written after its grant"
     );
     let lost = slots.lost();
     let outside = client(&fixture).await;
@@ -88,40 +87,40 @@ async fn a_claim_of_a_pod_is_held_without_renewals_until_the_pod_has_ended() {
 }
 
 #[tokio::test]
-async fn a_container_that_starts_again_finds_what_it_held() {
+async fn restarted_container_recovers_its_claims() {
     let fixture = Fixture::with_limit("sdk-pod-again", "gpu", 2).await;
     let pod = fixture.client_pod("w").await;
-    let former = mortal_client_in(&fixture, &pod).await;
-    let first = former.concurrency("gpu").acquire().await.unwrap();
-    let second = former.concurrency("gpu").acquire().await.unwrap();
+    let previous = crashing_client_in(&fixture, &pod).await;
+    let first = previous.concurrency("gpu").acquire().await.unwrap();
+    let second = previous.concurrency("gpu").acquire().await.unwrap();
     let names = [first.claim().unwrap(), second.claim().unwrap()];
     assert!(
         names[0].ends_with("-0") && names[1].ends_with("-1"),
         "{names:?}"
     );
-    // Another process of the container takes no claim away from a process that lives.
-    let beside = client_in(&fixture, &pod).await;
-    let third = beside.concurrency("gpu").try_acquire().await;
+    // Another process in the container does not take over the claims of a live process.
+    let sibling = client_in(&fixture, &pod).await;
+    let third = sibling.concurrency("gpu").try_acquire().await;
     assert!(third.is_err(), "{third:?}");
     assert_eq!((first.check(), second.check()), (Ok(()), Ok(())));
     let uids = [first.uid(), second.uid()];
-    dies(former).await;
+    crash(previous).await;
     assert!(first.check().is_err());
     drop((first, second));
-    let begun = Instant::now();
-    let again = client_in(&fixture, &pod).await;
-    let first = again.concurrency("gpu").acquire().await.unwrap();
-    let second = again.concurrency("gpu").acquire().await.unwrap();
+    let started = Instant::now();
+    let restarted = client_in(&fixture, &pod).await;
+    let first = restarted.concurrency("gpu").acquire().await.unwrap();
+    let second = restarted.concurrency("gpu").acquire().await.unwrap();
     assert_eq!([first.uid(), second.uid()], uids);
     assert!(
-        begun.elapsed() < LEASE / 2,
-        "no process can believe in it any more: {:?}",
-        begun.elapsed()
+        started.elapsed() < LEASE / 2,
+        "recovery must not wait for the previous process's lease: {:?}",
+        started.elapsed()
     );
-    // A claim that was released is not found again. The next claim gets its number.
+    // A claim that was released is not recovered. The next claim gets its number.
     first.release().await.unwrap();
-    nobody_has(&names[0]).await;
-    let other = again.concurrency("gpu").acquire().await.unwrap();
+    wait_until_name_is_free(&names[0]).await;
+    let other = restarted.concurrency("gpu").acquire().await.unwrap();
     assert_eq!(other.claim().unwrap(), names[0]);
     assert_ne!(other.uid(), uids[0]);
     drop((other, second));
@@ -129,21 +128,21 @@ async fn a_container_that_starts_again_finds_what_it_held() {
 }
 
 #[tokio::test]
-async fn what_a_container_does_not_ask_for_again_is_released() {
+async fn unrecovered_claims_are_released_after_a_restart() {
     let fixture = Fixture::with_limit("sdk-pod-less", "gpu", 3).await;
     let pod = fixture.client_pod("w").await;
-    let former = mortal_client_in(&fixture, &pod).await;
-    let acquire = || former.concurrency("gpu").acquire();
+    let previous = crashing_client_in(&fixture, &pod).await;
+    let acquire = || previous.concurrency("gpu").acquire();
     let (one, two, three) = (acquire().await, acquire().await, acquire().await);
-    dies(former).await;
+    crash(previous).await;
     drop((one, two, three));
-    // A process of another container releases none of them: the first container may start again and want its claims.
+    // A process of another container releases none of them: the first container may restart and need its claims.
     let uid = only_uid(&fixture, "w").await;
     let sidecar = client_in(&fixture, &Pod::new("w", uid, "sidecar")).await;
     let waits = sidecar.concurrency("gpu").try_acquire().await;
     assert!(waits.is_err(), "{waits:?}");
-    let again = client_in(&fixture, &pod).await;
-    let slots = again.concurrency("gpu").acquire().await.unwrap();
+    let restarted = client_in(&fixture, &pod).await;
+    let slots = restarted.concurrency("gpu").acquire().await.unwrap();
     fixture
         .limit_is("gpu", "used by one", |it| it.number("inUse") == 1)
         .await;
@@ -153,30 +152,40 @@ async fn what_a_container_does_not_ask_for_again_is_released() {
 }
 
 #[tokio::test]
-async fn a_container_that_wants_something_else_gives_its_former_claim_back() {
+async fn changed_request_releases_the_previous_claim() {
     let fixture = Fixture::with_limit("sdk-pod-other", "gpu", 3).await;
     let pod = fixture.client_pod("w").await;
-    let former = mortal_client_in(&fixture, &pod).await;
-    let slots = former.concurrency("gpu").occupy(2).acquire().await.unwrap();
+    let previous = crashing_client_in(&fixture, &pod).await;
+    let slots = previous
+        .concurrency("gpu")
+        .occupy(2)
+        .acquire()
+        .await
+        .unwrap();
     let uid = slots.uid();
-    dies(former).await;
+    crash(previous).await;
     drop(slots);
-    let again = client_in(&fixture, &pod).await;
-    let three = again.concurrency("gpu").occupy(3).acquire().await.unwrap();
+    let restarted = client_in(&fixture, &pod).await;
+    let three = restarted
+        .concurrency("gpu")
+        .occupy(3)
+        .acquire()
+        .await
+        .unwrap();
     assert_ne!(three.uid(), uid);
     assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 3);
-    // Another container of the pod, and an id that the caller chooses, lead to other names of claims.
+    // Another container of the pod, and an id that the caller chooses, lead to different claim names.
     let name = three.claim().unwrap();
     three.release().await.unwrap();
     let sidecar = Pod::new("w", only_uid(&fixture, "w").await, "sidecar");
-    let request = || again.concurrency("gpu");
+    let request = || restarted.concurrency("gpu");
     let own = request().id("mine").acquire().await.unwrap();
     assert_eq!(own.claim().unwrap(), "mine");
-    let beside = request().pod(sidecar).acquire().await.unwrap();
-    assert_ne!(beside.claim().unwrap()[..20], name[..20]);
+    let sibling = request().pod(sidecar).acquire().await.unwrap();
+    assert_ne!(sibling.claim().unwrap()[..20], name[..20]);
     let renewed = request().no_pod().acquire().await.unwrap();
     assert!(renewed.claim().unwrap().starts_with("claim-"));
-    drop((own, beside, renewed));
+    drop((own, sibling, renewed));
     finish_empty(fixture, "gpu").await;
 }
 
@@ -185,7 +194,7 @@ async fn only_uid(fixture: &Fixture, pod: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_was_detached_is_resumed_in_its_pod_alone() {
+async fn detached_claim_resumes_only_in_its_pod() {
     let fixture = Fixture::with_limit("sdk-pod-resume", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
     let here = client_in(&fixture, &pod).await;
@@ -202,39 +211,39 @@ async fn what_was_detached_is_resumed_in_its_pod_alone() {
     let resumed = there.resume(reference).await.unwrap();
     assert_eq!(resumed.uid(), uid);
     // The resumed claim has the name now, so another request for the same slots needs another claim.
-    let beside = here.concurrency("gpu").try_acquire().await;
-    assert!(beside.is_err(), "{beside:?}");
+    let sibling = here.concurrency("gpu").try_acquire().await;
+    assert!(sibling.is_err(), "{sibling:?}");
     assert_eq!(resumed.check(), Ok(()));
     resumed.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
 }
 
-/// The pod is deleted by force, which does not prove that it has stopped, and its process is cut off. The process stops
-/// before the next one holds.
+/// The pod is force-deleted, which does not prove that it has stopped, and its process is partitioned. The process
+/// stops before the next holder starts.
 #[tokio::test]
-async fn a_pod_that_vanishes_keeps_its_slots_until_its_process_has_given_up() {
+async fn force_deleted_pod_holds_until_its_lease_expires() {
     let fixture = Fixture::with_limit("sdk-pod-gone", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
-    let faulty = Faulty::new(&fixture);
+    let faulty = FaultyStore::new(&fixture);
     let inside = faulty.builder().pod(pod).connect().await.unwrap();
     let outside = client(&fixture).await;
-    let beliefs = HolderLog::default();
+    let holder_log = HolderLog::default();
     let slots = inside.concurrency("gpu").acquire().await.unwrap();
-    let first = beliefs.begin(&slots.uid().unwrap(), 1);
-    faulty.blind();
+    let first = holder_log.begin(&slots.uid().unwrap(), 1);
+    faulty.mute_watch();
     for call in [Call::Get, Call::Release] {
         faulty.cut(call);
     }
-    let losing = beliefs.end_with(first, slots.lost());
+    let losing = holder_log.end_with(first, slots.lost());
     fixture.kubectl("delete pod w --force --grace-period=0");
     let next = outside.concurrency("gpu").acquire().await.unwrap();
-    let second = beliefs.begin(&next.uid().unwrap(), 1);
+    let second = holder_log.begin(&next.uid().unwrap(), 1);
     assert!(losing.is_finished());
     assert_eq!(losing.await.unwrap(), Loss::Expired);
-    assert_eq!(beliefs.check(1), 1);
+    assert_eq!(holder_log.check(1), 1);
     faulty.heal();
     drop(slots);
-    beliefs.end(second);
+    holder_log.end(second);
     next.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
 }

@@ -8,20 +8,20 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use sluice::client::{Client, Loss};
 
-use super::stage::{Repeated, builder, client, empty, finish_empty};
+use super::helpers::{LoopingTasks, builder, client, empty, finish_empty};
 use crate::sdk_shared::Overlap;
 use crate::support::Fixture;
 
-/// Starts tasks that acquire slots all the time. Also returns a counter of those that hold at the same time.
-fn keep_busy(client: &Client, tasks: usize, holds: Duration) -> (Repeated, Arc<Overlap>) {
+/// Starts tasks that acquire slots continuously. Also returns a counter of concurrent holders.
+fn keep_busy(client: &Client, tasks: usize, hold_time: Duration) -> (LoopingTasks, Arc<Overlap>) {
     let overlap = Arc::<Overlap>::default();
-    let (client, seen) = (client.clone(), Arc::clone(&overlap));
-    let tasks = Repeated::start(tasks, move || {
-        let (client, seen) = (client.clone(), Arc::clone(&seen));
+    let (client, counter) = (client.clone(), Arc::clone(&overlap));
+    let tasks = LoopingTasks::start(tasks, move || {
+        let (client, counter) = (client.clone(), Arc::clone(&counter));
         async move {
             let slots = client.concurrency("api").acquire().await.unwrap();
-            let inside = seen.enter();
-            tokio::time::sleep(holds).await;
+            let inside = counter.enter();
+            tokio::time::sleep(hold_time).await;
             drop(inside);
             slots.release().await.unwrap();
         }
@@ -30,7 +30,7 @@ fn keep_busy(client: &Client, tasks: usize, holds: Duration) -> (Repeated, Arc<O
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_serves_one_acquisition_after_the_other() {
+async fn pooled_claim_serves_consecutive_acquisitions() {
     let fixture = Fixture::with_limit("reuse-cycles", "api", 2).await;
     let client = client(&fixture).await;
     let mut tokens = BTreeSet::new();
@@ -44,9 +44,9 @@ async fn a_claim_serves_one_acquisition_after_the_other() {
         slots.release().await.unwrap();
     }
     assert!(names.len() <= 3, "{names:?}");
-    let kept = fixture.all_claims().await;
-    assert!(kept.iter().any(|claim| claim.spec.reusable), "{kept:?}");
-    // Another program gets slots that are kept but not used, even if it tries only once.
+    let pooled = fixture.all_claims().await;
+    assert!(pooled.iter().any(|claim| claim.spec.reusable), "{pooled:?}");
+    // Another client gets pooled idle slots, even with a single attempt.
     let there = self::client(&fixture).await;
     let both = there.concurrency("api").occupy(2).try_acquire().await;
     both.unwrap().release().await.unwrap();
@@ -58,15 +58,15 @@ async fn a_claim_serves_one_acquisition_after_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_tasks_share_a_claim_and_give_back_what_they_do_not_need() {
+async fn tasks_share_a_claim_and_release_surplus_copies() {
     let fixture = Fixture::with_limit("reuse-copies", "api", 40).await;
     let client = client(&fixture).await;
-    // The first acquisition has a claim of its own.
+    // The first acquisition has a dedicated claim.
     let first = client.concurrency("api").acquire().await.unwrap();
     let all = (0..39).map(|_| client.concurrency("api").acquire());
     let all = futures::future::try_join_all(all).await.unwrap();
     let tokens: BTreeSet<i64> = all.iter().filter_map(|it| it.token("api")).collect();
-    assert_eq!(tokens.len(), 39, "each has its own");
+    assert_eq!(tokens.len(), 39, "tokens must be distinct");
     let limit = fixture.limit_now("api").await;
     assert_eq!(limit.number("inUse"), 40);
     assert!(limit.holders().len() <= 5, "{:?}", limit.holders());
@@ -89,88 +89,88 @@ async fn many_tasks_share_a_claim_and_give_back_what_they_do_not_need() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_does_not_wait_for_a_program_that_always_has_more_to_do() {
+async fn busy_client_does_not_starve_a_pod() {
     let fixture = Fixture::with_limit("reuse-pod", "api", 2).await;
     let client = client(&fixture).await;
     let (busy, overlap) = keep_busy(&client, 16, Duration::from_millis(2));
-    busy.goes_on(&fixture, 100).await;
+    busy.wait_for_progress(&fixture, 100).await;
     for name in ["one", "two"] {
-        let begun = Instant::now();
+        let started = Instant::now();
         fixture.holder(name, "api").await;
         assert!(
-            begun.elapsed() < Duration::from_secs(5),
+            started.elapsed() < Duration::from_secs(5),
             "{:?}",
-            begun.elapsed()
+            started.elapsed()
         );
     }
     for name in ["one", "two"] {
         fixture.end(name).await;
     }
-    busy.goes_on(&fixture, 100).await;
+    busy.wait_for_progress(&fixture, 100).await;
     busy.stop().await;
-    overlap.judge_most(2);
+    overlap.assert_peak(2);
     drop(client);
     finish_empty(fixture, "api").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pods_come_and_go_beside_a_program_that_uses_all_slots() {
+async fn pods_are_granted_while_a_client_uses_all_slots() {
     let fixture = Fixture::with_limit("reuse-beside", "api", 8).await;
     let client = client(&fixture).await;
     let (busy, overlap) = keep_busy(&client, 8, Duration::from_millis(50));
     for name in ["one", "two", "three", "four", "five"] {
         let all = async || fixture.limit_now("api").await.number("inUse") == 8;
-        fixture.eventually("the program uses all slots", all).await;
+        fixture.eventually("the client to use all slots", all).await;
         fixture.holder(name, "api").await;
         fixture.end(name).await;
     }
     busy.stop().await;
-    overlap.judge_most(8);
+    overlap.assert_peak(8);
     drop(client);
     finish_empty(fixture, "api").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_program_gets_its_share() {
+async fn second_client_gets_its_share() {
     let fixture = Fixture::with_limit("reuse-share", "api", 4).await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
-    let (first, of_first) = keep_busy(&here, 8, Duration::from_millis(2));
-    first.goes_on(&fixture, 100).await;
-    let (second, of_second) = keep_busy(&there, 8, Duration::from_millis(2));
-    second.goes_on(&fixture, 100).await;
+    let (first, first_overlap) = keep_busy(&here, 8, Duration::from_millis(2));
+    first.wait_for_progress(&fixture, 100).await;
+    let (second, second_overlap) = keep_busy(&there, 8, Duration::from_millis(2));
+    second.wait_for_progress(&fixture, 100).await;
     let (one, two) = (first.count(), second.count());
-    second.goes_on(&fixture, 100).await;
-    first.goes_on(&fixture, 100).await;
+    second.wait_for_progress(&fixture, 100).await;
+    first.wait_for_progress(&fixture, 100).await;
     let (one, two) = (first.count() - one, second.count() - two);
     assert!(one.min(two) * 10 >= one.max(two), "{one} and {two}");
-    for (program, overlap) in [(first, of_first), (second, of_second)] {
-        program.stop().await;
-        overlap.judge_most(4);
+    for (tasks, overlap) in [(first, first_overlap), (second, second_overlap)] {
+        tasks.stop().await;
+        overlap.assert_peak(4);
     }
     drop((here, there));
     finish_empty(fixture, "api").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_that_keep_slots_obey_a_paused_or_smaller_limit() {
+async fn pooling_clients_obey_a_paused_or_smaller_limit() {
     let fixture = Fixture::with_limit("reuse-paused", "api", 3).await;
     let client = client(&fixture).await;
     let (busy, _) = keep_busy(&client, 8, Duration::from_millis(2));
-    busy.goes_on(&fixture, 100).await;
+    busy.wait_for_progress(&fixture, 100).await;
     fixture.edit_limit("api", json!({"mode": "Paused"})).await;
     fixture
-        .eventually("nothing held of a paused limit", async || {
+        .eventually("the paused limit to have no holders", async || {
             fixture.limit_now("api").await.holders().is_empty()
         })
         .await;
     let cycles = busy.count();
-    // No acquisition begins while the limit is paused: the controller has seen the pause, and all that was held is released.
+    // No acquisition starts while the limit is paused: the controller has observed the pause, and all slots were released.
     fixture.waiting("api", 8).await;
     assert_eq!(busy.count(), cycles);
     fixture
         .edit_limit("api", json!({"mode": "Active", "slots": 1}))
         .await;
-    busy.goes_on(&fixture, 100).await;
+    busy.wait_for_progress(&fixture, 100).await;
     assert_eq!(fixture.limit_now("api").await.number("inUse"), 1);
     busy.stop().await;
     drop(client);
@@ -178,7 +178,7 @@ async fn programs_that_keep_slots_obey_a_paused_or_smaller_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_user_of_a_lost_claim_hears_of_it() {
+async fn loss_of_a_pooled_claim_is_reported() {
     let fixture = Fixture::with_limit("reuse-lost", "api", 1).await;
     let client = client(&fixture).await;
     for _ in 0..3 {
@@ -202,7 +202,7 @@ async fn the_user_of_a_lost_claim_hears_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kept_claims_are_released_with_the_last_handle_of_the_client() {
+async fn pooled_claims_are_released_with_the_last_client_handle() {
     let fixture = Fixture::with_limit("reuse-last", "api", 1).await;
     fixture.limit("db", 1).await;
     let client = builder(&fixture).connect().await.unwrap();
@@ -210,7 +210,7 @@ async fn kept_claims_are_released_with_the_last_handle_of_the_client() {
         let slots = client.concurrency("api").acquire().await.unwrap();
         slots.release().await.unwrap();
     }
-    // Another request of the same program does not wait for slots that the program itself keeps.
+    // Another request from the same client does not wait for slots that the client itself has pooled.
     for _ in 0..3 {
         let both = client
             .concurrency(["api", "db"])
@@ -218,7 +218,7 @@ async fn kept_claims_are_released_with_the_last_handle_of_the_client() {
         both.acquire().await.unwrap().release().await.unwrap();
     }
     drop(client);
-    let kept = fixture.all_claims().await;
-    assert!(kept.iter().all(|claim| claim.spec.release), "{kept:?}");
+    let pooled = fixture.all_claims().await;
+    assert!(pooled.iter().all(|claim| claim.spec.release), "{pooled:?}");
     finish_empty(fixture, "api").await;
 }

@@ -8,33 +8,33 @@ use serde_json::json;
 use sluice::api::names;
 use sluice::client::Client;
 
-use super::stage::{Repeated, client, finish_empty};
+use super::helpers::{LoopingTasks, client, finish_empty};
 use crate::support::Fixture;
 
-/// Slots of the limit, and how many of them come back in a second.
+/// The limit's burst size, and its refill per second.
 const RATE: u32 = 100;
 
-/// Starts tasks that take from the rate all the time.
-fn takers(client: &Client, tasks: usize) -> Repeated {
+/// Starts tasks that consume the rate limit continuously.
+fn consumers(client: &Client, tasks: usize) -> LoopingTasks {
     let client = client.clone();
-    Repeated::start(tasks, move || {
-        let take = client.rate_limit("api").acquire();
+    LoopingTasks::start(tasks, move || {
+        let acquisition = client.rate_limit("api").acquire();
         async {
-            take.await.unwrap();
+            acquisition.await.unwrap();
         }
     })
 }
 
-/// Checks that in no period more is taken than all slots and those that came back in it. A task notes its take a moment
-/// later.
-fn within_the_rate(mut takes: Vec<Instant>) {
-    takes.sort();
-    for (first, from) in takes.iter().enumerate() {
-        for (later, to) in takes.iter().enumerate().skip(first) {
+/// Checks that no period consumes more than the burst plus the refill during that period. Tasks record each acquisition
+/// slightly late.
+fn assert_within_rate(mut acquisitions: Vec<Instant>) {
+    acquisitions.sort();
+    for (first, from) in acquisitions.iter().enumerate() {
+        for (later, to) in acquisitions.iter().enumerate().skip(first) {
             let taken = later - first + 1;
             let time = to.duration_since(*from) + Duration::from_millis(200);
-            let most = f64::from(RATE) * (1.0 + time.as_secs_f64());
-            assert!(taken as f64 <= most, "{taken} taken within {time:?}");
+            let allowed = f64::from(RATE) * (1.0 + time.as_secs_f64());
+            assert!(taken as f64 <= allowed, "{taken} taken within {time:?}");
         }
     }
 }
@@ -47,89 +47,95 @@ async fn fixture(name: &str) -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_take_the_whole_rate_and_no_more() {
+async fn clients_use_the_full_rate_and_no_more() {
     let fixture = fixture("rate-parts").await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
-    let (one, two) = (takers(&here, 4), takers(&there, 4));
-    one.goes_on(&fixture, 300).await;
-    two.goes_on(&fixture, 100).await;
+    let (one, two) = (consumers(&here, 4), consumers(&there, 4));
+    one.wait_for_progress(&fixture, 300).await;
+    two.wait_for_progress(&fixture, 100).await;
     let leases = fixture.limit_now("api").await.status()["leases"].clone();
-    let has_part = |lease: &serde_json::Value| lease["comesBack"]["slots"].is_u64();
-    assert!(leases.as_array().unwrap().iter().all(has_part), "{leases}");
-    let (before, begun) = (one.count() + two.count(), Instant::now());
+    let has_allotment = |lease: &serde_json::Value| lease["comesBack"]["slots"].is_u64();
+    assert!(
+        leases.as_array().unwrap().iter().all(has_allotment),
+        "{leases}"
+    );
+    let (before, started) = (one.count() + two.count(), Instant::now());
     let known = fixture.all_claims().await.len();
-    one.goes_on(&fixture, 300).await;
+    one.wait_for_progress(&fixture, 300).await;
     let taken = one.count() + two.count() - before;
-    let share = taken as f64 / (f64::from(RATE) * begun.elapsed().as_secs_f64());
+    let share = taken as f64 / (f64::from(RATE) * started.elapsed().as_secs_f64());
     assert!(share > 0.8, "{share}");
     assert!(
         fixture.all_claims().await.len() < known + 30,
-        "no claim for each take"
+        "acquisitions must not each create a claim"
     );
-    let mut takes = one.stop().await;
-    takes.extend(two.stop().await);
-    within_the_rate(takes);
+    let mut acquisitions = one.stop().await;
+    acquisitions.extend(two.stop().await);
+    assert_within_rate(acquisitions);
     drop((here, there));
     finish_empty(fixture, "api").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_gets_its_part_of_a_rate_and_a_new_rate_holds_soon() {
+async fn allotments_yield_to_pods_and_follow_rate_changes() {
     let fixture = fixture("rate-pod").await;
     let client = client(&fixture).await;
-    let takers = takers(&client, 8);
-    takers.goes_on(&fixture, 200).await;
-    let begun = Instant::now();
+    let consumers = consumers(&client, 8);
+    consumers.wait_for_progress(&fixture, 200).await;
+    let started = Instant::now();
     let pod = fixture.pod("one").annotation(names::RATE_LIMITS, "api=3");
     pod.create().await;
     fixture.granted("one").await;
-    assert!(begun.elapsed().as_secs() < 5, "{:?}", begun.elapsed());
+    assert!(started.elapsed().as_secs() < 5, "{:?}", started.elapsed());
     let slower = json!({"decay": {"slots": 20, "perSeconds": 1}});
     fixture.edit_limit("api", slower).await;
-    let all_know = async || {
+    let all_updated = async || {
         let leases = fixture.limit_now("api").await.status()["leases"].clone();
-        let knows = |lease: &serde_json::Value| lease["comesBack"]["slots"].as_u64() < Some(20);
+        let is_updated =
+            |lease: &serde_json::Value| lease["comesBack"]["slots"].as_u64() < Some(20);
         leases
             .as_array()
-            .is_none_or(|leases| leases.iter().all(knows))
+            .is_none_or(|leases| leases.iter().all(is_updated))
     };
     fixture
-        .eventually("no part of the former rate", all_know)
+        .eventually("all allotments to follow the new rate", all_updated)
         .await;
-    let (before, begun) = (takers.count(), Instant::now());
-    takers.goes_on(&fixture, 60).await;
-    let most = f64::from(RATE) + 20.0 * begun.elapsed().as_secs_f64();
-    assert!((takers.count() - before) as f64 <= most);
-    takers.stop().await;
+    let (before, started) = (consumers.count(), Instant::now());
+    consumers.wait_for_progress(&fixture, 60).await;
+    let allowed = f64::from(RATE) + 20.0 * started.elapsed().as_secs_f64();
+    assert!((consumers.count() - before) as f64 <= allowed);
+    consumers.stop().await;
     drop(client);
     finish_empty(fixture, "api").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_rates_in_one_call_are_served_from_parts() {
+async fn two_rates_in_one_call_use_allotments() {
     let fixture = fixture("rate-two").await;
     let tokens = json!({"slots": 100_000, "decay": {"slots": 100_000, "perSeconds": 1}});
     fixture.limit_with("tokens", tokens).await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
     let callers = [&here, &there].map(|client| {
         let client = client.clone();
-        Repeated::start(4, move || {
-            let take = client.rate_limit("api").slots("tokens", 700).acquire();
-            async { take.await.unwrap() }
+        LoopingTasks::start(4, move || {
+            let acquisition = client.rate_limit("api").slots("tokens", 700).acquire();
+            async { acquisition.await.unwrap() }
         })
     });
-    for program in &callers {
-        program.goes_on(&fixture, 200).await;
+    for tasks in &callers {
+        tasks.wait_for_progress(&fixture, 200).await;
     }
     let claims = fixture.all_claims().await;
-    let parts = claims.iter().filter(|claim| claim.spec.reusable);
-    let limits: BTreeSet<&str> = parts.map(|it| it.spec.slots[0].limit.as_str()).collect();
+    let allotments = claims.iter().filter(|claim| claim.spec.reusable);
+    let limits: BTreeSet<&str> = allotments
+        .map(|it| it.spec.slots[0].limit.as_str())
+        .collect();
     assert_eq!(limits, ["api", "tokens"].into());
-    let mut takes = Vec::new();
-    for program in callers {
-        takes.extend(program.stop().await);
+    let mut acquisitions = Vec::new();
+    for tasks in callers {
+        acquisitions.extend(tasks.stop().await);
     }
-    within_the_rate(takes);
+    assert_within_rate(acquisitions);
     drop((here, there));
     finish_empty(fixture, "api").await;
 }

@@ -4,15 +4,15 @@ use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice::client::ClientBuilder;
 
-use super::stage::builder;
+use super::helpers::builder;
 use crate::all_sdk_tests;
 use crate::sdk_shared::Backend;
 use crate::support::Fixture;
 
-/// How many letters of a test's name are part of its namespace's name, at most.
+/// Maximum number of characters from a test's name in its namespace name.
 const PREFIX_LETTERS: usize = 24;
 
-/// A namespace with a controller of its own, named after its test.
+/// Creates a namespace, named after the test, with a dedicated controller.
 async fn fixture(test: &str) -> Fixture {
     let short: String = test
         .replace('_', "-")
@@ -22,7 +22,7 @@ async fn fixture(test: &str) -> Fixture {
     Fixture::new(&format!("shared-{}", short.trim_matches('-'))).await
 }
 
-/// The name of the object that serves a key.
+/// Returns the object name for a key.
 fn object_name(key: &str) -> String {
     key.replace(':', "--")
 }
@@ -72,7 +72,7 @@ impl Backend for Fixture {
         self.finish().await;
     }
 
-    async fn numbers(&self, limit: &str) -> (i64, i64) {
+    async fn usage(&self, limit: &str) -> (i64, i64) {
         let limit = self.limit_if_any(&object_name(limit)).await;
         let number = |field| limit.as_ref().map_or(0, |it| it.number(field));
         (number("inUse"), number("waiting"))

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{AcquireError, Loss};
 
-use super::stage::{client, empty, finish_empty};
+use super::helpers::{client, empty, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn closing_ends_what_waits_and_waits_for_what_is_held() {
+async fn close_cancels_waiters_and_waits_for_holders() {
     let fixture = Fixture::with_limit("sdk-close", "gpu", 1).await;
     let client = client(&fixture).await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -17,8 +17,8 @@ async fn closing_ends_what_waits_and_waits_for_what_is_held() {
     let late = client.clone();
     let closing = tokio::spawn(client.close(Duration::from_secs(20)));
     assert_eq!(waiting.await.unwrap().unwrap_err(), AcquireError::Closed);
-    let refused = late.concurrency("gpu").acquire().await.unwrap_err();
-    assert_eq!(refused, AcquireError::Closed);
+    let error = late.concurrency("gpu").acquire().await.unwrap_err();
+    assert_eq!(error, AcquireError::Closed);
     assert_eq!(slots.check(), Ok(()));
     assert!(!closing.is_finished());
     drop(slots);
@@ -29,7 +29,7 @@ async fn closing_ends_what_waits_and_waits_for_what_is_held() {
 }
 
 #[tokio::test]
-async fn what_is_still_held_at_the_end_is_lost_and_left_to_its_lease() {
+async fn slots_held_at_close_are_lost_and_expire() {
     let fixture = Fixture::with_limit("sdk-close-held", "gpu", 1).await;
     let client = client(&fixture).await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -43,7 +43,7 @@ async fn what_is_still_held_at_the_end_is_lost_and_left_to_its_lease() {
 }
 
 #[test]
-fn a_guard_of_main_blocks_until_all_is_released() {
+fn drain_guard_blocks_until_all_slots_are_released() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (fixture, drain, slots) = runtime.block_on(async {
         let fixture = Fixture::with_limit("sdk-main", "gpu", 1).await;
@@ -53,9 +53,9 @@ fn a_guard_of_main_blocks_until_all_is_released() {
         (fixture, drain, slots)
     });
     drop(slots);
-    let begun = Instant::now();
+    let started = Instant::now();
     drop(drain);
-    assert!(begun.elapsed() < Duration::from_secs(20));
+    assert!(started.elapsed() < Duration::from_secs(20));
     // The API server had acknowledged the release before `drop` returned, although no runtime of the test was entered.
     runtime.block_on(async {
         let released = |it: &sluice::api::SlotClaim| it.spec.release;

@@ -13,47 +13,47 @@ import signal
 import sys
 import time
 
-PATIENCE_SECONDS = 30
+TIMEOUT_SECONDS = 30
 
 pid, terminal = pty.fork()
 if pid == 0:
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and so would all that is started here.
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and child processes would inherit that.
     os.environ.update(PS1="$ ", TERM="xterm", LESS="", HISTFILE="/dev/null")
     os.execvp("bash", ["bash", "--norc", "--noprofile", "-i"])
 
-shown = ""  # since the last text that was waited for
+pending = ""  # output since the last match
 everything = ""
 
 
 def read(seconds):
-    """Reads what is shown within so many seconds; whether there was anything."""
-    global shown, everything
+    """Reads terminal output for up to `seconds`, and returns whether there was any."""
+    global pending, everything
     if not select.select([terminal], [], [], seconds)[0]:
         return False
     try:
         text = os.read(terminal, 65536).decode(errors="replace")
     except OSError:
         return False
-    shown += text
+    pending += text
     everything += text
     return True
 
 
 def see(text):
     """Waits until the given text is displayed."""
-    global shown
-    end = time.monotonic() + PATIENCE_SECONDS
-    while text not in shown:
+    global pending
+    end = time.monotonic() + TIMEOUT_SECONDS
+    while text not in pending:
         if time.monotonic() > end:
             print(f"never saw {text!r} in {everything!r}")
             os.kill(pid, signal.SIGKILL)
             sys.exit(1)
         read(0.1)
-    shown = shown.split(text, 1)[1]
+    pending = pending.split(text, 1)[1]
 
 
 def settle():
-    """Reads until nothing more is shown, or for a second: some programs never rest."""
+    """Reads until the output stops, or for one second, because some programs redraw continuously."""
     end = time.monotonic() + 1
     while read(0.3) and time.monotonic() < end:
         pass
@@ -65,7 +65,7 @@ for line in sys.stdin:
     if verb == "see":
         see(text)
     else:
-        settle()  # What was typed before has been taken.
+        settle()  # Earlier input has been consumed.
         keys = re.sub(r"\\x(..)", lambda it: chr(int(it[1], 16)), text.replace("\\n", "\r"))
         os.write(terminal, keys.encode())
 settle()

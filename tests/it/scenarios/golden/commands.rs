@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use sluice::api::names;
 use sluice_testenv::REFUSE;
 
-use super::Player;
+use super::Runner;
 use crate::support::PodFacts as _;
 
-/// The pause after the creation of a pod or claim: the queue is ordered by age, which has whole seconds.
-const NEXT: Duration = Duration::from_secs(1);
+/// Delay after creating a pod or claim, because the queue is ordered by creation time in whole seconds.
+const CREATION_DELAY: Duration = Duration::from_secs(1);
 /// Longest time that the controller may take to catch up with a command.
-const REST_WITHIN: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Player<'_> {
-    /// Does what a line says.
+impl Runner<'_> {
+    /// Executes one command.
     pub(super) async fn command(&self, words: &[&str]) {
         let home = self.home;
         match words {
@@ -53,21 +53,24 @@ impl Player<'_> {
             }
             ["release", limit, holder] => {
                 let uid = self.uid(holder).await;
-                self.note_on(limit, names::RELEASE, Some(&uid)).await;
+                self.annotate_limit(limit, names::RELEASE, Some(&uid)).await;
             }
             ["report", limit, units] => {
                 let counted = (*units != "none").then(|| format!("{units} {}", Timestamp::now()));
-                self.note_on(limit, names::OUTSIDE, counted.as_deref())
+                self.annotate_limit(limit, names::OUTSIDE, counted.as_deref())
                     .await;
             }
-            ["set-aside", limit] => self.note_on(limit, names::QUARANTINE, Some("drill")).await,
-            ["end-quarantine", limit] => self.note_on(limit, names::QUARANTINE, None).await,
+            ["set-aside", limit] => {
+                self.annotate_limit(limit, names::QUARANTINE, Some("drill"))
+                    .await
+            }
+            ["end-quarantine", limit] => self.annotate_limit(limit, names::QUARANTINE, None).await,
             ["pod", name, slots, options @ ..] => self.pod(name, slots, options).await,
             ["claim", name, slots, options @ ..] => self.claim(name, slots, options).await,
             ["renew", name] => assert!(home.renew_claim(name, 1).await, "{name} is not renewed"),
             ["give-back", name] => home.release_claim(name).await,
             [verb, name, rest @ ..] => self.change_pod(verb, name, rest).await,
-            _ => panic!("no command {words:?}"),
+            _ => panic!("unknown command {words:?}"),
         }
     }
 
@@ -79,22 +82,22 @@ impl Player<'_> {
         }
     }
 
-    async fn note_on(&self, limit: &str, name: &str, value: Option<&str>) {
-        let note = json!({"metadata": {"annotations": {(name): value}}});
-        self.home.patch_limit(limit, note).await;
+    async fn annotate_limit(&self, limit: &str, name: &str, value: Option<&str>) {
+        let patch = json!({"metadata": {"annotations": {(name): value}}});
+        self.home.patch_limit(limit, patch).await;
     }
 
     async fn pod(&self, name: &str, slots: &str, options: &[&str]) {
-        let away = options.contains(&"namespace=other");
-        let space = self.guests.filter(|_| away).unwrap_or(self.home);
-        let mut pod = space.pod(name);
+        let is_guest = options.contains(&"namespace=other");
+        let namespace = self.guests.filter(|_| is_guest).unwrap_or(self.home);
+        let mut pod = namespace.pod(name);
         if slots != "-" {
-            let place = if away {
+            let prefix = if is_guest {
                 format!("{}/", self.home.namespace())
             } else {
                 String::new()
             };
-            pod = pod.slots(&format!("{place}{slots}"));
+            pod = pod.slots(&format!("{prefix}{slots}"));
         }
         let mut locks = Vec::new();
         for option in options {
@@ -118,16 +121,16 @@ impl Player<'_> {
                 ("timeout", seconds) => pod.waits_at_most(&format!("{seconds}s")),
                 ("other-gate", _) => pod.foreign_gate("example.com/other"),
                 ("namespace", _) => pod,
-                (other, _) => panic!("no option {other}"),
+                (other, _) => panic!("unknown option {other}"),
             };
         }
         if !locks.is_empty() {
             pod = pod.locks(&locks.join(", "));
         }
-        // The kubelet has to know beforehand that it will refuse the pod.
+        // The kubelet must know in advance that it will reject the pod.
         let refuse = ["refuse".to_owned(), name.to_owned()];
         if self
-            .story
+            .scenario
             .steps
             .iter()
             .any(|it| it.commands.contains(&refuse.to_vec()))
@@ -135,7 +138,7 @@ impl Player<'_> {
             pod = pod.annotation(REFUSE, "OutOfcpu");
         }
         pod.create().await;
-        tokio::time::sleep(NEXT).await;
+        tokio::time::sleep(CREATION_DELAY).await;
     }
 
     async fn claim(&self, name: &str, slots: &str, options: &[&str]) {
@@ -156,77 +159,85 @@ impl Player<'_> {
             claim = claim.with(field, value.parse::<u32>().unwrap());
         }
         claim.create().await;
-        tokio::time::sleep(NEXT).await;
+        tokio::time::sleep(CREATION_DELAY).await;
     }
 
     /// Waits until the controller has caught up with the last command, as the core does after each command. Gives up after
-    /// [`REST_WITHIN`], because some limits never come to rest, such as one in quarantine.
-    pub(super) async fn come_to_rest(&self) {
-        let deadline = Instant::now() + REST_WITHIN;
-        while Instant::now() < deadline && !self.is_at_rest().await {
+    /// [`SETTLE_TIMEOUT`], because some limits, such as quarantined ones, never settle.
+    pub(super) async fn wait_until_settled(&self) {
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        while Instant::now() < deadline && !self.is_settled().await {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    /// Whether all specs were seen, new limits have counted running pods, and no ended pod is counted.
-    async fn is_at_rest(&self) -> bool {
+    /// Returns whether all specs were observed, new limits have counted running pods, and no terminated pod is counted.
+    async fn is_settled(&self) -> bool {
         let pods = self.home.all_pods().await;
-        let ended = pods.iter().filter(|pod| pod.is_terminal());
-        let ended: Vec<String> = ended.map(kube::ResourceExt::name_any).collect();
+        let terminated = pods.iter().filter(|pod| pod.is_terminal());
+        let terminated: Vec<String> = terminated.map(kube::ResourceExt::name_any).collect();
         self.home.all_limits().await.iter().all(|limit| {
             let counts = limit.spec()["mode"] != "Disabled" && limit.spec()["perWorker"].is_null();
             limit.object().metadata.generation == Some(limit.number("observedGeneration"))
                 && (limit.is_fenced() || !counts)
-                && !limit.holders().iter().any(|holder| ended.contains(holder))
+                && !limit
+                    .holders()
+                    .iter()
+                    .any(|holder| terminated.contains(holder))
         })
     }
 
     async fn change_pod(&self, verb: &str, name: &str, rest: &[&str]) {
-        let away = self.home.pods().get_opt(name).await.unwrap().is_none();
-        let space = self.guests.filter(|_| away).unwrap_or(self.home);
+        let is_guest = self.home.pods().get_opt(name).await.unwrap().is_none();
+        let namespace = self.guests.filter(|_| is_guest).unwrap_or(self.home);
         match verb {
             "bind" => {
-                space.running(name).await;
+                namespace.running(name).await;
             }
             "end" => {
-                space.running(name).await;
-                space.end(name).await;
-                space.succeeded(name).await;
+                namespace.running(name).await;
+                namespace.end(name).await;
+                namespace.succeeded(name).await;
             }
             "refuse" => {
-                space.pod_is(name, "refused", |pod| pod.is_terminal()).await;
+                namespace
+                    .pod_is(name, "refused", |pod| pod.is_terminal())
+                    .await;
             }
             "end-by-gc" => {
-                let ended = space
+                let terminated = namespace
                     .nodes()
-                    .fail_like_pod_gc(space.namespace(), name)
+                    .fail_like_pod_gc(namespace.namespace(), name)
                     .await;
-                ended.unwrap();
+                terminated.unwrap();
             }
             "edit" => {
-                space.annotate(name, names::SLOTS, Some(rest[0])).await;
+                namespace.annotate(name, names::SLOTS, Some(rest[0])).await;
             }
             "free-of-other-gates" => {
-                space.keep_gates(name, &[names::GATE]).await;
+                namespace.keep_gates(name, &[names::GATE]).await;
             }
             "strip-gate" => {
-                let revision = space.keep_gates(name, &[]).await;
+                let revision = namespace.keep_gates(name, &[]).await;
                 self.fixture.assume(|it| it.written_by_hand(revision));
             }
             "unlabel" => {
                 let label = json!({"metadata": {"labels": {(names::MANAGED): null}}});
-                space.edit(name, label).await;
+                namespace.edit(name, label).await;
                 let is_labelled = |pod: &Pod| pod.labels().contains_key(names::MANAGED);
-                space.pod_is(name, "labelled again", is_labelled).await;
+                namespace.pod_is(name, "labelled again", is_labelled).await;
             }
-            "delete" if space.claims().get_opt(name).await.unwrap().is_some() => {
-                space.delete_claim(name).await;
+            "delete" if namespace.claims().get_opt(name).await.unwrap().is_some() => {
+                namespace.delete_claim(name).await;
             }
             "delete" => {
-                let deleted = space.nodes().force_delete(space.namespace(), name).await;
+                let deleted = namespace
+                    .nodes()
+                    .force_delete(namespace.namespace(), name)
+                    .await;
                 deleted.unwrap();
             }
-            other => panic!("no command {other}"),
+            other => panic!("unknown command {other}"),
         }
     }
 }
@@ -256,7 +267,7 @@ fn limit(slots: &str, options: &[&str]) -> Value {
                 let family = json!({"podLabel": label, "overrides": {"big": 5}, "maxWorkers": 2, "idleSeconds": 10});
                 ("perWorker", family)
             }
-            (other, _) => panic!("no option {other}"),
+            (other, _) => panic!("unknown option {other}"),
         };
         spec[field] = value;
     }
@@ -274,6 +285,6 @@ fn lock(options: &[&str]) -> Value {
             let idle: u32 = idle.strip_prefix("idle=").unwrap().parse().unwrap();
             json!({"idleSeconds": idle})
         }
-        _ => panic!("no options {options:?}"),
+        _ => panic!("unknown options {options:?}"),
     }
 }

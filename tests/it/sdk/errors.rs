@@ -6,11 +6,11 @@ use std::time::Duration;
 use sluice::api::ClaimIfMissing;
 use sluice::client::AcquireError;
 
-use super::stage::{builder, client, finish_empty};
+use super::helpers::{builder, client, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn what_is_missing_is_ignored_on_request() {
+async fn missing_limits_are_ignored_on_request() {
     let fixture = Fixture::with_limit("sdk-ignored", "gpu", 2).await;
     let client = client(&fixture).await;
     let request = client.concurrency(["gpu", "nowhere"]);
@@ -22,7 +22,7 @@ async fn what_is_missing_is_ignored_on_request() {
 }
 
 #[tokio::test]
-async fn missing_rights_are_named() {
+async fn missing_permissions_are_reported() {
     let fixture = Fixture::with_limit("sdk-forbidden", "gpu", 1).await;
     let nobody = fixture.plane().client_as("nobody", &[]).unwrap();
     let client = sluice::client::Client::builder()
@@ -38,7 +38,7 @@ async fn missing_rights_are_named() {
 }
 
 #[tokio::test]
-async fn a_server_that_does_not_answer_is_unavailable() {
+async fn unreachable_server_is_unavailable() {
     let fixture = Fixture::new("sdk-unavailable").await;
     let mut config = fixture.plane().config();
     config.cluster_url = "https://127.0.0.1:1".parse().unwrap();

@@ -10,9 +10,9 @@ use crate::support::{Fixture, SHORT_LEASE_SECONDS, reason_of};
 /// A short lease has expired after this time without a renewal.
 const EXPIRY: Duration = Duration::from_millis(SHORT_LEASE_SECONDS as u64 * 1050);
 
-/// A limit of one slot that claim `a` holds by a short lease and claim `b` waits for; and a time just before `a` was
-/// created.
-async fn held(prefix: &str) -> (Fixture, Instant) {
+/// Sets up a one-slot limit that claim `a` holds with a short lease and claim `b` is waiting for. Also returns an
+/// instant just before `a` was created.
+async fn holder_and_waiter(prefix: &str) -> (Fixture, Instant) {
     let fixture = Fixture::new(prefix).await;
     fixture.limit("gpu", 1).await;
     let since = Instant::now();
@@ -29,8 +29,8 @@ async fn held(prefix: &str) -> (Fixture, Instant) {
 }
 
 #[tokio::test]
-async fn a_claim_that_is_renewed_does_not_end() {
-    let (fixture, since) = held("claim-renews").await;
+async fn renewed_claim_does_not_expire() {
+    let (fixture, since) = holder_and_waiter("claim-renews").await;
     for seq in 1..=6 {
         let next = Duration::from_secs(3 * seq);
         fixture
@@ -48,7 +48,7 @@ async fn a_claim_that_is_renewed_does_not_end() {
 }
 
 #[tokio::test]
-async fn a_grant_after_a_long_wait_lapses_unless_it_is_confirmed() {
+async fn unconfirmed_grant_expires_after_a_long_wait() {
     let fixture = Fixture::with_limit("claim-lapses", "gpu", 2).await;
     fixture.holder("p", "gpu=2").await;
     for name in ["dead", "alive"] {
@@ -76,13 +76,13 @@ async fn a_grant_after_a_long_wait_lapses_unless_it_is_confirmed() {
 }
 
 #[tokio::test]
-async fn a_new_controller_waits_a_whole_lease_before_a_claim_expires() {
-    let (fixture, since) = held("claim-restart").await;
+async fn new_controller_waits_a_whole_lease_before_a_claim_expires() {
+    let (fixture, since) = holder_and_waiter("claim-restart").await;
     fixture
         .claim("c")
         .slots("gpu", 1)
         .with("timeoutSeconds", 600)
-        // Claims of the same second are ordered by their uids, so `c` needs a lower priority to come after `b`.
+        // Claims created in the same second are ordered by their uids, so `c` needs a lower priority to come after `b`.
         .with("priority", -1)
         .create()
         .await;

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
+async fn waiting_pod_gets_one_event_with_cause_and_position() {
     let fixture = Fixture::with_limit("told", "gpu", 2).await;
     for name in ["a", "b"] {
         fixture.holder(name, "gpu").await;
@@ -27,15 +27,15 @@ async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
     }
     let events: Api<Event> = fixture.api();
     let of_d = ListParams::default().fields("involvedObject.name=d,reason=WaitingForSlots");
-    let told = events.list(&of_d).await.unwrap().items.remove(0);
+    let event = events.list(&of_d).await.unwrap().items.remove(0);
     // Both times have whole seconds, rounded down by the same clock.
-    let (told, created) = (
-        told.creation_timestamp().unwrap().0,
+    let (emitted, created) = (
+        event.creation_timestamp().unwrap().0,
         d.creation_timestamp().unwrap().0,
     );
-    let waited = told.duration_since(created).as_secs();
-    assert!(waited >= 2, "it was told after {waited} s");
-    // A pod gets no event when only its place in the queue changes.
+    let waited = emitted.duration_since(created).as_secs();
+    assert!(waited >= 2, "the event was emitted after {waited} s");
+    // A pod gets no event when only its queue position changes.
     fixture.end("a").await;
     fixture.granted("c").await;
     // A pod gets an event when the cause changes.
@@ -57,26 +57,26 @@ async fn a_pod_that_waits_is_told_once_why_and_how_many_are_ahead() {
 }
 
 #[tokio::test]
-async fn a_claim_says_itself_why_it_waits() {
+async fn claim_status_reports_the_wait_reason() {
     let fixture = Fixture::with_limit("told-claim", "gpu", 1).await;
     fixture.claim("a").slots("gpu", 1).create().await;
     fixture.claim_granted("a").await;
     fixture.claim("b").slots("gpu", 1).create().await;
     let message = fixture.event("b", "WaitingForSlots").await;
-    let says = async |reason: &str, message: &str| {
+    let has_status = async |reason: &str, message: &str| {
         let status = fixture.claim_now("b").await.status.unwrap_or_default();
         status.reason == reason && status.message == message
     };
     fixture
-        .eventually("the claim to say the same as the event", async || {
-            says("WaitingForSlots", &message).await
+        .eventually("the claim's status to match the event", async || {
+            has_status("WaitingForSlots", &message).await
         })
         .await;
     fixture.edit_limit("gpu", json!({"mode": "Paused"})).await;
     let message = fixture.event("b", "LimitPaused").await;
     fixture
-        .eventually("the claim to say that its limit is paused", async || {
-            says("LimitPaused", &message).await
+        .eventually("the claim to report that its limit is paused", async || {
+            has_status("LimitPaused", &message).await
         })
         .await;
     fixture.edit_limit("gpu", json!({"mode": "Active"})).await;
@@ -87,7 +87,7 @@ async fn a_claim_says_itself_why_it_waits() {
 }
 
 #[tokio::test]
-async fn an_event_names_a_stuck_holder_and_the_description_of_a_claim() {
+async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     let fixture = Fixture::with_limit("told-holders", "gpu", 2).await;
     let claim = fixture.claim("claim-z6tg").slots("gpu", 1);
     claim.with("holder", "nightly export").create().await;
@@ -107,7 +107,7 @@ async fn an_event_names_a_stuck_holder_and_the_description_of_a_claim() {
 }
 
 #[tokio::test]
-async fn a_pod_of_the_longest_name_is_told_as_well() {
+async fn pod_with_the_longest_name_gets_events() {
     let fixture = Fixture::with_limit("told-long", "gpu", 0).await;
     let name = "a".repeat(253);
     fixture.pod(&name).slots("gpu").create().await;
@@ -116,12 +116,12 @@ async fn a_pod_of_the_longest_name_is_told_as_well() {
 }
 
 #[tokio::test]
-async fn an_unchanged_cause_is_told_once() {
+async fn unchanged_cause_is_reported_once() {
     let fixture = Fixture::with_limit("told-once", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
     let b = fixture.pod("b").slots("gpu").create().await;
     fixture.a_second_after(&b).await;
-    // This timeout is longer than the controller's interval for looking again. The event about it is the clock of this test.
+    // This timeout is longer than the controller's recheck interval, so its event serves as this test's clock.
     fixture
         .pod("clock")
         .slots("gpu")
@@ -138,7 +138,7 @@ async fn an_unchanged_cause_is_told_once() {
 }
 
 #[tokio::test]
-async fn kubectl_get_shows_the_numbers() {
+async fn kubectl_get_displays_usage_columns() {
     let fixture = Fixture::new("columns").await;
     fixture
         .apply(
@@ -158,7 +158,7 @@ async fn kubectl_get_shows_the_numbers() {
         .limit_is("gpu", "full", |it| it.number("inUse") == 3)
         .await;
     fixture.pod("alone").locks("door").create().await;
-    // The fourth pod asks for the limit and the lock, and waits for the limit.
+    // The fourth pod requests the limit and the lock, and waits for the limit.
     let expected = "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE
         concurrencylimit.sluice.dev/gpu 3 3 1 Active True
         NAME IN-USE WAITING MODE READY AGE
@@ -166,11 +166,11 @@ async fn kubectl_get_shows_the_numbers() {
     let expected: Vec<&str> = expected.split_whitespace().collect();
     fixture
         .eventually("the columns of both", async || {
-            let shown = fixture.kubectl("get climit,lock");
+            let output = fixture.kubectl("get climit,lock");
             let is_age = |word: &&str| {
                 word.starts_with(|it: char| it.is_ascii_digit()) && word.ends_with('s')
             };
-            let words = shown.split_whitespace().filter(|it| !is_age(it));
+            let words = output.split_whitespace().filter(|it| !is_age(it));
             words.eq(expected.iter().copied())
         })
         .await;
@@ -183,7 +183,7 @@ async fn kubectl_get_shows_the_numbers() {
 }
 
 #[tokio::test]
-async fn metrics_say_how_many_wait_and_what_was_written() {
+async fn metrics_report_waiters_and_usage() {
     let fixture = Fixture::with_limit("metrics", "gpu", 1).await;
     for name in ["a", "b", "c"] {
         fixture.pod(name).slots("gpu").create().await;

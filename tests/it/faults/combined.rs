@@ -6,19 +6,19 @@ use crate::support::{Fault, Fixture, RandomLoad};
 const PODS: usize = 100;
 const LIMITS: usize = 5;
 const LOCKS: usize = 2;
-/// How long all of it may take, in seconds.
+/// Timeout for the whole workload, in seconds.
 const TIMEOUT_SECONDS: u64 = 180;
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn pods_get_their_turn_under_all_faults_together() {
+async fn pods_complete_under_combined_faults() {
     let mut rng = RandomLoad::new(LIMITS, LOCKS);
-    let plan = Fixture::builder("everything").controllers(2);
-    let plan = plan
+    let builder = Fixture::builder("everything").controllers(2);
+    let builder = builder
         .fault(Fault::Conflicts(5))
         .fault(Fault::LoseResponses(4))
         .flag("--events=false");
-    let fixture = plan.start().await;
+    let fixture = builder.start().await;
     // Some of the pods are created before the limits.
     for index in 0..PODS {
         if index == PODS / 10 {

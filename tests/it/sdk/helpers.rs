@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 
 use crate::support::{Fixture, phase_of};
 
-/// The shortest lease, so that tests do not wait long for its end.
+/// The shortest lease, so that tests do not wait long for it to expire.
 pub(super) const LEASE: Duration = Duration::from_secs(15);
 
-/// A builder with this fixture's configuration and namespace.
+/// Returns a builder with this fixture's configuration and namespace.
 pub(super) fn builder(fixture: &Fixture) -> ClientBuilder {
     Client::builder()
         .config(fixture.plane().config())
@@ -20,12 +20,12 @@ pub(super) fn builder(fixture: &Fixture) -> ClientBuilder {
         .lease(LEASE)
 }
 
-/// A client, as another process would have one.
+/// Connects an independent client, like that of a separate process.
 pub(super) async fn client(fixture: &Fixture) -> Client {
     builder(fixture).connect().await.unwrap()
 }
 
-/// Waits until a limit has no holders and all claims have ended.
+/// Waits until a limit has no holders and all claims have finished.
 pub(super) async fn empty(fixture: &Fixture, limit: &str) {
     fixture
         .eventually(&format!("limit {limit} empty, no claim left"), async || {
@@ -34,24 +34,24 @@ pub(super) async fn empty(fixture: &Fixture, limit: &str) {
             have_ended && fixture.limit_now(limit).await.holders().is_empty()
         })
         .await;
-    assert!(!fixture.crashed(), "the controller has ended");
+    assert!(!fixture.crashed(), "the controller has exited");
 }
 
-/// Ends a test whose clients have given back all of a limit.
+/// Finishes a test whose clients have released all slots of a limit.
 pub(super) async fn finish_empty(fixture: Fixture, limit: &str) {
     empty(&fixture, limit).await;
     fixture.finish().await;
 }
 
-/// Tasks that do one thing again and again, until they are told to stop.
-pub(super) struct Repeated {
+/// Tasks that repeat an operation until they are stopped.
+pub(super) struct LoopingTasks {
     stop: Arc<AtomicBool>,
-    /// The times at which a task did it.
+    /// The completion time of each iteration.
     times: Arc<Mutex<Vec<Instant>>>,
     tasks: JoinSet<()>,
 }
 
-impl Repeated {
+impl LoopingTasks {
     pub(super) fn start<F>(tasks: usize, once: impl Fn() -> F + Clone + Send + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -71,22 +71,22 @@ impl Repeated {
         Self { stop, times, tasks }
     }
 
-    /// How often the tasks have done it.
+    /// Returns the number of completed iterations.
     pub(super) fn count(&self) -> usize {
         self.times.lock().unwrap().len()
     }
 
-    /// Waits until the tasks have done it this many times more.
-    pub(super) async fn goes_on(&self, fixture: &Fixture, times: usize) {
+    /// Waits until the tasks have completed this many more iterations.
+    pub(super) async fn wait_for_progress(&self, fixture: &Fixture, times: usize) {
         let enough = self.count() + times;
         fixture
-            .eventually(&format!("{times} times more"), async || {
+            .eventually(&format!("{times} more iterations"), async || {
                 self.count() >= enough
             })
             .await;
     }
 
-    /// Waits until all tasks have stopped; returns the times at which a task did it.
+    /// Stops all tasks, and returns the completion time of each iteration.
     pub(super) async fn stop(self) -> Vec<Instant> {
         self.stop.store(true, Ordering::Relaxed);
         self.tasks.join_all().await;

@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use sluice::client::store::{ClaimAt, Store as _};
 use sluice::client::{Clock, Cluster, LeaseState, Loss, Stamp, SystemClock};
 
-use super::faulty::{Call, Faulty};
-use super::stage::{LEASE, builder, client, empty, finish_empty};
+use super::faulty::{Call, FaultyStore};
+use super::helpers::{LEASE, builder, client, empty, finish_empty};
 use crate::support::Fixture;
 
-/// The system's clock, but its wall clock can be moved forward.
+/// The system clock, with a wall time that can be moved forward.
 #[derive(Debug, Default)]
-struct Jumping {
+struct JumpingClock {
     system: SystemClock,
     seconds: AtomicU64,
 }
 
-impl Clock for Jumping {
+impl Clock for JumpingClock {
     fn now(&self) -> Stamp {
         let mut now = self.system.now();
         now.wall += Duration::from_secs(self.seconds.load(Ordering::Relaxed));
@@ -27,13 +27,13 @@ impl Clock for Jumping {
 }
 
 #[tokio::test]
-async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
+async fn lease_is_lost_before_the_next_holder_starts() {
     let fixture = Fixture::with_limit("sdk-expired", "gpu", 1).await;
-    let faulty = Faulty::new(&fixture);
-    let cut_off = faulty.builder().connect().await.unwrap();
+    let faulty = FaultyStore::new(&fixture);
+    let partitioned = faulty.builder().connect().await.unwrap();
     let other = client(&fixture).await;
-    let slots = cut_off.concurrency("gpu").acquire().await.unwrap();
-    let begun = Instant::now();
+    let slots = partitioned.concurrency("gpu").acquire().await.unwrap();
+    let started = Instant::now();
     for call in [Call::Renew, Call::Get, Call::Release] {
         faulty.cut(call);
     }
@@ -45,11 +45,11 @@ async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
     assert_eq!(slots.lost().await, Loss::Expired);
     let lost_at = Instant::now();
     assert_eq!(slots.state(), LeaseState::Lost);
-    assert!(begun.elapsed() < LEASE, "{:?}", begun.elapsed());
+    assert!(started.elapsed() < LEASE, "{:?}", started.elapsed());
     assert!(faulty.renewals.load(Ordering::Relaxed) >= 2);
     let (next_at, next) = next.await.unwrap();
     assert!(next_at > lost_at);
-    // Calls of the former holder change nothing when the network is back.
+    // The previous holder's calls have no effect once the network recovers.
     faulty.heal();
     assert!(slots.release().await.is_err());
     assert_eq!(next.check(), Ok(()));
@@ -58,9 +58,9 @@ async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
 }
 
 #[tokio::test]
-async fn a_machine_that_slept_for_too_long_has_lost_its_slots() {
+async fn long_system_sleep_loses_the_slots() {
     let fixture = Fixture::with_limit("sdk-slept", "gpu", 1).await;
-    let clock = Arc::new(Jumping::default());
+    let clock = Arc::new(JumpingClock::default());
     let client = builder(&fixture)
         .clock(clock.clone())
         .connect()
@@ -72,20 +72,24 @@ async fn a_machine_that_slept_for_too_long_has_lost_its_slots() {
     assert_eq!(slots.check(), Err(Loss::Expired));
     assert_eq!(slots.lost().await, Loss::Expired);
     clock.seconds.store(0, Ordering::Relaxed);
-    assert_eq!(slots.check(), Err(Loss::Expired), "lost is for good");
+    assert_eq!(
+        slots.check(),
+        Err(Loss::Expired),
+        "a loss must be permanent"
+    );
     drop(slots);
     finish_empty(fixture, "gpu").await;
 }
 
-/// A machine that is copied while a program holds slots has the program twice, with one session.
+/// Cloning a machine while a process holds slots leaves two processes with the same session.
 #[tokio::test]
-async fn a_renewal_by_a_copy_takes_the_slots_away_although_no_watch_shows_it() {
+async fn renewal_by_a_clone_is_detected_without_a_watch() {
     let fixture = Fixture::with_limit("sdk-copied", "gpu", 1).await;
-    let faulty = Faulty::new(&fixture);
+    let faulty = FaultyStore::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
-    faulty.blind();
-    let begun = Instant::now();
+    faulty.mute_watch();
+    let started = Instant::now();
     let namespace = Some(fixture.namespace().to_owned());
     let copy = Cluster::connect(fixture.plane().config(), namespace).unwrap();
     let claim = fixture.all_claims().await.remove(0);
@@ -97,7 +101,7 @@ async fn a_renewal_by_a_copy_takes_the_slots_away_although_no_watch_shows_it() {
     };
     copy.renew_after(&at, last, last + 1, None).await.unwrap();
     assert_eq!(slots.lost().await, Loss::Adopted);
-    assert!(begun.elapsed() < LEASE, "{:?}", begun.elapsed());
+    assert!(started.elapsed() < LEASE, "{:?}", started.elapsed());
     assert!(slots.release().await.is_err());
     assert!(copy.release_after(&at, last).await.is_err());
     assert!(!copy.get(&name).await.unwrap().unwrap().spec.release);
@@ -106,7 +110,7 @@ async fn a_renewal_by_a_copy_takes_the_slots_away_although_no_watch_shows_it() {
 }
 
 #[test]
-fn a_blocked_runtime_loses_nothing() {
+fn blocked_runtime_keeps_its_lease() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -115,7 +119,7 @@ fn a_blocked_runtime_loses_nothing() {
         let fixture = Fixture::with_limit("sdk-blocked", "gpu", 1).await;
         let client = client(&fixture).await;
         let slots = client.concurrency("gpu").acquire().await.unwrap();
-        // This sleep blocks the runtime for longer than the lease. That is what is tested; it is no wait for a condition.
+        // This sleep blocks the runtime for longer than the lease. That is the behaviour under test, not a wait for a condition.
         std::thread::sleep(LEASE + Duration::from_secs(3));
         assert_eq!(slots.check(), Ok(()));
         slots.release().await.unwrap();

@@ -4,14 +4,14 @@
 use serde_json::json;
 
 use super::run::{Running, run};
-use super::{holder_of, json as shown};
+use super::{holder_of, output_json};
 use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
-/// The reason and the message that `sluice why` gives.
+/// Returns the reason and message that `sluice why` reports.
 fn why(fixture: &Fixture, subject: &str) -> (String, String) {
-    let answer = shown(fixture, &format!("why {subject}"));
-    let text = |field: &str| answer[field].as_str().unwrap().to_owned();
+    let explanation = output_json(fixture, &format!("why {subject}"));
+    let text = |field: &str| explanation[field].as_str().unwrap().to_owned();
     (text("reason"), text("message"))
 }
 
@@ -26,45 +26,48 @@ async fn why_becomes(fixture: &Fixture, subject: &str, reason: &str) -> String {
 
 /// No controller runs, as after an installation whose image cannot be pulled.
 #[tokio::test]
-async fn without_a_controller_every_command_says_so() {
+async fn commands_report_a_missing_controller() {
     let fixture = Fixture::builder("cli-alone").controllers(0).start().await;
     fixture.sluice("create gpu --slots 1");
     fixture.sluice("create lock/deploy");
     fixture.pod("first").slots("gpu").create().await;
-    let begun = std::time::Instant::now();
-    let (code, out, said) = run(&fixture, "lock deploy --timeout 4s", "echo ran");
-    assert_eq!((code, out.as_str()), (Some(124), ""), "{said}");
-    assert!(said.contains("no controller is responding"), "{said}");
+    let started = std::time::Instant::now();
+    let (code, out, stderr) = run(&fixture, "lock deploy --timeout 4s", "echo ran");
+    assert_eq!((code, out.as_str()), (Some(124), ""), "{stderr}");
+    assert!(stderr.contains("no controller is responding"), "{stderr}");
     let message = why_becomes(&fixture, "first", "NoController").await;
     assert!(message.contains("`sluice check`"), "{message}");
-    assert!(begun.elapsed().as_secs() >= 9, "it was said too early");
+    assert!(
+        started.elapsed().as_secs() >= 9,
+        "NoController was reported too early"
+    );
 }
 
 #[tokio::test]
-async fn a_command_waits_or_is_refused_for_the_true_reason() {
+async fn wait_and_denial_messages_give_the_cause() {
     let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     own.limit("gpu", 1).await;
     own.sluice("pause gpu");
-    let (code, _, said) = run(&fixture, "run --slots gpu --timeout 3s", "true");
-    assert_eq!(code, Some(124), "{said}");
-    assert!(said.contains("limit gpu is paused"), "{said}");
-    assert!(!said.contains("slots are held"), "{said}");
+    let (code, _, stderr) = run(&fixture, "run --slots gpu --timeout 3s", "true");
+    assert_eq!(code, Some(124), "{stderr}");
+    assert!(stderr.contains("limit gpu is paused"), "{stderr}");
+    assert!(!stderr.contains("slots are held"), "{stderr}");
 
     // A limit that does not serve this namespace: waiting would not help.
     other.limit("matlab", 2).await;
     let matlab = format!("{}/matlab", other.namespace());
-    let (code, _, said) = run(&fixture, &format!("run --slots {matlab}"), "true");
-    assert_eq!(code, Some(123), "{said}");
-    assert!(said.contains("does not serve this namespace"), "{said}");
+    let (code, _, stderr) = run(&fixture, &format!("run --slots {matlab}"), "true");
+    assert_eq!(code, Some(123), "{stderr}");
+    assert!(stderr.contains("does not serve this namespace"), "{stderr}");
 
-    // A second limit of that name would have a count of its own.
+    // A second limit with that name would be counted separately.
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     other.limit_with("arnold", open).await;
     let hint = format!("use {}/arnold to refer to it", other.namespace());
-    let (code, _, said) = run(&fixture, "run --slots arnold", "true");
-    assert_eq!(code, Some(123), "{said}");
-    assert!(said.contains(&hint), "{said}");
+    let (code, _, stderr) = run(&fixture, "run --slots arnold", "true");
+    assert_eq!(code, Some(123), "{stderr}");
+    assert!(stderr.contains(&hint), "{stderr}");
     own.pod("render").slots("arnold").create().await;
     let message = own.event("render", "LimitNotFound").await;
     let hint = format!("write {}/arnold to use it", other.namespace());
@@ -83,9 +86,9 @@ async fn a_command_waits_or_is_refused_for_the_true_reason() {
     fixture.finish().await;
 }
 
-/// Refusals speak of flags and commands, and say everything once.
+/// Errors refer to flags and commands, and do not repeat themselves.
 #[tokio::test]
-async fn refusals_name_the_flag_or_command_that_helps() {
+async fn errors_suggest_a_flag_or_command() {
     let fixture = Fixture::new("cli-shell").await;
     fixture.lock("deploy").await;
     fixture.family("build", 1).await;
@@ -97,25 +100,29 @@ async fn refusals_name_the_flag_or_command_that_helps() {
         ("--slots build", 123, "add --worker NAME"),
         ("--slots build --timeout 10", 2, "needs a unit, as in 10s"),
     ] {
-        let (ended, out, said) = run(&fixture, &format!("run {request}"), "echo ran");
-        assert_eq!((ended, out.as_str()), (Some(code), ""), "{request}: {said}");
-        assert!(said.contains(expected), "{request}: {said}");
+        let (actual, out, stderr) = run(&fixture, &format!("run {request}"), "echo ran");
+        assert_eq!(
+            (actual, out.as_str()),
+            (Some(code), ""),
+            "{request}: {stderr}"
+        );
+        assert!(stderr.contains(expected), "{request}: {stderr}");
         let once = |line: &str| line.matches("does not exist").count() <= 1;
-        assert!(said.lines().all(once), "{said}");
-        assert!(!said.contains("sluice.dev/"), "{said}");
+        assert!(stderr.lines().all(once), "{stderr}");
+        assert!(!stderr.contains("sluice.dev/"), "{stderr}");
     }
-    let told = fixture.sluice_fails("delete gpu");
+    let stderr = fixture.sluice_fails("delete gpu");
     assert!(
-        told.contains("`kubectl delete concurrencylimits.sluice.dev gpu"),
-        "{told}"
+        stderr.contains("`kubectl delete concurrencylimits.sluice.dev gpu"),
+        "{stderr}"
     );
     assert!(fixture.sluice("list").contains("build"));
 
     let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
     let line = format!("run --slots build:w1 -n {} -- true", fixture.namespace());
     let mut command = fixture.sluice_command(&line);
-    let (_, _, told) = run_to_exit(command.env("KUBECONFIG", stranger));
-    assert!(told.contains("sluice-claimer role"), "{told}");
+    let (_, _, stderr) = run_to_exit(command.env("KUBECONFIG", stranger));
+    assert!(stderr.contains("sluice-claimer role"), "{stderr}");
     fixture.finish().await;
 }
 
@@ -130,35 +137,35 @@ async fn commands_accept_the_names_that_they_print() {
     fixture.lock_holders("deploy", ["a"]).await;
     fixture.end("a").await;
     let request = "run --slots climit/gpu --lock lock/deploy";
-    let (code, out, said) = run(&fixture, request, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
-    assert_eq!(code, Some(0), "{said}");
+    let (code, out, stderr) = run(&fixture, request, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
+    assert_eq!(code, Some(0), "{stderr}");
     assert!(out.starts_with("gpu=") && out.contains(" deploy="), "{out}");
 
     // Only families have workers, so `--worker` does not apply to `gpu`.
     fixture.family("build", 1).await;
     let request = "run --slots gpu,build --worker w1";
-    let (code, out, said) = run(&fixture, request, "echo $SLUICE_TOKENS");
-    assert_eq!(code, Some(0), "{said}");
+    let (code, out, stderr) = run(&fixture, request, "echo $SLUICE_TOKENS");
+    assert_eq!(code, Some(0), "{stderr}");
     let is_named = |key: &str| out.trim().split(',').any(|it| it.starts_with(key));
     assert!(is_named("gpu=") && is_named("build:w1="), "{out}");
 
-    let said = fixture.sluice("quarantine gpu");
-    assert!(said.starts_with("1 object quarantined"), "{said}");
+    let stdout = fixture.sluice("quarantine gpu");
+    assert!(stdout.starts_with("1 object quarantined"), "{stdout}");
     fixture.sluice("quarantine gpu --end");
 
     // `release` takes the names that `holders` prints.
     let running = Running::start(&fixture, "run --slots gpu", "echo > held; sleep 600");
-    running.wrote(&fixture, "held").await;
+    running.wait_for_line(&fixture, "held").await;
     let claim = holder_of(&fixture, "gpu");
     let name = claim.trim_start_matches("claim/");
-    let told = fixture.sluice_fails(&format!("release {name}"));
+    let stderr = fixture.sluice_fails(&format!("release {name}"));
     assert!(
-        told.contains(&format!("`sluice release {claim}`")),
-        "{told}"
+        stderr.contains(&format!("`sluice release {claim}`")),
+        "{stderr}"
     );
     fixture.sluice(&format!("release {claim}"));
-    let (status, _, said) = running.end();
-    assert_eq!(status.code(), Some(122), "{said}");
+    let (status, _, stderr) = running.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
 
     fixture.pod("typo").slots("gpu:2").create().await;
     let note = fixture.event("typo", "LimitNotFound").await;
@@ -175,10 +182,10 @@ async fn why_accepts_the_name_of_a_job_or_deployment() {
     fixture.waiting("gpu", 2).await;
     let (reason, _) = why(&fixture, "job/render");
     assert_eq!(reason, "WaitingForSlots");
-    let notes = shown(&fixture, "why job/render")["notes"].to_string();
+    let notes = output_json(&fixture, "why job/render")["notes"].to_string();
     assert!(notes.contains("2 of 3 pods waiting"), "{notes}");
-    let told = fixture.sluice_fails("why job/nothing");
-    assert!(told.contains("Job nothing does not exist"), "{told}");
+    let stderr = fixture.sluice_fails("why job/nothing");
+    assert!(stderr.contains("Job nothing does not exist"), "{stderr}");
     fixture.kubectl("delete job render");
     fixture.holders("gpu", []).await;
 
@@ -202,9 +209,9 @@ async fn why_accepts_the_name_of_a_job_or_deployment() {
     fixture.finish().await;
 }
 
-/// A CronJob has a name, and its Jobs have numbers. A Deployment is known by its name alone.
+/// Users know a CronJob by name, but its Jobs have numeric suffixes. A bare Deployment name is recognised too.
 #[tokio::test]
-async fn pods_are_found_by_what_people_call_them() {
+async fn why_resolves_cronjob_and_deployment_names() {
     let fixture = Fixture::with_limit("cli-names", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
     let template = fixture.pod("report").slots("gpu").template();
@@ -217,20 +224,20 @@ async fn pods_are_found_by_what_people_call_them() {
             },
         }))
         .await;
-    let said = fixture.sluice_fails("why cronjob/report");
-    assert!(said.contains("CronJob report has no Jobs"), "{said}");
+    let stderr = fixture.sluice_fails("why cronjob/report");
+    assert!(stderr.contains("CronJob report has no Jobs"), "{stderr}");
     fixture.kubectl("create job report-2931 --from=cronjob/report");
     fixture.waiting("gpu", 1).await;
-    let answer = shown(&fixture, "why cronjob/report");
-    assert_eq!(answer["reason"], "WaitingForSlots", "{answer}");
-    let notes = answer["notes"].to_string();
+    let explanation = output_json(&fixture, "why cronjob/report");
+    assert_eq!(explanation["reason"], "WaitingForSlots", "{explanation}");
+    let notes = explanation["notes"].to_string();
     assert!(notes.contains("its latest run, Job report-2931"), "{notes}");
 
     let pod = fixture.pod("web").slots("gpu");
     fixture.deployment("web", 1, pod).await;
     fixture.waiting("gpu", 2).await;
-    let said = fixture.sluice_fails("why web");
-    assert!(said.contains("`sluice why deploy/web"), "{said}");
-    let said = fixture.sluice_fails("set slots gpu +5");
-    assert!(said.contains("without a sign"), "{said}");
+    let stderr = fixture.sluice_fails("why web");
+    assert!(stderr.contains("`sluice why deploy/web"), "{stderr}");
+    let stderr = fixture.sluice_fails("set slots gpu +5");
+    assert!(stderr.contains("without a sign"), "{stderr}");
 }

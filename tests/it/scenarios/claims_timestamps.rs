@@ -12,10 +12,10 @@ use sluice_checker::{Invariant, Kind, ObjectRef};
 
 use crate::support::{Fixture, install_crds, reason_of, repository};
 
-/// More digits than jiff reads.
+/// More digits than jiff can parse.
 const LONG: &str = "2026-01-01T00:00:00.0000000001Z";
-/// In small letters, which Go and CEL do not read.
-const SMALL: &str = "2026-01-01t00:00:00z";
+/// Lowercase, which Go and CEL cannot parse.
+const LOWERCASE: &str = "2026-01-01t00:00:00z";
 
 /// Renews a claim once with this time; returns whether the server accepted it.
 async fn renew(fixture: &Fixture, name: &str, time: &str) -> bool {
@@ -26,9 +26,9 @@ async fn renew(fixture: &Fixture, name: &str, time: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_claim_expires_whatever_time_its_renewal_has() {
+async fn claim_expires_regardless_of_its_renewal_timestamp() {
     let fixture = Fixture::with_limit("claim-times", "gpu", 2).await;
-    for (name, time) in [("long", LONG), ("small", SMALL)] {
+    for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
         fixture
             .claim(name)
             .slots("gpu", 1)
@@ -46,8 +46,8 @@ async fn a_claim_expires_whatever_time_its_renewal_has() {
     fixture.finish().await;
 }
 
-/// Installs a former schema, in which `renew.time` is a date-time and not a text.
-async fn former_schema(fixture: &Fixture) {
+/// Installs an old schema, in which `renew.time` is a date-time rather than a plain string.
+async fn install_old_schema(fixture: &Fixture) {
     let file = repository().join("crds/slotclaims.yaml");
     let text = std::fs::read_to_string(file).unwrap();
     let mut crd: Value = serde_yaml::from_str(&text).unwrap();
@@ -62,15 +62,15 @@ async fn former_schema(fixture: &Fixture) {
     patched.unwrap();
 }
 
-/// Clusters may still have such claims, which were created with the former schema.
+/// Clusters may still have such claims, which were created with the old schema.
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn claims_of_the_former_schema_end_too() {
-    let plan = Fixture::builder("claim-former").on_api_server().await;
-    let fixture = plan.start().await;
-    former_schema(&fixture).await;
+async fn claims_with_the_old_schema_can_be_revoked() {
+    let builder = Fixture::builder("claim-former").on_api_server().await;
+    let fixture = builder.start().await;
+    install_old_schema(&fixture).await;
     fixture.limit("gpu", 2).await;
-    for (name, time) in [("long", LONG), ("small", SMALL)] {
+    for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
         fixture
             .claim(name)
             .slots("gpu", 1)
@@ -79,18 +79,18 @@ async fn claims_of_the_former_schema_end_too() {
             .await;
         fixture.claim_granted(name).await;
         fixture
-            .eventually("the former schema", async || {
+            .eventually("the old schema to be served", async || {
                 renew(&fixture, name, time).await
             })
             .await;
     }
     fixture.claim_is("long", ClaimPhase::Revoked).await;
-    // The server cannot compare this time with itself, so it refuses every write of the claim. An operator can still free
+    // The server cannot compare this time with itself, so it rejects every write to the claim. An operator can still free
     // the slot.
     let small = fixture.claim_granted("small").await;
     fixture.holders("gpu", ["small"]).await;
-    let word = json!({"metadata": {"annotations": {(names::RELEASE): small.metadata.uid.clone().unwrap()}}});
-    fixture.patch_limit("gpu", word).await;
+    let release = json!({"metadata": {"annotations": {(names::RELEASE): small.metadata.uid.clone().unwrap()}}});
+    fixture.patch_limit("gpu", release).await;
     fixture
         .within(60, "its slot to be free", async || {
             fixture.limit_now("gpu").await.holders().is_empty()

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
-use super::faulty::{Call, Faulty};
-use super::stage::{client, empty, finish_empty};
+use super::faulty::{Call, FaultyStore};
+use super::helpers::{client, empty, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
@@ -15,7 +15,7 @@ async fn dropped_at_every_step_of_the_protocol() {
     let fixture = Fixture::with_limit("sdk-steps", "gpu", 1).await;
     let mut completed = false;
     for number in 0..40 {
-        let faulty = Faulty::new(&fixture);
+        let faulty = FaultyStore::new(&fixture);
         let client = faulty.builder().connect().await.unwrap();
         let acquisition = client.concurrency("gpu").acquire();
         tokio::select! {
@@ -31,7 +31,7 @@ async fn dropped_at_every_step_of_the_protocol() {
             break;
         }
     }
-    assert!(completed, "no acquisition came to its end");
+    assert!(completed, "no acquisition completed");
     fixture.finish().await;
 }
 
@@ -56,14 +56,14 @@ async fn dropped_after_every_number_of_polls() {
         }
         drop(acquisition);
     }
-    assert!(completed, "no acquisition came to its end");
+    assert!(completed, "no acquisition completed");
     finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
-async fn a_create_whose_answer_is_lost_makes_one_claim() {
+async fn lost_create_response_yields_one_claim() {
     let fixture = Fixture::with_limit("sdk-lost-answer", "gpu", 2).await;
-    let faulty = Faulty::new(&fixture);
+    let faulty = FaultyStore::new(&fixture);
     faulty.creates_lost.store(1, Ordering::Relaxed);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -74,11 +74,11 @@ async fn a_create_whose_answer_is_lost_makes_one_claim() {
 }
 
 #[tokio::test]
-async fn a_create_that_arrives_after_its_caller_has_gone_is_released() {
+async fn late_create_is_released_after_cancellation() {
     let fixture = Fixture::with_limit("sdk-late", "gpu", 1).await;
-    let faulty = Faulty::new(&fixture);
+    let faulty = FaultyStore::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
-    // The first acquisition also asks for the user's name, so the next create is sent immediately.
+    // The first acquisition also queries the user name, so the next create is sent immediately.
     let first = client.concurrency("gpu").own_claim().acquire().await;
     first.unwrap().release().await.unwrap();
     *faulty.creates_late.lock().unwrap() = (1_000, Duration::from_secs(2));
@@ -93,14 +93,14 @@ async fn a_create_that_arrives_after_its_caller_has_gone_is_released() {
         })
         .await;
     // A slot is free, so the late claim would be granted and stay if the SDK did not release it. If the claim times out
-    // before its release, it has ended too, and can be read for a while.
+    // before its release, it has also finished, and stays readable for a while.
     finish_empty(fixture, "gpu").await;
 }
 
 #[tokio::test]
-async fn a_release_is_sent_until_it_arrives() {
+async fn release_is_retried_until_it_succeeds() {
     let fixture = Fixture::with_limit("sdk-release", "gpu", 1).await;
-    let faulty = Faulty::new(&fixture);
+    let faulty = FaultyStore::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     faulty.cut(Call::Release);
@@ -113,25 +113,25 @@ async fn a_release_is_sent_until_it_arrives() {
 }
 
 #[tokio::test]
-async fn a_release_that_fails_does_not_hold_up_others() {
+async fn failing_release_does_not_block_others() {
     let fixture = Fixture::with_limit("sdk-strand", "gpu", 3).await;
-    let faulty = Faulty::new(&fixture);
+    let faulty = FaultyStore::new(&fixture);
     let client = faulty.builder().connect().await.unwrap();
     let stuck = client.concurrency("gpu").acquire().await.unwrap();
     let (stuck_name, stuck_uid) = (stuck.claim().unwrap(), stuck.uid().unwrap());
-    faulty.stick(&stuck_name);
+    faulty.drop_releases_of(&stuck_name);
     client
         .scope(async |scope| {
             let mut guards = vec![stuck];
             for _ in 0..2 {
                 guards.push(scope.concurrency("gpu").acquire().await.unwrap());
             }
-            // All slots are given back at the same time, first those whose release fails.
+            // All slots are released together, starting with those whose release fails.
             drop(guards);
         })
         .await;
     fixture
-        .eventually("the others are free", async || {
+        .eventually("the other slots to be released", async || {
             fixture.limit_now("gpu").await.holders() == [stuck_name.clone()].into()
         })
         .await;

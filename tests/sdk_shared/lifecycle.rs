@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use sluice::client::{AcquireError, Event, EventKind, LeaseState, Loss, ReleaseError, RunError};
 
-use super::{Backend, EventLog, SOON};
+use super::{Backend, EventLog, TIMEOUT};
 
-pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let told = EventLog::default();
-    let builder = stage.builder().on_event(told.listener());
+pub(crate) async fn slots_are_lost_after_max_hold(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let event_log = EventLog::default();
+    let builder = backend.builder().on_event(event_log.listener());
     let client = builder.connect().await.unwrap();
     let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
     let slots = request.acquire().await.unwrap();
-    let loss = tokio::time::timeout(SOON, slots.lost()).await.unwrap();
+    let loss = tokio::time::timeout(TIMEOUT, slots.lost()).await.unwrap();
     assert!(
         matches!(&loss, Loss::Revoked(why) if why.contains("MaxHold")),
         "{loss}"
@@ -24,7 +24,7 @@ pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Back
         (slots.state(), slots.check()),
         (LeaseState::Lost, Err(loss))
     );
-    // The slot is not free before the guard is dropped or its lease has run out.
+    // The slot is not free before the guard is dropped or its lease has expired.
     let other = client.concurrency("gpu").try_acquire().await;
     assert!(other.is_err(), "{other:?}");
     let released = slots.release().await;
@@ -32,24 +32,24 @@ pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Back
         matches!(released, Err(ReleaseError::Lost { .. })),
         "{released:?}"
     );
-    let next = client.concurrency("gpu").timeout(SOON).acquire().await;
+    let next = client.concurrency("gpu").timeout(TIMEOUT).acquire().await;
     next.unwrap().release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
     let lost = |it: &Event| matches!(it.kind, EventKind::Lost { follows: 1, .. });
-    assert!(told.all().iter().any(lost), "{:?}", told.all());
+    assert!(event_log.all().iter().any(lost), "{:?}", event_log.all());
 }
 
-pub(crate) async fn detached_slots_are_resumed_only_once(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let (here, there) = (stage.client().await, stage.client().await);
+pub(crate) async fn detached_slots_are_resumed_only_once(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let (here, there) = (backend.client().await, backend.client().await);
     let shared = here.concurrency("gpu").acquire().await.unwrap();
     // Other acquisitions may use this claim, so it cannot be detached, and `detach` returns the guard.
     shared.detach().unwrap_err().release().await.unwrap();
-    let own = here.concurrency("gpu").own_claim().timeout(SOON);
+    let own = here.concurrency("gpu").own_claim().timeout(TIMEOUT);
     let slots = own.acquire().await.unwrap();
     let (uid, tokens) = (slots.uid(), slots.tokens());
     let claim = slots.detach().unwrap();
-    stage.until("gpu", 1, 0).await;
+    backend.wait_for_usage("gpu", 1, 0).await;
     // Another process resumes the claim from its serialized form.
     let text = serde_json::to_string(&claim).unwrap();
     let resumed = there.resume(serde_json::from_str(&text).unwrap()).await;
@@ -57,16 +57,16 @@ pub(crate) async fn detached_slots_are_resumed_only_once(stage: &impl Backend) {
     assert_eq!((resumed.uid(), resumed.tokens()), (uid, tokens));
     assert_eq!(resumed.check(), Ok(()));
     let again = here.resume(claim).await.unwrap_err();
-    let told = again.to_string();
-    assert!(told.contains("has already been resumed"), "{again:?}");
+    let message = again.to_string();
+    assert!(message.contains("has already been resumed"), "{again:?}");
     resumed.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn slots_are_released_after_a_body_has_run(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
-    let request = || client.concurrency("gpu").timeout(SOON);
+pub(crate) async fn slots_are_released_after_a_body_has_run(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
+    let request = || client.concurrency("gpu").timeout(TIMEOUT);
     let value = request().run(async |slots| Ok::<_, String>(slots.tokens().len()));
     assert_eq!(value.await, Ok(1));
     let failed = request().run(async |_| Err::<(), _>("no")).await;
@@ -74,16 +74,16 @@ pub(crate) async fn slots_are_released_after_a_body_has_run(stage: &impl Backend
     let panicked =
         tokio::spawn(request().run(async |_| -> Result<(), ()> { panic!("as planned") }));
     assert!(panicked.await.unwrap_err().is_panic());
-    let refused = client.concurrency("none").run(async |_| Ok::<_, ()>(()));
-    let refused = refused.await;
+    let missing = client.concurrency("none").run(async |_| Ok::<_, ()>(()));
+    let missing = missing.await;
     assert!(
         matches!(
-            refused,
+            missing,
             Err(RunError::Acquire(AcquireError::Missing { .. }))
         ),
-        "{refused:?}"
+        "{missing:?}"
     );
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
 struct Flag(Arc<AtomicBool>);
@@ -94,29 +94,29 @@ impl Drop for Flag {
     }
 }
 
-pub(crate) async fn a_body_is_cancelled_when_its_slots_are_lost(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let client = stage.client().await;
+pub(crate) async fn body_is_cancelled_when_its_slots_are_lost(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let client = backend.client().await;
     let cancelled = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&cancelled);
     let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
-    let ended = request
+    let result = request
         .run(async move |_| -> Result<(), ()> {
             let _flag = Flag(flag);
             std::future::pending().await
         })
         .await;
     assert!(
-        matches!(ended, Err(RunError::Lost(Loss::Revoked(_)))),
-        "{ended:?}"
+        matches!(result, Err(RunError::Lost(Loss::Revoked(_)))),
+        "{result:?}"
     );
     assert!(cancelled.load(Ordering::Relaxed));
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn a_scope_releases_all_its_slots(stage: &impl Backend) {
-    stage.limit("gpu", 3).await;
-    let client = stage.client().await;
+pub(crate) async fn scope_releases_all_its_slots(backend: &impl Backend) {
+    backend.limit("gpu", 3).await;
+    let client = backend.client().await;
     let kept = client
         .scope(async |scope| {
             let kept = scope.concurrency("gpu").acquire().await.unwrap();
@@ -127,32 +127,36 @@ pub(crate) async fn a_scope_releases_all_its_slots(stage: &impl Backend) {
         })
         .await;
     assert_eq!(kept.check(), Err(Loss::Closed));
-    let all = client.concurrency("gpu").occupy(3).timeout(SOON).acquire();
+    let all = client
+        .concurrency("gpu")
+        .occupy(3)
+        .timeout(TIMEOUT)
+        .acquire();
     drop((all.await.unwrap(), kept));
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn closing_a_client_ends_its_waiting_requests(stage: &impl Backend) {
-    stage.limit("gpu", 1).await;
-    let (client, other) = (stage.client().await, stage.client().await);
+pub(crate) async fn closing_a_client_cancels_its_waiting_requests(backend: &impl Backend) {
+    backend.limit("gpu", 1).await;
+    let (client, other) = (backend.client().await, backend.client().await);
     let held = other.concurrency("gpu").acquire().await.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").acquire());
-    stage.until("gpu", 1, 1).await;
-    let report = client.clone().close(SOON).await;
+    backend.wait_for_usage("gpu", 1, 1).await;
+    let report = client.clone().close(TIMEOUT).await;
     assert!(report.is_clean() && report.ended == 1, "{report:?}");
     assert!(matches!(waiting.await.unwrap(), Err(AcquireError::Closed)));
     let late = client.concurrency("gpu").acquire().await;
     assert!(matches!(late, Err(AcquireError::Closed)), "{late:?}");
     held.release().await.unwrap();
-    stage.empty("gpu").await;
+    backend.empty("gpu").await;
 }
 
-pub(crate) async fn closing_a_client_reports_slots_that_are_still_held(stage: &impl Backend) {
-    stage.limit("gpu", 2).await;
-    let client = stage.client().await;
+pub(crate) async fn closing_a_client_reports_slots_that_are_still_held(backend: &impl Backend) {
+    backend.limit("gpu", 2).await;
+    let client = backend.client().await;
     let kept = client.concurrency("gpu").acquire().await.unwrap();
-    let given_back = client.concurrency("gpu").acquire().await.unwrap();
-    drop(given_back);
+    let released = client.concurrency("gpu").acquire().await.unwrap();
+    drop(released);
     let report = client.close(Duration::from_millis(500)).await;
     assert_eq!(report.held, [kept.claim().unwrap()]);
     assert_eq!(kept.check(), Err(Loss::Closed));
