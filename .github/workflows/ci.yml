@@ -93,7 +93,7 @@ jobs:
     - uses: actions/checkout@v4
     - run: rustup toolchain install
     - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
-    - run: cargo test --locked --lib --package kube-sluice cli::commands::run
+    - run: cargo test --locked --lib --package kube-sluice -- cli::acquisition:: cli::process:: cli::commands::run::
     - run: release/binary aarch64-apple-darwin
     - run: release/wheel aarch64-apple-darwin
   # The image and the chart on real nodes. The runner has Docker, kind, kubectl and Helm.

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `kubectl_plugin` | Running as `kubectl sluice` |
 //! | `commands` | One module per subcommand |
+//! | `acquisition` | Request arguments, the SDK adapter and progress output for commands that acquire slots |
+//! | `process` | Helper processes, signals and IPC |
 //! | `live` | Watch cache and views for `top` and `ui` |
 //! | `query` | Reads cluster state and explains it |
 //! | `args` | Shared flags and the API server connection |
@@ -20,6 +22,7 @@
 // `eprintln!` panics if stderr cannot be written. Use `output::print_stderr` instead.
 #![deny(clippy::disallowed_macros)]
 
+mod acquisition;
 mod api_error;
 mod args;
 mod commands;
@@ -32,6 +35,7 @@ mod live;
 mod objects;
 mod output;
 mod poll;
+mod process;
 mod query;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -112,10 +116,10 @@ enum Subcommands {
     #[command(hide = true, aliases = ["force-unlock", "steal"])]
     Unlock(unsupported::UnsupportedArgs),
     /// Spawn the command of `sluice run` and terminate it before the lease expires.
-    #[command(hide = true, name = run::guardian::NAME)]
-    Guardian(run::guardian_main::Pipes),
+    #[command(hide = true, name = process::guardian::NAME)]
+    Guardian(process::guardian_main::Pipes),
     /// Record the signals sent to the process group of `sluice run`.
-    #[command(hide = true, name = run::witness::NAME)]
+    #[command(hide = true, name = process::witness::NAME)]
     Witness,
     /// Hold the slots acquired by `sluice acquire`.
     #[command(hide = true, name = acquire::NAME)]
@@ -133,8 +137,8 @@ enum Subcommands {
 
 /// Parses the process arguments, runs the subcommand and returns its exit code.
 pub fn main() -> u8 {
-    run::descriptors::record_inherited(&[]);
-    run::signals::reset_sigchld();
+    process::descriptors::record_inherited(&[]);
+    process::signals::reset_sigchld();
     if kubectl_plugin::try_complete(Cli::command) {
         return 0;
     }
@@ -156,7 +160,7 @@ pub fn main() -> u8 {
                 output::print_stderr(escape_lines(&text));
             }
             if let CliError::Killed { signal, .. } = &error {
-                run::signals::reraise(*signal);
+                process::signals::reraise(*signal);
             }
             error.code_or(if holds_slots {
                 exit::FAILED
@@ -182,12 +186,12 @@ fn escape_lines(text: &str) -> String {
 fn dispatch(command: Subcommands) -> Result<u8, CliError> {
     match command {
         // These subcommands must start quickly and need no async runtime.
-        Subcommands::Guardian(pipes) => Ok(run::guardian_main::run(&pipes)),
-        Subcommands::Witness => Ok(run::witness::run()),
+        Subcommands::Guardian(pipes) => Ok(process::guardian_main::run(&pipes)),
+        Subcommands::Witness => Ok(process::witness::run()),
         Subcommands::Watcher(arguments) => Ok(acquire::watcher::run(&arguments)),
         command => {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
-                run::signals::block_forwarded();
+                process::signals::block_forwarded();
             }
             let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
             let result = runtime.block_on(dispatch_async(command));

@@ -18,19 +18,18 @@ use std::process::{Child, Command, Stdio};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::cli::acquisition::name_variables::NameVariables;
+use crate::cli::acquisition::progress::interrupted;
+use crate::cli::acquisition::request_args::{self, CommonOptions, RequestArgs};
+use crate::cli::acquisition::{export, warnings};
 use crate::cli::args::argv;
-use crate::cli::commands::run::RunOptions;
-use crate::cli::commands::run::guardian::current_exe_command;
-use crate::cli::commands::run::ipc::messages;
-use crate::cli::commands::run::name_variables::NameVariables;
-use crate::cli::commands::run::processes::Process;
-use crate::cli::commands::run::progress::interrupted;
-use crate::cli::commands::run::request_args::{self, RequestArgs};
-use crate::cli::commands::run::signals::Signals;
-use crate::cli::commands::run::{export, warnings};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::output::{self, Format, Output};
+use crate::cli::process::guardian::current_exe_command;
+use crate::cli::process::ipc::messages;
+use crate::cli::process::processes::Process;
+use crate::cli::process::signals::Signals;
 use ipc::KeeperMessage;
 pub(in crate::cli) use keeper::{NAME, run as keep};
 use parent::Parent;
@@ -93,7 +92,7 @@ pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
-    options: RunOptions,
+    options: CommonOptions,
 }
 
 /// The action to take on a process that has lost its slots.

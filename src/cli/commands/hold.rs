@@ -21,17 +21,17 @@ use std::time::Duration;
 
 use crate::api::claim::{MAX_HOLD_SECONDS, MAX_HOLDER_LENGTH};
 use crate::api::duration::parse_duration;
-use crate::cli::args::ObjectName;
-use crate::cli::commands::run::backend::Backend;
-use crate::cli::commands::run::keys::OnDemandNames;
-use crate::cli::commands::run::request_args::{
-    self, AcquireOptions, LockOptions, RequestArgs, Subcommand, ValidatedRequest,
+use crate::cli::acquisition::backend::Backend;
+use crate::cli::acquisition::keys::OnDemandNames;
+use crate::cli::acquisition::request_args::{
+    self, AcquireOptions, CommonOptions, LockOptions, RequestArgs, Subcommand, ValidatedRequest,
 };
-use crate::cli::commands::run::signals::Signals;
-use crate::cli::commands::run::{RunOptions, export, progress, warnings};
+use crate::cli::acquisition::{export, progress, warnings};
+use crate::cli::args::ObjectName;
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output::Output;
+use crate::cli::process::signals::Signals;
 use crate::cli::query::request;
 use crate::ledger::HolderKind;
 use claims::Claims;
@@ -72,7 +72,7 @@ pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     new: NewHoldArgs,
     #[command(flatten)]
-    options: RunOptions,
+    options: CommonOptions,
 }
 
 /// Options that apply only to a new hold.

@@ -1,15 +1,15 @@
 //! `sluice rate-limit`: consumes slots from a rate limit. Nothing is held afterwards.
 
 use crate::api::request::{Amount, MAX_WEIGHT, MentionKind};
-use crate::cli::args::Scope;
-use crate::cli::commands::run::backend::Backend;
-use crate::cli::commands::run::request_args::{
+use crate::cli::acquisition::backend::Backend;
+use crate::cli::acquisition::request_args::{
     AcquireOptions, RequestArgs, Subcommand, ValidatedRequest,
 };
-use crate::cli::commands::run::signals::Signals;
-use crate::cli::commands::run::{progress, request_args, warnings};
+use crate::cli::acquisition::{progress, request_args, warnings};
+use crate::cli::args::Scope;
 use crate::cli::error::CliError;
 use crate::cli::exit;
+use crate::cli::process::signals::Signals;
 
 /// Arguments of `sluice rate-limit`.
 #[derive(Debug, clap::Args)]

@@ -17,11 +17,11 @@ use clap::builder::NonEmptyStringValueParser;
 use kube::api::DynamicObject;
 
 use crate::api::names;
+use crate::cli::acquisition::warnings;
 use crate::cli::args::kind;
 use crate::cli::args::target::{self, qualified_args};
 use crate::cli::args::{ObjectName, Scope, Server};
 use crate::cli::commands::acquire::owner;
-use crate::cli::commands::run::warnings;
 use crate::cli::commands::unsupported;
 use crate::cli::error::CliError;
 use crate::cli::output;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Acquired;
-use crate::cli::commands::run::name_variables::NameVariables;
+use crate::cli::acquisition::name_variables::NameVariables;
 
 /// A keeper message, encoded as one line of JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub(super) enum KeeperMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::commands::run::ipc::{encode, messages};
+    use crate::cli::process::ipc::{encode, messages};
 
     #[test]
     fn messages_of_a_keeper_are_read_as_they_were_sent() {

@@ -16,14 +16,14 @@ use super::parent::{Parent, own_start_time, terminate};
 use super::programs::Programs;
 use super::watcher::{Watcher, WatcherMessage};
 use super::{Acquired, Arguments, OnLoss, default_holder};
-use crate::cli::commands::run::backend::{Backend, Detail};
-use crate::cli::commands::run::descriptors;
-use crate::cli::commands::run::held::Held;
-use crate::cli::commands::run::ipc;
+use crate::cli::acquisition::backend::{Backend, Detail};
+use crate::cli::acquisition::held::Held;
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output;
 use crate::cli::poll::WaitLog;
+use crate::cli::process::descriptors;
+use crate::cli::process::ipc;
 use crate::client::Loss;
 
 /// Name of the hidden subcommand that runs a keeper.

@@ -10,8 +10,8 @@ use std::os::unix::ffi::OsStringExt as _;
 
 use nix::unistd::Pid;
 
-use crate::cli::commands::run::guardian;
-use crate::cli::commands::run::processes::{self, Process, arguments, environment};
+use crate::cli::process::guardian;
+use crate::cli::process::processes::{self, Process, arguments, environment};
 
 /// The keeper's environment variable that identifies the script that ran `sluice acquire`.
 pub(super) const VARIABLE: &str = "SLUICE_ACQUIRED_BY";

@@ -6,9 +6,9 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 
-use crate::cli::commands::run::platform;
-use crate::cli::commands::run::processes::{self, Identity, Process};
-use crate::cli::commands::run::signals::{handles, ignores};
+use crate::cli::process::platform;
+use crate::cli::process::processes::{self, Identity, Process};
+use crate::cli::process::signals::{handles, ignores};
 
 /// A process identified by its ID and start time.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::unistd::{Pid, getpgid, getsid};
 
-use crate::cli::commands::run::processes::{self, Identity, Process};
+use crate::cli::process::processes::{self, Identity, Process};
 
 /// A script and the programs it has started since the grant.
 pub(super) struct Programs {

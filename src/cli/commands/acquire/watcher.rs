@@ -13,11 +13,11 @@ use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use super::parent::{Parent, own_start_time, terminate};
-use crate::cli::commands::run::clock::{self, Moment};
-use crate::cli::commands::run::deadlines::{DeadlineAction, DeadlineTracker, Deadlines};
-use crate::cli::commands::run::guardian::current_exe_command;
-use crate::cli::commands::run::ipc::{self, messages};
-use crate::cli::commands::run::processes::Identity;
+use crate::cli::process::clock::{self, Moment};
+use crate::cli::process::deadlines::{DeadlineAction, DeadlineTracker, Deadlines};
+use crate::cli::process::guardian::current_exe_command;
+use crate::cli::process::ipc::{self, messages};
+use crate::cli::process::processes::Identity;
 
 /// Name of the hidden subcommand that runs a watcher.
 pub(in crate::cli) const NAME: &str = "watcher";

@@ -6,7 +6,7 @@ use super::end_time;
 use crate::api::claim::{ClaimLock, ClaimSlots, MAX_HOLD_SECONDS, Renewal, SlotClaimSpec};
 use crate::api::request::Amount;
 use crate::api::status::LockMode;
-use crate::cli::commands::run::request_args::{ValidatedRequest, key};
+use crate::cli::acquisition::request_args::{ValidatedRequest, key};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::client::convert::claim_mentions;

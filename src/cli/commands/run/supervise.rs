@@ -1,10 +1,10 @@
 //! Supervises the running command: relays signals and renewals to the guardian, and mirrors the
 //! command's stops and exit status.
 //!
-//! The guardian terminates the command if the slots are lost ([`super::guardian`]). A command that
-//! runs as another user cannot be terminated, so `sluice` warns as soon as it detects one and waits
-//! for it to exit. Tested against a real control plane in `tests/it/cli/run.rs`, and compared with
-//! running the same commands directly in `tests/it/cli/transparency.rs`.
+//! The guardian terminates the command if the slots are lost ([`crate::cli::process::guardian`]).
+//! A command that runs as another user cannot be terminated, so `sluice` warns as soon as it detects
+//! one and waits for it to exit. Tested against a real control plane in `tests/it/cli/run.rs`, and
+//! compared with running the same commands directly in `tests/it/cli/transparency.rs`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -14,16 +14,16 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout, tcgetpgrp, tcsetpgrp};
 use tokio::time::MissedTickBehavior;
 
-use super::deadlines::Deadlines;
-use super::guardian::Guardian;
-use super::held::Held;
-use super::ipc::{ChildEvent, ControlMessage, SpawnRequest};
-use super::processes::{self, Descendants, Process};
-use super::signals::{self, Signals};
-use super::{clock, descriptors};
+use crate::cli::acquisition::held::Held;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::output;
+use crate::cli::process::deadlines::Deadlines;
+use crate::cli::process::guardian::Guardian;
+use crate::cli::process::ipc::{ChildEvent, ControlMessage, SpawnRequest};
+use crate::cli::process::processes::{self, Descendants, Process};
+use crate::cli::process::signals::{self, Signals};
+use crate::cli::process::{clock, descriptors};
 
 /// How often `sluice` checks the lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

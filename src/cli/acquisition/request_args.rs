@@ -9,7 +9,7 @@ use crate::api::claim::{MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS};
 use crate::api::duration::{parse_duration, parse_timeout};
 use crate::api::request::{Amount, Mention};
 use crate::api::{ClaimIfMissing, request};
-use crate::cli::args::ObjectName;
+use crate::cli::args::{ObjectName, Scope};
 use crate::cli::error::CliError;
 use crate::client::OnDemandLock;
 
@@ -87,6 +87,17 @@ pub(in crate::cli) struct AcquireOptions {
     pub(in crate::cli) only_latest: Option<String>,
     #[command(flatten)]
     pub(in crate::cli) locks: LockOptions,
+}
+
+/// Output and connection options shared by the commands that acquire slots.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct CommonOptions {
+    /// Do not print progress, or an error if the slots are not granted in time; check the exit code
+    /// instead.
+    #[arg(short, long, help_heading = "Options")]
+    pub(in crate::cli) quiet: bool,
+    #[command(flatten)]
+    pub(in crate::cli) scope: Scope,
 }
 
 /// The action to take if a limit or lock does not exist.
@@ -335,7 +346,7 @@ mod tests {
 
     #[test]
     fn timeouts_are_spelled_as_in_the_sdks() {
-        let table = include_str!("../../../../tests/cases/spellings.json");
+        let table = include_str!("../../../tests/cases/spellings.json");
         let table: serde_json::Value = serde_json::from_str(table).unwrap();
         for case in table["durations"].as_array().unwrap() {
             let millis = timeout(case[0].as_str())

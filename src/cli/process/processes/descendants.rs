@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::{Identity, Pid, Process, ProcessTable, descendants_of, table};
-use crate::cli::commands::run::platform;
+use crate::cli::process::platform;
 
 /// Interval between scans on systems without a subreaper. Each scan spawns `ps`.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);

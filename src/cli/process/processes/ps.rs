@@ -6,7 +6,7 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
 use super::{Pid, Process, ProcessTable};
-use crate::cli::commands::run::platform;
+use crate::cli::process::platform;
 
 /// The option that appends the environment to the command line.
 const ENVIRONMENT: &str = if cfg!(target_os = "linux") { "e" } else { "-E" };

@@ -1,60 +1,21 @@
 //! `sluice run` and `sluice lock`: run a command only while slots and locks are held.
 //!
-//! - [`request_args`], [`keys`], [`progress`], [`warnings`]: the request, progress output while
-//!   waiting, and warnings about ineffective options.
-//! - [`backend`], [`held`], [`acquire_error`]: the SDK adapter, the held slots, and acquisition
-//!   errors.
-//! - [`nested`]: detects a request that waits for its own caller.
-//! - [`name_variables`], [`export`]: the environment variables with the granted slot names, and the
-//!   output of `--export`.
-//! - [`supervise`], [`survivors`]: supervision of the running command, and of processes that
-//!   outlive it.
-//! - [`guardian`], [`guardian_main`], [`ipc`]: the watchdog process that spawns the command,
-//!   reports its exit status, and terminates it before the lease expires.
-//! - [`signals`], [`signal_log`], [`witness`]: signal handling and forwarding without duplicates.
-//! - [`processes`], [`signal_access`]: the command's descendants, and those that cannot be
-//!   signalled.
-//! - [`descriptors`]: inherited file descriptors that belong to the command.
-//! - [`deadlines`], [`clock`]: when the command must be terminated.
-//! - [`platform`]: selects the Linux or macOS code path.
-//!
-//! The controller makes all decisions about slots. Tested against a real control plane in
-//! `tests/it/cli/run.rs`.
+//! [`crate::cli::acquisition`] acquires the slots, and [`supervise`] runs the command under a
+//! guardian from [`crate::cli::process`]. The controller makes all decisions about slots. Tested
+//! against a real control plane in `tests/it/cli/run.rs`.
 
-pub(in crate::cli) mod acquire_error;
-pub(in crate::cli) mod backend;
-pub(in crate::cli) mod clock;
-pub(in crate::cli) mod deadlines;
-pub(in crate::cli) mod descriptors;
-pub(in crate::cli) mod export;
-pub(in crate::cli) mod guardian;
-pub(in crate::cli) mod guardian_main;
-pub(in crate::cli) mod held;
-pub(in crate::cli) mod ipc;
-pub(in crate::cli) mod keys;
-pub(in crate::cli) mod name_variables;
-pub(in crate::cli) mod nested;
-pub(in crate::cli) mod platform;
-pub(in crate::cli) mod processes;
-pub(in crate::cli) mod progress;
-pub(in crate::cli) mod request_args;
-mod signal_access;
-mod signal_log;
-pub(in crate::cli) mod signals;
 mod supervise;
-mod survivors;
-pub(in crate::cli) mod warnings;
-pub(in crate::cli) mod witness;
 
 use std::ffi::OsString;
 
-use crate::cli::args::Scope;
+use crate::cli::acquisition::backend::Backend;
+use crate::cli::acquisition::request_args::{AcquireOptions, CommonOptions, RequestArgs};
+use crate::cli::acquisition::{progress, warnings};
 use crate::cli::error::CliError;
 use crate::cli::exit;
+use crate::cli::process::processes;
+use crate::cli::process::signals::Signals;
 use crate::client::Pod;
-use backend::Backend;
-use request_args::{AcquireOptions, RequestArgs};
-use signals::Signals;
 
 /// Help text shared by both subcommands.
 const ENVIRONMENT: &str = "\
@@ -134,7 +95,7 @@ struct CommandArgs {
     #[arg(long, help_heading = "Request")]
     pod: bool,
     #[command(flatten)]
-    options: RunOptions,
+    options: CommonOptions,
     /// Command to run, and its arguments.
     #[arg(
         value_name = "CMD",
@@ -143,17 +104,6 @@ struct CommandArgs {
         help_heading = "Arguments"
     )]
     command: Vec<OsString>,
-}
-
-/// Output and connection options shared by the commands that acquire slots.
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct RunOptions {
-    /// Do not print progress, or an error if the slots are not granted in time; check the exit code
-    /// instead.
-    #[arg(short, long, help_heading = "Options")]
-    pub(in crate::cli) quiet: bool,
-    #[command(flatten)]
-    pub(in crate::cli) scope: Scope,
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {

@@ -94,7 +94,7 @@ impl Signals {
     /// Spawns a thread that receives the signals blocked by [`block_forwarded`] and forwards them
     /// to the command. While no command is running, Ctrl-Z stops this process as usual and ignored
     /// signals stay ignored.
-    pub(super) fn forward_blocked(&self) {
+    pub(in crate::cli) fn forward_blocked(&self) {
         let (sender, has_command) = (self.sender.clone(), Arc::clone(&self.has_command));
         let (forwarded_set, ignores_stops) = (forwarded_set(), is_in(ignored(), Signal::SIGTSTP));
         std::thread::spawn(move || {
@@ -112,7 +112,7 @@ impl Signals {
 
     /// Sets whether a command is running. While one is, `sluice` stops only after the command has
     /// stopped, so that an editor can restore the terminal first.
-    pub(super) fn set_command_running(&self, is_running: bool) {
+    pub(in crate::cli) fn set_command_running(&self, is_running: bool) {
         self.has_command.store(is_running, Ordering::Relaxed);
     }
 
@@ -206,7 +206,7 @@ fn forwarded_set() -> SigSet {
 }
 
 /// Stops this process with `signal`. Returns once the process is continued.
-pub(super) fn stop(signal: Signal) {
+pub(in crate::cli) fn stop(signal: Signal) {
     if signal == Signal::SIGSTOP {
         let _ = raise(signal);
         return;

@@ -14,12 +14,12 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// The first message to a guardian: the command to run and its deadlines.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct SpawnRequest {
-    pub(super) deadlines: Deadlines,
+pub(in crate::cli) struct SpawnRequest {
+    pub(in crate::cli) deadlines: Deadlines,
     /// Name of the claim that the command runs under. Empty if there is no claim.
-    pub(super) claim: String,
+    pub(in crate::cli) claim: String,
     /// The program and its arguments.
-    pub(super) command: Vec<OsString>,
+    pub(in crate::cli) command: Vec<OsString>,
 }
 
 /// A message to a guardian that has received its [`SpawnRequest`].
@@ -37,7 +37,7 @@ pub(in crate::cli) enum ControlMessage {
 
 /// An event about the command, sent by the guardian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum ChildEvent {
+pub(in crate::cli) enum ChildEvent {
     /// A process of the command was stopped by a signal.
     Stopped { signal: i32, process: i32 },
     /// The command exited with this code.

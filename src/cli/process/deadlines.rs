@@ -45,7 +45,7 @@ impl Deadlines {
 
     /// Shortens the deadlines after the slots are lost: SIGTERM now and SIGKILL after the grace
     /// period. Never extends a deadline.
-    pub(super) fn shortened(self, now: Moment) -> Self {
+    pub(in crate::cli) fn shortened(self, now: Moment) -> Self {
         Self {
             term_at: now.min(self.term_at),
             kill_at: self.kill_at.min(now.after(GRACE)),

@@ -12,10 +12,10 @@ use nix::sys::signal::Signal;
 
 use super::backend::{Backend, Detail};
 use super::request_args::{self, ValidatedRequest};
-use super::signals::Signals;
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::poll::WaitLog;
+use crate::cli::process::signals::Signals;
 
 /// Delay before any progress is displayed, since most requests are granted immediately.
 pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);

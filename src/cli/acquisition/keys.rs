@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn keys_are_spelled_as_in_the_sdks() {
-        let table = include_str!("../../../../tests/cases/spellings.json");
+        let table = include_str!("../../../tests/cases/spellings.json");
         let table: Value = serde_json::from_str(table).unwrap();
         let cases = |name: &str| {
             let cases = table[name].as_array().unwrap().iter();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::clock;
-use super::deadlines::Deadlines;
 use super::name_variables::NameVariables;
-use super::signals::Signals;
+use crate::cli::process::clock;
+use crate::cli::process::deadlines::Deadlines;
+use crate::cli::process::signals::Signals;
 use crate::client::{Slots, Token};
 
 /// Timeout for releasing the slots after the command exits.

@@ -47,7 +47,7 @@ pub(in crate::cli) struct Process {
     pub(in crate::cli) parent: Pid,
     pub(in crate::cli) group: Pid,
     /// The foreground process group of the controlling terminal, if there is one.
-    pub(super) foreground: Option<Pid>,
+    pub(in crate::cli) foreground: Option<Pid>,
     state: char,
     /// Start time, in clock ticks since boot on Linux, and in Unix seconds elsewhere. `None` if it cannot be parsed.
     pub(in crate::cli) started: Option<u64>,
@@ -93,7 +93,7 @@ impl Process {
     }
 
     /// Returns `true` if the process has been stopped by a signal.
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(in crate::cli) fn is_stopped(&self) -> bool {
         self.state == 'T'
     }
 }
@@ -172,7 +172,7 @@ pub(in crate::cli) fn terminate(processes: &[Pid]) -> Vec<Pid> {
 }
 
 /// Sends SIGKILL. Returns the processes that cannot be signalled.
-pub(super) fn force_kill(processes: &[Pid]) -> Vec<Pid> {
+pub(in crate::cli) fn force_kill(processes: &[Pid]) -> Vec<Pid> {
     send(processes, Some(Signal::SIGKILL))
 }
 
@@ -190,7 +190,7 @@ fn send(processes: &[Pid], signal: Option<Signal>) -> Vec<Pid> {
 }
 
 /// Makes this process a subreaper, so that it adopts orphaned descendants (Linux only).
-pub(super) fn adopt_orphans() {
+pub(in crate::cli) fn adopt_orphans() {
     #[cfg(target_os = "linux")]
     if platform::is_linux() {
         // If this fails, orphans can still be found by the claim name.
@@ -202,7 +202,7 @@ pub(super) fn adopt_orphans() {
 ///
 /// Direct children are reaped by the code that spawned them, so only a process that is a zombie in
 /// two consecutive scans is reaped here.
-pub(super) fn reap_zombies() {
+pub(in crate::cli) fn reap_zombies() {
     if std::process::id() != 1 {
         return;
     }

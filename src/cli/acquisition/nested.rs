@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use super::backend::limit_key;
-use super::processes;
 use super::request_args::ValidatedRequest;
 use crate::api::request::Amount as Requested;
 use crate::cli::args::Server;
 use crate::cli::output::table::printable;
+use crate::cli::process::processes;
 use crate::cli::query::{limits, request, rows};
 use crate::controller::translate;
 use crate::ledger::{Amount, HolderKind, Lease};

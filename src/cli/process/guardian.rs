@@ -30,17 +30,17 @@ const CHANNEL_CAPACITY: usize = 16;
 
 /// A handle to a running guardian.
 #[derive(Debug)]
-pub(super) struct Guardian {
+pub(in crate::cli) struct Guardian {
     child: Child,
     input: PipeWriter,
     /// Events about the command. The channel closes when the guardian exits.
-    pub(super) events: mpsc::Receiver<ChildEvent>,
+    pub(in crate::cli) events: mpsc::Receiver<ChildEvent>,
 }
 
 impl Guardian {
     /// Spawns a guardian, which spawns the command. If this process exits, the guardian terminates
     /// the command. Variables in `environment` that have no value are unset.
-    pub(super) fn start(
+    pub(in crate::cli) fn start(
         request: &SpawnRequest,
         environment: &[(&str, Option<String>)],
     ) -> io::Result<Self> {
@@ -59,13 +59,13 @@ impl Guardian {
     }
 
     /// Sends a message to the guardian, if it is still running.
-    pub(super) fn send(&mut self, message: ControlMessage) {
+    pub(in crate::cli) fn send(&mut self, message: ControlMessage) {
         // A dead guardian is detected when `events` closes.
         let _ = self.input.write_all(&encode(&message));
     }
 
     /// Returns `true` if the guardian has been stopped by a signal.
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(in crate::cli) fn is_stopped(&self) -> bool {
         let pid = i32::try_from(self.child.id()).map(Pid::from_raw);
         let process = pid.ok().and_then(Process::of);
         process.is_some_and(|it| it.is_stopped())
@@ -73,7 +73,7 @@ impl Guardian {
 
     /// Waits for the guardian to exit, which it does after the command, or kills it first if `kill`
     /// is set. Returns the signal that killed the guardian, if any.
-    pub(super) fn wait(mut self, kill: bool) -> Option<i32> {
+    pub(in crate::cli) fn wait(mut self, kill: bool) -> Option<i32> {
         if kill {
             let _ = self.child.kill();
         }
