@@ -18,13 +18,13 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyWeakrefReference;
-use sluice::client::{self, Loss};
+use sluice_client::{self as client, Loss};
 
 use crate::fork_local::ForkLocal;
 use crate::held::Held;
-use crate::pending::LoopWaker;
+use crate::loop_waker::{LoopWaker, WatchedBlock};
 use crate::site::in_destructor;
-use crate::{locked, push_pruning};
+use crate::util::{locked, push_pruning};
 
 type LossFuture = Pin<Box<dyn Future<Output = Loss> + Send>>;
 
@@ -166,10 +166,10 @@ pub(crate) fn register(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<
     Ok(Some(watch))
 }
 
-impl Watch {
+impl WatchedBlock for Watch {
     /// Releases the slots if the block's task is suspended, because its event loop will never run again. A task that
     /// has finished has handed the block to other code, for example in an exit stack.
-    pub(crate) fn loop_closed(&self) {
+    fn loop_closed(&self) {
         in_destructor(|py| {
             let (Some(task), Some(held)) = (self.task.bind(py).upgrade(), self.held.upgrade())
             else {
@@ -185,8 +185,7 @@ impl Watch {
         });
     }
 
-    /// Starts watching the slots. Returns `true` if there is nothing left to watch.
-    pub(crate) fn start(&self, py: Python<'_>, waker: Waker) -> PyResult<bool> {
+    fn start(&self, py: Python<'_>, waker: Waker) -> PyResult<bool> {
         let held = self.held.upgrade();
         let Some(loss_future) = held.and_then(|held| held.read(client::Slots::lost)) else {
             return Ok(true);
@@ -195,8 +194,7 @@ impl Watch {
         self.poll_loss(py)
     }
 
-    /// Cancels the task if the slots are lost. Returns `true` if there is nothing left to watch.
-    pub(crate) fn poll_loss(&self, py: Python<'_>) -> PyResult<bool> {
+    fn poll_loss(&self, py: Python<'_>) -> PyResult<bool> {
         let mut state = locked(&self.state);
         let WatchState::Watching(loss_future, waker) = &mut *state else {
             return Ok(true);
@@ -216,7 +214,9 @@ impl Watch {
         }
         Ok(true)
     }
+}
 
+impl Watch {
     /// Ends the block with this exception. Returns whether it was caused solely by this watch's
     /// cancellation.
     pub(crate) fn end(&self, py: Python<'_>, error: Option<&Bound<'_, PyAny>>) -> PyResult<bool> {

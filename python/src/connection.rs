@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use sluice::client;
+use sluice_client as client;
 
 use crate::fork_local::ForkLocal;
+use crate::logs;
+use crate::util::locked;
 use crate::wait::{on_exit, wait};
-use crate::{locked, logs};
 
 /// Maximum number of limits for which `spent()` is recorded before the client has connected.
 const EARLY_SPENT_MAX: usize = 1_000;

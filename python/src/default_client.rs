@@ -4,11 +4,11 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use pyo3::prelude::*;
-use sluice::client::Wait as _;
+use sluice_client::Wait as _;
 
 use crate::client::Client;
 use crate::errors::acquire_error;
-use crate::locked;
+use crate::util::locked;
 
 /// The default client.
 static DEFAULT_CLIENT: Mutex<Option<Py<Client>>> = Mutex::new(None);

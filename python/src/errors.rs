@@ -1,48 +1,28 @@
-//! Converts SDK errors to the exceptions in `sluice._errors`, which also subclass the matching
-//! built-in exceptions.
-//!
-//! The classes are defined in Python because the stable ABI does not allow multiple inheritance
-//! from Rust.
+//! Converts SDK errors to the exceptions in `sluice._errors`.
 
 use std::time::Duration;
 
-use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
-use sluice::client::{
+use sluice_client::{
     AcquireError, Advice, ConnectError, Explanation, KubeconfigError, LockError, Loss, NameError,
     ReleaseError, TryAcquireError,
 };
 
+use crate::exception::{build_exception, exception, invalid};
 use crate::limit_status::to_py_limit;
-use crate::request_args::ErrorContext;
 
-/// Creates an exception of the named class in `sluice._errors`.
-pub(crate) fn exception(py: Python<'_>, class: &str, message: impl Into<String>) -> PyErr {
-    build_exception(py, class, message.into(), None).unwrap_or_else(|error| error)
-}
-
-fn build_exception(
-    py: Python<'_>,
-    class: &str,
-    message: String,
-    attributes: Option<&Bound<'_, PyDict>>,
-) -> PyResult<PyErr> {
-    let class = py.import("sluice._errors")?.getattr(class)?;
-    Ok(PyErr::from_value(class.call((message,), attributes)?))
-}
-
-/// Creates a `ValueError` for an invalid argument.
-pub(crate) fn invalid(why: impl ToString) -> PyErr {
-    PyValueError::new_err(why.to_string())
-}
-
-/// Adds the name of the option to a `TypeError` from converting its value.
-pub(crate) fn of_option(py: Python<'_>, name: &str, error: PyErr) -> PyErr {
-    match error.is_instance_of::<PyTypeError>(py) {
-        true => PyTypeError::new_err(format!("invalid {name}: {}", error.value(py))),
-        false => error,
-    }
+/// The details of a request that its exceptions include.
+#[derive(Default)]
+pub(crate) struct ErrorContext {
+    /// The requested limits and locks.
+    pub(crate) keys: Vec<String>,
+    pub(crate) timeout: Option<Duration>,
+    /// Whether the request polls instead of waiting in the queue.
+    pub(crate) has_retries: bool,
+    /// Whether it is the request of a `sluice.Lock`: one lock and no slots.
+    pub(crate) is_lock: bool,
+    pub(crate) creates_locks: bool,
 }
 
 /// Converts an acquisition error for which no request details are available.

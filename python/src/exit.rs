@@ -17,12 +17,12 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
+use crate::cancel_on_loss;
 use crate::ready::{done, resolved};
-use crate::request::Request;
 use crate::site::{Site, code_of, frame, in_destructor, line_of};
 use crate::slots::Slots;
+use crate::thread_holds;
 use crate::with_blocks::{self, Entry};
-use crate::{cancel_on_loss, thread_holds};
 
 /// The most recent lookup of `__exit__` on a thread.
 #[derive(Clone, Copy)]
@@ -58,9 +58,17 @@ impl LookupBy {
     }
 }
 
+/// The class of the object that a block enters.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum OwnerKind {
+    Request,
+    Lock,
+}
+
 /// The class attribute `__exit__` or `__aexit__` of requests and locks.
 #[pyclass(frozen, module = "sluice._sluice")]
 pub(crate) struct ExitDescriptor {
+    pub(crate) kind: OwnerKind,
     pub(crate) is_async: bool,
 }
 
@@ -82,6 +90,7 @@ impl ExitDescriptor {
         Exit {
             id,
             owner: owner.map(|owner| owner.clone().unbind()),
+            kind: self.kind,
             is_async: self.is_async,
         }
     }
@@ -93,6 +102,7 @@ pub(crate) struct Exit {
     id: u64,
     /// `None` after a lookup on the class: the first argument is then the owner.
     owner: Option<Py<PyAny>>,
+    kind: OwnerKind,
     is_async: bool,
 }
 
@@ -123,7 +133,7 @@ impl Exit {
         }
         Ok(match self.is_async {
             false => py.None(),
-            true if owner.is_instance_of::<Request>() => done(py)?.into_any(),
+            true if self.kind == OwnerKind::Request => done(py)?.into_any(),
             // As with `asyncio.Lock`, the result can be passed to `create_task`.
             true => resolved(py, py.None())?.unbind(),
         })
@@ -163,7 +173,8 @@ pub(crate) struct Entering {
     /// Address of the frame that runs the `with` statement, if there is one.
     frame: Option<usize>,
     site: Option<Site>,
-    is_paired: bool,
+    /// See [`Entry::is_reserved`].
+    is_reserved: bool,
     is_scoped: bool,
     is_async: bool,
 }
@@ -176,20 +187,22 @@ impl Entering {
             owner: owner.clone().unbind(),
             frame: None,
             site: Site::of_application(owner.py()),
-            is_paired: false,
+            is_reserved: false,
             is_scoped: false,
             is_async,
         }
     }
 
     /// Starts a block. Must be the first step of `__enter__`, before other code can look up an `__exit__`.
-    pub(crate) fn block(owner: &Bound<'_, PyAny>, is_async: bool) -> Self {
-        Self::paired(owner, is_async).unwrap_or_else(|| Self::unpaired(owner, is_async))
+    pub(crate) fn block(owner: &Bound<'_, PyAny>, kind: OwnerKind, is_async: bool) -> Self {
+        Self::paired(owner, kind, is_async).unwrap_or_else(|| Self::unpaired(owner, is_async))
     }
 
-    fn paired(owner: &Bound<'_, PyAny>, is_async: bool) -> Option<Self> {
+    fn paired(owner: &Bound<'_, PyAny>, kind: OwnerKind, is_async: bool) -> Option<Self> {
         let (py, lookup) = (owner.py(), LOOKUP.take()?);
         let frame = frame(py).filter(|frame| frame.as_ptr().addr() == lookup.frame)?;
+        // A lock can be released inside its block, by any thread.
+        let is_reserved = kind == OwnerKind::Request;
         if let LookupBy::Stack { .. } = lookup.by {
             let unpaired = Self::unpaired(owner, is_async);
             // A stack that is discarded after `pop_all()` must release nothing. Only an asynchronous generator can be
@@ -198,7 +211,7 @@ impl Entering {
             let is_scoped = site.is_some_and(|site| site.is_in_async_generator(py));
             return (lookup.by == LookupBy::stack(&frame)).then_some(Self {
                 id: lookup.id,
-                is_paired: true,
+                is_reserved,
                 is_scoped,
                 ..unpaired
             });
@@ -213,7 +226,7 @@ impl Entering {
             owner: owner.clone().unbind(),
             frame: Some(lookup.frame),
             site: Some(site),
-            is_paired: true,
+            is_reserved,
             is_scoped: true,
             is_async,
         })
@@ -222,9 +235,7 @@ impl Entering {
     /// Registers the granted slots. If this fails, nothing is registered.
     pub(crate) fn register(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
         let (py, held) = (slots.py(), slots.get().held());
-        // A lock can be released inside its block, by any thread.
-        let is_reserved = self.is_paired && self.owner.bind(py).is_instance_of::<Request>();
-        let is_private = is_reserved && self.frame.is_some();
+        let is_private = self.is_reserved && self.frame.is_some();
         let caller = (!is_private).then(|| with_blocks::caller(py)).transpose()?;
         let watch = match self.is_async {
             true => cancel_on_loss::register(py, held)?,
@@ -236,7 +247,7 @@ impl Entering {
             owner: self.owner.clone_ref(py),
             frame: self.frame,
             caller,
-            is_reserved,
+            is_reserved: self.is_reserved,
             is_scoped: self.is_scoped,
         };
         held.set_site(self.site.as_ref().map(|site| site.clone_ref(py)));

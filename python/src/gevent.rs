@@ -15,9 +15,9 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyDict;
 
-use crate::errors::exception;
+use crate::exception::exception;
 use crate::fork_local::ForkLocal;
-use crate::pending::LoopWaker;
+use crate::loop_waker::LoopWaker;
 
 /// Returns this thread's `sluice._gevent.GeventWaker`, or `None` if gevent is not in use.
 pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {

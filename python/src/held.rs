@@ -5,11 +5,11 @@
 use std::sync::{Mutex, OnceLock};
 
 use pyo3::prelude::*;
-use sluice::client::{self, Token};
+use sluice_client::{self as client, Token};
 
 use crate::fork_local::ForkLocal;
-use crate::locked;
 use crate::site::{Site, warn};
+use crate::util::locked;
 use crate::wait::is_exiting;
 
 /// Acquired slots, shared between their Python object and its observers.

@@ -1,29 +1,36 @@
 //! The native part of the Python package `sluice`: a thin binding over the SDK. `sluice/` contains
 //! the Python part, and [docs/python.md](../../docs/python.md) is the user guide.
 //!
+//! Modules are layered, and each imports only from those after it (enforced by `tests/it/purity.rs`):
+//!
 //! | module | purpose |
 //! |---|---|
-//! | `client`, `options` | [`client::Client`], which connects lazily |
-//! | `default_client` | the client of the module-level functions |
-//! | `connection` | registry of connections, for forks and process exit |
-//! | `request_args`, `spec`, `time` | parsing of request options, limit specs and durations |
-//! | `request` | a request, used in `with` or `async with`, as a decorator, or with `acquire()` |
+//! | `client_methods` | the Python methods of `Client` |
 //! | `lock` | the native part of `sluice.Lock` |
+//! | `request` | a request, used in `with` or `async with`, as a decorator, or with `acquire()` |
+//! | `default_client` | the client of the module-level functions |
+//! | `client`, `options` | [`client::Client`], which connects lazily |
+//! | `connection` | registry of connections, for forks and process exit |
+//! | `locks` | the lock manager |
+//! | `guard` | a signal-safe `__exit__` for context managers written in Python |
 //! | `exit` | pairs each `__enter__` with its `__exit__` |
 //! | `with_blocks` | registry of open blocks and acquired locks |
-//! | `guard` | a signal-safe `__exit__` for context managers written in Python |
 //! | `thread_holds` | slots that a thread holds outside a block |
-//! | `slots`, `held` | held slots, and their release on garbage collection |
-//! | `site` | the application's call site, for warnings |
+//! | `slots` | the `Slots` class |
+//! | `cancel_on_loss` | cancels an `async with` block when its slots are lost |
+//! | `held` | held slots, and their release on garbage collection |
+//! | `pending` | an operation in progress, for threads and asyncio |
+//! | `ready` | awaitables that are already resolved |
+//! | `logs` | forwards SDK log records to `logging` |
 //! | `wait` | blocks a thread, interruptibly by Ctrl-C |
 //! | `gevent` | blocks a greenlet |
-//! | `pending` | asyncio integration |
-//! | `ready` | awaitables that are already resolved |
-//! | `cancel_on_loss` | cancels an `async with` block when its slots are lost |
-//! | `locks` | the lock manager |
-//! | `fork_local` | values that a forked child never touches |
+//! | `loop_waker`, `pending_state` | polls SDK futures from an event loop |
+//! | `request_args`, `spec`, `time` | parsing of request options, limit specs and durations |
 //! | `errors`, `limit_status` | conversion of SDK errors and limit snapshots |
-//! | `logs` | forwards SDK log records to `logging` |
+//! | `site` | the application's call site, for warnings |
+//! | `exception` | creates Python exceptions |
+//! | `fork_local` | values that a forked child never touches |
+//! | `util` | helpers for mutexes, lists and builders |
 //!
 //! Three rules prevent deadlocks:
 //!
@@ -33,9 +40,11 @@
 
 mod cancel_on_loss;
 mod client;
+mod client_methods;
 mod connection;
 mod default_client;
 mod errors;
+mod exception;
 mod exit;
 mod fork_local;
 mod gevent;
@@ -45,8 +54,10 @@ mod limit_status;
 mod lock;
 mod locks;
 mod logs;
+mod loop_waker;
 mod options;
 mod pending;
+mod pending_state;
 mod ready;
 mod request;
 mod request_args;
@@ -55,37 +66,14 @@ mod slots;
 mod spec;
 mod thread_holds;
 mod time;
+mod util;
 mod wait;
 mod with_blocks;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use sluice::api::Rate;
-use sluice::api::key::{Key, quoted};
-
-/// Locks the mutex, ignoring poisoning.
-fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Appends to a list, and removes its stale items when it is full. Takes amortised constant time.
-fn push_pruning<T>(list: &mut Vec<T>, item: T, is_live: impl FnMut(&T) -> bool) {
-    if list.len() == list.capacity() {
-        list.retain(is_live);
-        list.reserve(list.len());
-    }
-    list.push(item);
-}
-
-/// Applies a builder method if the value is set.
-fn with<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
-    match value {
-        Some(value) => set(builder, value),
-        None => builder,
-    }
-}
+use sluice_api::Rate;
+use sluice_api::key::{Key, quoted};
 
 /// Creates an all-or-nothing request for slots and locks. Nothing is sent until it is entered.
 ///
@@ -133,7 +121,7 @@ fn _key_like(name: &str) -> Option<String> {
 fn _rate(text: &str) -> PyResult<(u32, f64)> {
     let rate = text.parse::<Rate>();
     let rate =
-        rate.map_err(|why| errors::invalid(format!("invalid rate {}: {why}", quoted(text))))?;
+        rate.map_err(|why| exception::invalid(format!("invalid rate {}: {why}", quoted(text))))?;
     Ok((rate.slots(), rate.period().as_secs_f64()))
 }
 
@@ -147,7 +135,7 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<guard::Guard>()?;
     module.add_class::<slots::Slots>()?;
     module.add_class::<pending::Pending>()?;
-    module.add_class::<pending::LoopWaker>()?;
+    module.add_class::<loop_waker::LoopWaker>()?;
     module.add_class::<locks::Locks>()?;
     module.add_function(wrap_pyfunction!(concurrency, module)?)?;
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;

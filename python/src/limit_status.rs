@@ -2,10 +2,10 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use sluice::api::key::QualifiedKey;
-use sluice::client::store::LimitStatus;
+use sluice_api::key::QualifiedKey;
+use sluice_client::store::LimitStatus;
 
-use crate::errors::exception;
+use crate::exception::exception;
 
 /// Returns the `Limit` for a status, or Python's `None` if the limit does not exist.
 pub(crate) fn to_py_limit(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {

@@ -7,7 +7,7 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
-use crate::exit::{Entering, ExitDescriptor, not_acquired};
+use crate::exit::{Entering, ExitDescriptor, OwnerKind, not_acquired};
 use crate::pending::{Pending, settled};
 use crate::request::Request;
 use crate::slots::Slots;
@@ -42,23 +42,29 @@ impl LockBase {
     }
 
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        let entering = Entering::block(slf, false);
+        let entering = Entering::block(slf, OwnerKind::Lock, false);
         Request::enter(&request(slf)?, &entering)
     }
 
     #[classattr]
     fn __exit__() -> ExitDescriptor {
-        ExitDescriptor { is_async: false }
+        ExitDescriptor {
+            kind: OwnerKind::Lock,
+            is_async: false,
+        }
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        let entering = Entering::block(slf, true);
+        let entering = Entering::block(slf, OwnerKind::Lock, true);
         Request::enter_async(&request(slf)?, entering)
     }
 
     #[classattr]
     fn __aexit__() -> ExitDescriptor {
-        ExitDescriptor { is_async: true }
+        ExitDescriptor {
+            kind: OwnerKind::Lock,
+            is_async: true,
+        }
     }
 
     /// Releases the caller's acquisition, or else the oldest one. Raises `SlotsLost` if that was lost, and

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use sluice::api::LockSpec;
-use sluice::client::{self, LockError, LockManager as _};
+use sluice_api::LockSpec;
+use sluice_client::{self as client, LockError, LockManager as _};
 
-use crate::errors::{exception, lock_error};
+use crate::errors::lock_error;
+use crate::exception::exception;
 use crate::fork_local::ForkLocal;
 use crate::pending::{Pending, pending};
 use crate::time::limit;

@@ -21,7 +21,7 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::fork_local::generation;
-use crate::locked;
+use crate::util::locked;
 use crate::wait::is_exiting;
 
 /// Queue capacity. On overflow the oldest record is dropped.

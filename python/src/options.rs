@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use sluice::client::{self, ClientBuilder, Pod};
+use sluice_client::{self as client, ClientBuilder, Pod};
 
-use crate::errors::{exception, not_connected};
+use crate::errors::not_connected;
+use crate::exception::exception;
+use crate::util::with;
 use crate::wait::wait;
-use crate::with;
 
 /// The keyword arguments of `Client`.
 pub(crate) struct Options {

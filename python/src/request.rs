@@ -6,16 +6,16 @@ use std::task::Poll;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
-use sluice::client::{self, Explanation, Token};
+use sluice_client::{self as client, Explanation, Token};
 
 use crate::client::Client;
 use crate::default_client::current;
-use crate::errors::not_granted;
-use crate::exit::{Entering, ExitDescriptor};
+use crate::errors::{ErrorContext, not_granted};
+use crate::exit::{Entering, ExitDescriptor, OwnerKind};
 use crate::logs;
 use crate::pending::{Pending, pending, settled};
 use crate::ready::resolved;
-use crate::request_args::{AcquireResult, Acquiring, ErrorContext, RequestArgs};
+use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
 use crate::site::Site;
 use crate::slots::Slots;
 use crate::thread_holds::{by_this_thread, record as note_acquired};
@@ -208,21 +208,27 @@ fn held(
 #[pymethods]
 impl Request {
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        Self::enter(slf, &Entering::block(slf, false))
+        Self::enter(slf, &Entering::block(slf, OwnerKind::Request, false))
     }
 
     #[classattr]
     fn __exit__() -> ExitDescriptor {
-        ExitDescriptor { is_async: false }
+        ExitDescriptor {
+            kind: OwnerKind::Request,
+            is_async: false,
+        }
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        Self::enter_async(slf, Entering::block(slf, true))
+        Self::enter_async(slf, Entering::block(slf, OwnerKind::Request, true))
     }
 
     #[classattr]
     fn __aexit__() -> ExitDescriptor {
-        ExitDescriptor { is_async: true }
+        ExitDescriptor {
+            kind: OwnerKind::Request,
+            is_async: true,
+        }
     }
 
     #[getter(_client)]

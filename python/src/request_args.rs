@@ -9,16 +9,18 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyMapping, PyString};
-use sluice::api::{ClaimIfMissing, LockMode};
-use sluice::client::{
-    self, AcquireError, Acquisition, Explanation, LimitTemplate, OnDemandLock, RateLimit, Request,
-    Token, TryAcquireError, limit_entries, lock_entries,
+use sluice_api::{ClaimIfMissing, LockMode};
+use sluice_client::{
+    self as client, AcquireError, Acquisition, Explanation, LimitTemplate, OnDemandLock, RateLimit,
+    Request, Token, TryAcquireError, limit_entries, lock_entries,
 };
 
-use crate::errors::{invalid, of_option};
+use crate::errors::ErrorContext;
+use crate::exception::{invalid, of_option};
 use crate::site::warn;
 use crate::spec::template;
-use crate::{time, with};
+use crate::time;
+use crate::util::with;
 
 /// The parsed arguments of a request.
 pub(crate) struct RequestArgs {
@@ -50,19 +52,6 @@ pub(crate) struct RequestOptions {
     own_claim: bool,
     worker: Option<String>,
     takes: bool,
-}
-
-/// The details of a request that its exceptions include.
-#[derive(Default)]
-pub(crate) struct ErrorContext {
-    /// The requested limits and locks.
-    pub(crate) keys: Vec<String>,
-    pub(crate) timeout: Option<Duration>,
-    /// Whether the request polls instead of waiting in the queue.
-    pub(crate) has_retries: bool,
-    /// Whether it is the request of a `sluice.Lock`: one lock and no slots.
-    pub(crate) is_lock: bool,
-    pub(crate) creates_locks: bool,
 }
 
 /// Extracts a string or an iterable of strings.

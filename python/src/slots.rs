@@ -5,15 +5,17 @@ use std::sync::{Arc, Mutex};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
-use sluice::client::{self, LeaseState, Loss, Token};
+use sluice_client::{self as client, LeaseState, Loss, Token};
 
 use crate::cancel_on_loss::{Watch, register};
-use crate::errors::{exception, invalid, lost, no_name, not_released};
+use crate::errors::{lost, no_name, not_released};
+use crate::exception::{exception, invalid};
 use crate::held::{Held, describe};
+use crate::logs;
 use crate::pending::{Pending, pending, settled};
 use crate::ready::{Done, done, resolved};
 use crate::site::{Site, in_destructor};
-use crate::{locked, logs};
+use crate::util::locked;
 
 /// Held slots and locks. Garbage collection releases them with a `RuntimeWarning`.
 #[pyclass(frozen, module = "sluice")]

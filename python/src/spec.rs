@@ -2,10 +2,10 @@
 
 use pyo3::prelude::*;
 use serde_json::Value;
-use sluice::api::slot_names::BadSlotNames;
-use sluice::client::LimitTemplate;
+use sluice_api::slot_names::BadSlotNames;
+use sluice_client::LimitTemplate;
 
-use crate::errors::invalid;
+use crate::exception::invalid;
 
 /// Parses anything that `sluice._limits.spec` accepts.
 pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {

@@ -6,12 +6,12 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use pyo3::prelude::*;
-use sluice::client::{self, LeaseState, Token};
+use sluice_client::{self as client, LeaseState, Token};
 
 use crate::held::Held;
 use crate::slots::Slots;
+use crate::util::{locked, push_pruning};
 use crate::wait::this_thread;
-use crate::{locked, push_pruning};
 
 struct ThreadHold {
     held: Weak<Held>,

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::PyString;
-use sluice::api::claim::MAX_CLAIM_SECONDS;
-use sluice::api::duration::parse_timeout;
-use sluice::api::key::quoted;
+use sluice_api::claim::MAX_CLAIM_SECONDS;
+use sluice_api::duration::parse_timeout;
+use sluice_api::key::quoted;
 
-use crate::errors::invalid;
+use crate::exception::invalid;
 use crate::site::warn;
 
 /// The longest timeout or hold time that a claim can have: one year.

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
-use sluice::client::Token;
+use sluice_client::Token;
 
 use crate::cancel_on_loss::{Watch, current_task};
-use crate::locked;
 use crate::site::{caller_of, frame};
 use crate::slots::Slots;
+use crate::util::locked;
 use crate::wait::this_thread;
 
 /// One open block, or one `Lock.acquire()`.
