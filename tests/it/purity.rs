@@ -56,7 +56,7 @@ fn the_ledger_forbids_clocks_randomness_and_hash_maps() {
 
 /// Source folders, each with its modules from the lowest layer to the highest. A module may use only
 /// earlier ones. Unlisted modules form the top layer.
-const LAYERS: [(&str, &str); 5] = [
+const LAYERS: [(&str, &str); 6] = [
     (
         "crates/api/src",
         "duration key names slot_names rules spec request status granted limit claim lock",
@@ -72,7 +72,13 @@ const LAYERS: [(&str, &str); 5] = [
     ("src", "connections listen election controller webhook cli"),
     (
         "src/cli",
-        "exit api_error error objects output poll args query live commands",
+        "exit api_error error objects output poll args query live process acquisition commands",
+    ),
+    (
+        "python/src",
+        "util fork_local exception site limit_status errors time spec request_args pending_state loop_waker \
+         gevent wait logs ready pending held cancel_on_loss slots thread_holds with_blocks exit guard locks \
+         connection options client default_client request lock client_methods",
     ),
 ];
 /// Folders of the ledger that have state.
@@ -254,4 +260,13 @@ fn the_client_feature_compiles_no_controller_and_no_command_line() {
             .any(|line| line.starts_with(&format!("{absent} ")));
         assert!(!found, "feature client brings {absent}:\n{tree}");
     }
+}
+
+/// A change to the controller or the CLI must not rebuild the Python module.
+#[test]
+fn python_module_does_not_depend_on_root_package() {
+    let tree = crates_of("sluice-python", &[]);
+    assert!(tree.contains("kube-sluice-client "), "{tree}");
+    let found = tree.lines().any(|line| line.starts_with("kube-sluice "));
+    assert!(!found, "{tree}");
 }
