@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn the_unspecified_address_accepts_ipv4_with_and_without_ipv6() {
+    fn unspecified_address_accepts_ipv4_with_and_without_ipv6() {
         for (address, bound) in [
             ("[::]:80", Ok("0.0.0.0:80")),
             ("0.0.0.0:80", Ok("0.0.0.0:80")),

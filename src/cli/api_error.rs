@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_what_to_do() {
+    fn api_errors_include_advice() {
         for (code, message, hint) in [
             (
                 403,

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_exit_code_for_a_signal_is_that_of_a_shell() {
+    fn signal_exit_codes_follow_shell_convention() {
         assert_eq!((by_signal(9), by_signal(15), by_signal(2)), (137, 143, 130));
     }
 }

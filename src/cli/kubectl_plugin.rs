@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_of_a_plugin_says_kubectl_sluice() {
+    fn plugin_help_uses_kubectl_prefix() {
         let text = help("/usr/local/bin/kubectl-sluice", &["set", "slots"]);
         assert!(text.contains("Usage: kubectl sluice set slots"), "{text}");
         assert!(
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_kubectl_are_answered_with_what_there_is_instead() {
+    fn unsupported_kubectl_flags_suggest_alternatives() {
         for (line, hint) in [
             ("sluice limits -w", "`sluice top`"),
             ("sluice get gpu --as bob", "`as: NAME`"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn clap_accepts_the_description_of_the_command() {
+    fn clap_definition_is_valid() {
         command(OsStr::new("sluice"), Cli::command()).debug_assert();
         command(OsStr::new(PLUGIN), Cli::command()).debug_assert();
     }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_printed_when_it_changes_and_repeated_every_minute() {
+    fn wait_reason_is_printed_on_change_and_every_minute() {
         let mut log = WaitLog::default();
         for (seconds, reason, expected) in [
             (1, "", None),

@@ -84,7 +84,7 @@ mod tests {
     use super::denied_by;
 
     #[test]
-    fn the_policy_or_webhook_is_found_in_the_words_of_the_server() {
+    fn denying_policy_or_webhook_is_parsed_from_message() {
         for (message, name) in [
             (
                 "pods \"a\" is forbidden: ValidatingAdmissionPolicy 'owners' with binding 'b' denied request: no owner",

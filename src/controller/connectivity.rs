@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn watches_begin_anew_after_an_outage_and_not_after_a_lost_answer() {
+    async fn watches_restart_after_outage_but_not_lost_response() {
         let connectivity = Connectivity::new();
         let starts = AtomicU32::new(0);
         let mut watch = connectivity.restart_after_outage(move || {

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_filter_disables_the_history() {
+    fn log_filter_disables_the_history() {
         let starts = |filter: &str| {
             let subscriber = tracing_subscriber::fmt().with_env_filter(filter).finish();
             tracing::subscriber::with_default(subscriber, || HistoryThread::start().is_some())
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_channel_drops_lines_and_leaves_a_gap_in_the_sequence() {
+    async fn full_channel_drops_lines_and_leaves_sequence_gap() {
         let mut ledger = Ledger::new(Options {
             process: "p".into(),
             events: false,

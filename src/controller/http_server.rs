@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_are_answered_during_a_flood_of_silent_connections() {
+    fn probes_succeed_during_idle_connection_flood() {
         let (address, _server) = start(Endpoint::Health);
         let mut idle: Vec<TcpStream> = (0..FLOOD).map(|_| connect(address)).collect();
         assert!(get(address, "/healthz").starts_with("HTTP/1.1 200"));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_with_long_headers_is_refused() {
+    fn oversized_headers_are_rejected() {
         let (address, _server) = start(Endpoint::Health);
         let mut stream = connect(address);
         let long = "x".repeat(2 * BUFFER_BYTES_MAX);

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_namespace_in_which_everything_hangs_leaves_room_for_all_others() {
+    fn hung_namespace_does_not_starve_others() {
         let mut limiter = InFlightLimiter::new(4 * NAMESPACE_SHARE);
         let mut hanging = Vec::new();
         let hangs = Name::from("hangs");
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn namespaces_in_which_nothing_is_under_way_are_forgotten() {
+    fn idle_namespaces_are_evicted() {
         let mut limiter = InFlightLimiter::new(8);
         let held = limiter.in_namespace(&"busy".into());
         for name in ["a", "b", "c"] {

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_lists_by_stream_or_else_in_pages() {
+    async fn watch_falls_back_from_streaming_to_paged_list() {
         let stream = (200, added("a") + &added("b") + &end());
         assert_eq!(rendered(&[stream]).await, "[ab]");
         let pages = [(200, page("a", "more")), (200, page("b", ""))];
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_list_is_complete_or_an_error() {
+    async fn list_is_complete_or_an_error() {
         let listed = async |responses: Vec<(u16, String)>| {
             let name = |claim: DynamicObject| claim.metadata.name;
             let names = list(&server(&responses), None, name).await;
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_whose_stream_fails_lists_in_pages() {
+    async fn watch_uses_paged_list_after_stream_error() {
         let responses = [failing(), failing(), (200, page("a", ""))];
         let mut watch = watch(server(&responses), Config::default());
         let mut listed = Vec::new();

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn metadata_comes_in_large_pages_unless_its_objects_are_large() {
+    async fn page_size_shrinks_for_large_metadata() {
         let pods = pods(|limit, after| match (limit, after) {
             ("500", None) => (200, text("small")),
             // A name long enough to exceed the page size limit.
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_that_is_too_old_is_exchanged_once() {
+    async fn expired_continue_token_is_retried_once() {
         let pods = pods(|_, after| {
             let expired = |token: &str| {
                 let status = json!({"kind": "Status", "code": 410, "reason": "Expired", "metadata": {"continue": token}});

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_binding_that_does_not_refuse_everything_does_not_count() {
+    fn partial_or_non_denying_binding_is_ignored() {
         let spec = json!({"policyName": "p", "validationActions": ["Deny"]});
         let with = |name: &str, value: Value| {
             let mut spec = spec.clone();

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failed_watch_is_tried_again_within_a_second_unless_refused() {
+    async fn watch_backoff_depends_on_status_code() {
         let failed = after_attempts(500).await;
         assert_eq!(failed, [100, 200, 400, 800, 1000, 1000, 1000]);
         let forbidden = after_attempts(403).await;

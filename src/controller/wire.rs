@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_events_are_valid_for_objects_with_any_name() {
+    fn event_names_are_valid_for_any_object_name() {
         let long = |length: usize| "a".repeat(length);
         for (object, retained) in [
             ("pod".to_owned(), 3),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_out_of_service_taint_is_ignored_on_a_ready_node() {
+    fn out_of_service_taint_is_ignored_on_a_ready_node() {
         let taint = "node.kubernetes.io/out-of-service";
         for (key, ready, expected) in [
             (taint, "False", true),

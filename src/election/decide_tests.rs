@@ -77,7 +77,7 @@ fn summary(step: &Step) -> String {
 type Change = fn(&mut State);
 
 #[test]
-fn the_next_step_in_each_situation() {
+fn decides_next_step_for_each_state() {
     let unread = || {
         let mut state = State::new("a".to_owned(), TIMING);
         state.warmed();
@@ -190,7 +190,7 @@ fn the_next_step_in_each_situation() {
             0,
             "write a on 3: epoch 1 transitions 1",
         ),
-        ("leads", leader(), nothing, 100, "wait until 2000"),
+        ("is the leader", leader(), nothing, 100, "wait until 2000"),
         (
             "renews",
             leader(),
@@ -318,14 +318,14 @@ fn the_next_step_in_each_situation() {
             "write a on 5: epoch 4 transitions 0",
         ),
         (
-            "leaves",
+            "resigns",
             leader(),
             State::leave,
             500,
             "write none on 5: epoch 1 transitions 0",
         ),
         (
-            "has left",
+            "has resigned",
             leader(),
             |it| {
                 it.leave();
@@ -335,7 +335,7 @@ fn the_next_step_in_each_situation() {
             "stand down: Left",
         ),
         (
-            "leaves without having led",
+            "resigns as a follower",
             held(),
             State::leave,
             500,
@@ -349,7 +349,7 @@ fn the_next_step_in_each_situation() {
 }
 
 #[test]
-fn records_last_longer_while_answers_are_slow() {
+fn slow_responses_extend_lease_duration() {
     let renewal = |state: &State, now| match decide(at(now), state) {
         Step::Write(_, record) => record,
         other => panic!("{other:?}"),
@@ -378,14 +378,14 @@ fn records_last_longer_while_answers_are_slow() {
 }
 
 #[test]
-fn a_controller_that_is_not_warm_waits() {
+fn unsynced_candidate_waits() {
     let mut state = State::new("a".to_owned(), TIMING);
     state.answered(mono(0), mono(0), Answer::Found(None));
     assert_eq!(decide(at(0), &state), Step::Wait(None));
 }
 
 #[test]
-fn settings_that_let_two_lead_are_refused() {
+fn timings_that_allow_two_leaders_are_rejected() {
     let seconds = Duration::from_secs;
     let timing = |lease, deadline, period| Timing {
         lease_duration: lease,

@@ -82,31 +82,31 @@ enum Action {
 
 /// Generates steps. Deletions and restarts are never combined: a process that starts right after a
 /// deletion cannot detect it.
-fn act(deletions: bool) -> impl Strategy<Value = Action> {
-    let who = 0..2_usize;
+fn any_action(deletions: bool) -> impl Strategy<Value = Action> {
+    let index = 0..2_usize;
     let rare = match deletions {
         true => (1, Just(Action::Delete).boxed()),
-        false => (3, who.clone().prop_map(Action::Restart).boxed()),
+        false => (3, index.clone().prop_map(Action::Restart).boxed()),
     };
-    let send = (who.clone(), 0..9_000_u64, 0..3_000_u64);
-    let sleep = (who.clone(), 0..40_000_u64);
+    let send = (index.clone(), 0..9_000_u64, 0..3_000_u64);
+    let sleep = (index.clone(), 0..40_000_u64);
     prop::strategy::Union::new_weighted(vec![
         (30, (1..4_000_u64).prop_map(Action::Advance).boxed()),
         (
             30,
-            send.prop_map(|(who, request_delay, response_delay)| {
-                Action::Send(who, request_delay, response_delay)
+            send.prop_map(|(index, request_delay, response_delay)| {
+                Action::Send(index, request_delay, response_delay)
             })
             .boxed(),
         ),
-        (5, who.clone().prop_map(Action::Lose).boxed()),
+        (5, index.clone().prop_map(Action::Lose).boxed()),
         (
             4,
             sleep
-                .prop_map(|(who, duration)| Action::Sleep(who, duration))
+                .prop_map(|(index, duration)| Action::Sleep(index, duration))
                 .boxed(),
         ),
-        (20, who.prop_map(Action::Deliver).boxed()),
+        (20, index.prop_map(Action::Deliver).boxed()),
         rare,
         (1, Just(Action::Empty).boxed()),
     ])
@@ -236,31 +236,35 @@ impl Simulation {
         }
     }
 
-    fn apply(&mut self, act: &Action) {
-        match *act {
+    fn apply(&mut self, action: &Action) {
+        match *action {
             Action::Advance(milliseconds) => self.advance(milliseconds),
-            Action::Send(who, request_delay, response_delay) => {
-                self.send(who, request_delay, response_delay)
+            Action::Send(index, request_delay, response_delay) => {
+                self.send(index, request_delay, response_delay)
             }
-            Action::Lose(who) => {
+            Action::Lose(index) => {
                 // The response is lost, but the request may still reach the server.
-                if let Some((due, _, response)) = &mut self.candidates[who].response {
+                if let Some((due, _, response)) = &mut self.candidates[index].response {
                     *due = self.now;
                     *response = Answer::Failed;
-                    let late = self.candidates[who].in_flight.take();
+                    let late = self.candidates[index].in_flight.take();
                     if let Some(message) = late {
-                        let clock = self.candidates[who].clock(self.now);
-                        self.candidates[who].response = None;
-                        self.candidates[who]
-                            .state
-                            .answered(message.started, clock, Answer::Failed);
+                        let clock = self.candidates[index].clock(self.now);
+                        self.candidates[index].response = None;
+                        self.candidates[index].state.answered(
+                            message.started,
+                            clock,
+                            Answer::Failed,
+                        );
                         self.serve(message.step);
                     }
                 }
             }
-            Action::Sleep(who, duration) => self.candidates[who].paused_until = self.now + duration,
-            Action::Deliver(who) => self.deliver(who),
-            Action::Restart(who) => self.restart(who),
+            Action::Sleep(index, duration) => {
+                self.candidates[index].paused_until = self.now + duration
+            }
+            Action::Deliver(index) => self.deliver(index),
+            Action::Restart(index) => self.restart(index),
             // Delete only once. A candidate cannot detect a second deletion unless it observed the
             // Lease in between.
             Action::Delete if self.deleted => {}
@@ -271,10 +275,11 @@ impl Simulation {
             // A user clears the holder, but only while there is no leader. A candidate awaiting a
             // response may be about to become one.
             Action::Empty => {
-                let quiet = |it: &SimCandidate| !it.may_write(self.now) && it.response.is_none();
-                let crashed = self.candidates.iter().all(quiet);
+                let is_inactive =
+                    |it: &SimCandidate| !it.may_write(self.now) && it.response.is_none();
+                let has_no_leader = self.candidates.iter().all(is_inactive);
                 if let Some(lease) = self.lease.clone()
-                    && crashed
+                    && has_no_leader
                 {
                     self.put(Record {
                         holder: String::new(),
@@ -286,9 +291,9 @@ impl Simulation {
         self.check_invariants();
     }
 
-    fn send(&mut self, who: usize, request_delay: u64, response_delay: u64) {
-        let now = self.instants(who);
-        let candidate = &mut self.candidates[who];
+    fn send(&mut self, index: usize, request_delay: u64, response_delay: u64) {
+        let now = self.instants(index);
+        let candidate = &mut self.candidates[index];
         if candidate.stood_down || candidate.response.is_some() || candidate.paused_until > self.now
         {
             return;
@@ -311,8 +316,8 @@ impl Simulation {
         }
     }
 
-    fn deliver(&mut self, who: usize) {
-        let candidate = &mut self.candidates[who];
+    fn deliver(&mut self, index: usize) {
+        let candidate = &mut self.candidates[index];
         let clock = candidate.clock(self.now);
         if candidate.paused_until > self.now {
             return;
@@ -327,12 +332,12 @@ impl Simulation {
 
     /// Replaces a candidate that crashed or stood down with a new process. The old process's last
     /// request still arrives.
-    fn restart(&mut self, who: usize) {
-        if let Some(message) = self.candidates[who].in_flight.take() {
+    fn restart(&mut self, index: usize) {
+        if let Some(message) = self.candidates[index].in_flight.take() {
             self.serve(message.step);
         }
-        let rate = self.candidates[who].rate;
-        self.candidates[who] = SimCandidate::new(&format!("p{}", self.processes_started), rate);
+        let rate = self.candidates[index].rate;
+        self.candidates[index] = SimCandidate::new(&format!("p{}", self.processes_started), rate);
         self.processes_started += 1;
     }
 }
@@ -343,31 +348,31 @@ proptest! {
     /// Clocks run at 80 to 120 percent, which is safe because the lease duration is 1.5 times the
     /// renew deadline.
     #[test]
-    fn no_two_mandates_are_valid_at_once(
+    fn mandates_never_overlap(
         rates in (80..=120_u64, 80..=120_u64),
-        acts in prop::collection::vec(act(false), 1..120),
+        actions in prop::collection::vec(any_action(false), 1..120),
     ) {
         let mut sim = Simulation::new([rates.0, rates.1]);
-        for act in &acts {
-            sim.apply(act);
+        for action in &actions {
+            sim.apply(action);
         }
     }
 
     /// After a deletion, a process that has observed the Lease waits a full duration before
     /// recreating it.
     #[test]
-    fn no_two_mandates_are_valid_at_once_after_a_deletion(
+    fn mandates_never_overlap_after_lease_deletion(
         rates in (80..=120_u64, 80..=120_u64),
-        acts in prop::collection::vec(act(true), 1..120),
+        actions in prop::collection::vec(any_action(true), 1..120),
     ) {
         let mut sim = Simulation::new([rates.0, rates.1]);
         sim.put(Record { holder: "before".to_owned(), duration_seconds: 15, ..Record::default() });
-        for who in 0..2 {
+        for index in 0..2 {
             let found = sim.lease.clone();
-            sim.candidates[who].state.answered(mono(0), mono(0), Answer::Found(found));
+            sim.candidates[index].state.answered(mono(0), mono(0), Answer::Found(found));
         }
-        for act in &acts {
-            sim.apply(act);
+        for action in &actions {
+            sim.apply(action);
         }
     }
 }
@@ -378,17 +383,17 @@ fn leadership_changes_several_times_in_a_history() {
     let mut sim = Simulation::new([100, 100]);
     for round in 0..400 {
         // The candidates alternate: while one acts, the other is paused and loses the Lease.
-        let who = (round / 100) % 2;
-        for act in [
-            Action::Send(who, 10, 10),
+        let index = (round / 100) % 2;
+        for action in [
+            Action::Send(index, 10, 10),
             Action::Advance(500),
             Action::Deliver(0),
             Action::Deliver(1),
         ] {
-            sim.apply(&act);
+            sim.apply(&action);
         }
-        if sim.candidates[who].stood_down {
-            sim.restart(who);
+        if sim.candidates[index].stood_down {
+            sim.restart(index);
         }
     }
     assert!(sim.terms.len() >= 3, "{:?}", sim.terms);

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_mandate_ends_by_itself() {
+    async fn mandate_expires_automatically() {
         let (sender, receiver) = watch::channel(None);
         let seen = MandateSeen::new(receiver);
         assert_eq!(seen.left(), None);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_lets_a_write_in_flight_go_on() {
+    async fn renewal_extends_mandate_of_in_flight_write() {
         let start = Instant::now();
         let mandate = move |seconds| Mandate {
             epoch: 3,
@@ -110,9 +110,9 @@ mod tests {
         });
         seen.begun().await;
         let waited = start.elapsed();
-        let given = Duration::from_secs(1);
+        let granted_after = Duration::from_secs(1);
         assert!(
-            waited >= given && waited <= given + POLL_INTERVAL,
+            waited >= granted_after && waited <= granted_after + POLL_INTERVAL,
             "{waited:?}"
         );
         seen.ended().await;

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_that_client_go_wrote_can_be_read() {
+    fn reads_lease_written_by_client_go() {
         let lease = json!({
             "metadata": {"name": "l", "resourceVersion": "42"},
             "spec": {"holderIdentity": "pod-1_5f0c", "leaseDurationSeconds": 15, "leaseTransitions": 3,
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_keeps_fields_of_others_and_names_its_base_version() {
+    fn write_preserves_foreign_fields_and_base_version() {
         let lease = json!({
             "metadata": {"name": "l", "namespace": "ns", "resourceVersion": "42", "labels": {"a": "b"},
                          "annotations": {"x": "y"}, "uid": "u"},
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_with_invalid_fields_belongs_to_no_process() {
+    fn lease_with_invalid_fields_has_no_holder() {
         let lease = json!({"metadata": {"resourceVersion": "1", "annotations": {"sluice.dev/epoch": "many"}},
                            "spec": {"leaseDurationSeconds": -3, "renewTime": "soon"}});
         assert_eq!(read(lease).unwrap().record, Record::default());

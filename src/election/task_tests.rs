@@ -162,23 +162,26 @@ async fn wait_until_leader(candidate: &mut RunningCandidate) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_planned_change_takes_less_than_a_second() {
+async fn graceful_handover_takes_under_a_second() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     assert_eq!(wait_until_leader(&mut first).await, 1);
     let mut second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(40)).await;
-    assert!(second.mandate.borrow().is_none(), "the first one renews");
+    assert!(
+        second.mandate.borrow().is_none(),
+        "the first candidate keeps renewing"
+    );
     let before = Instant::now();
     first.leave.send_replace(true);
     assert_eq!(first.task.await.unwrap(), Loss::Left);
     assert_eq!(wait_until_leader(&mut second).await, 2);
     assert!(before.elapsed() < Duration::from_secs(1));
-    assert_eq!(store.record().transitions, 1, "to b");
+    assert_eq!(store.record().transitions, 1, "one transition, from a to b");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_dies_is_replaced_when_its_lease_has_expired() {
+async fn crashed_leader_is_replaced_after_lease_expiry() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
@@ -200,7 +203,7 @@ async fn a_leader_that_dies_is_replaced_when_its_lease_has_expired() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_without_a_server_stops_at_its_deadline_and_leads_again_later() {
+async fn disconnected_leader_stops_at_deadline_and_recovers() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
@@ -216,20 +219,20 @@ async fn a_leader_without_a_server_stops_at_its_deadline_and_leads_again_later()
     tokio::time::sleep(Duration::from_secs(90)).await;
     assert!(seen.left().is_none());
     store.0.lock().unwrap().unavailable = false;
-    let back = Instant::now();
-    let again = first
+    let recovered_at = Instant::now();
+    let reelected = first
         .mandate
         .wait_for(|it| it.is_some_and(|it| it.epoch == 2));
-    again.await.unwrap();
+    reelected.await.unwrap();
     assert!(
-        back.elapsed() < Duration::from_secs(8),
+        recovered_at.elapsed() < Duration::from_secs(8),
         "{:?}",
-        back.elapsed()
+        recovered_at.elapsed()
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_driver_is_hung_is_replaced() {
+async fn leader_with_hung_driver_is_replaced() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
@@ -238,13 +241,13 @@ async fn a_leader_whose_driver_is_hung_is_replaced() {
     let before = Instant::now();
     first.driver.abort();
     assert_eq!(wait_until_leader(&mut second).await, 2);
-    let most = HUNG_AFTER + Timing::default().lease_duration + Duration::from_secs(1);
-    assert!(before.elapsed() <= most, "{:?}", before.elapsed());
+    let bound = HUNG_AFTER + Timing::default().lease_duration + Duration::from_secs(1);
+    assert!(before.elapsed() <= bound, "{:?}", before.elapsed());
     assert!(MandateSeen::new(first.mandate.clone()).left().is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn leadership_stays_where_it_is_while_answers_are_slow() {
+async fn leadership_is_stable_under_slow_responses() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
@@ -252,16 +255,16 @@ async fn leadership_stays_where_it_is_while_answers_are_slow() {
     tokio::time::sleep(Duration::from_secs(7)).await;
     store.0.lock().unwrap().latency = Duration::from_secs(3);
     let seen = MandateSeen::new(first.mandate.clone());
-    let mut without = 0;
+    let mut leaderless_ticks = 0;
     for _ in 0..600 {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        without += u32::from(seen.left().is_none());
+        leaderless_ticks += u32::from(seen.left().is_none());
     }
     assert!(second.mandate.borrow().is_none());
     assert_eq!(store.record().holder, "a");
     assert!(
-        without <= 60,
-        "{without} tenths of a second without a mandate"
+        leaderless_ticks <= 60,
+        "{leaderless_ticks} tenths of a second without a mandate"
     );
     store.0.lock().unwrap().latency = Duration::ZERO;
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -269,25 +272,25 @@ async fn leadership_stays_where_it_is_while_answers_are_slow() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_lease_is_made_anew_by_its_leader_with_a_new_epoch() {
+async fn leader_recreates_deleted_lease_with_new_epoch() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
     let second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.delete();
-    let again = first
+    let reelected = first
         .mandate
         .wait_for(|it| it.is_some_and(|it| it.epoch > 1))
         .await;
-    assert_eq!(again.unwrap().unwrap().epoch, 2);
+    assert_eq!(reelected.unwrap().unwrap().epoch, 2);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(second.mandate.borrow().is_none());
     assert_eq!(store.record().holder, "a");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_status_with_a_higher_epoch_raises_the_epoch_of_the_leader() {
+async fn higher_status_epoch_raises_leader_epoch() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
@@ -309,7 +312,7 @@ async fn a_status_with_a_higher_epoch_raises_the_epoch_of_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_election_costs_one_write_a_period() {
+async fn stable_election_writes_once_per_period() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     let _second = start(&store, "b");

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_add_their_certificates_and_agree_on_the_list() {
+    fn replicas_converge_on_one_bundle() {
         let one = merge("", &entry("a", 72), at(0));
         let both = merge(&one, &entry("b", 72), at(0));
         assert_eq!(names(&both), [("a".to_owned(), 72), ("b".to_owned(), 72)]);
@@ -138,15 +138,15 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_restarts_often_keeps_the_certificates_of_others() {
+    fn restarting_replica_does_not_evict_other_certificates() {
         let mut bundle = merge("", &entry("calm", 72), at(0));
         for hour in 1..200 {
             bundle = merge(&bundle, &entry("restless", 72 + hour), at(0));
         }
-        let [calm, last, newest] = &names(&bundle)[..] else {
+        let [stable, last, newest] = &names(&bundle)[..] else {
             panic!("{bundle}");
         };
-        assert_eq!(calm.0, "calm");
+        assert_eq!(stable.0, "calm");
         assert_eq!((last.1, newest.1), (270, 271));
         for replica in 0..200 {
             bundle = merge(&bundle, &entry(&replica.to_string(), 72), at(0));

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_made_for_a_service_and_expires() {
+    fn certificate_is_generated_with_expiry_and_unique_key() {
         let now = Timestamp::from_second(1_800_000_000).unwrap();
         let one = Certificate::new("sluice-webhook.sluice-system.svc", now).unwrap();
         assert_eq!(one.until.as_second() - now.as_second(), 259_200);

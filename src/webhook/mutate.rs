@@ -154,12 +154,12 @@ mod tests {
                 }
             }
         }
-        assert_eq!(patch(&changed), [], "again: {changed}");
+        assert_eq!(patch(&changed), [], "not idempotent: {changed}");
         changed
     }
 
     #[test]
-    fn a_pod_is_gated_and_labelled_and_keeps_what_it_has() {
+    fn gating_preserves_existing_gates_and_labels() {
         let request = json!({"sluice.dev/slots": "gpu"});
         let gated = json!({
             "metadata": {"annotations": request, "labels": {"sluice.dev/managed": "true"}},
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_loses_the_record_of_the_grant_and_asks_anew() {
+    fn copied_pod_drops_grant_and_is_gated_again() {
         let record = json!({
             "example.com/note": "x", "sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1",
             "sluice.dev/lock-tokens": "deploy=1", "sluice.dev/attempt": "3",
@@ -195,7 +195,11 @@ mod tests {
                 "finalizers": ["example.com/mine"]},
             "spec": {"nodeName": "node-1"},
         });
-        assert_eq!(patched(&copy, gate), bare, "it requests nothing");
+        assert_eq!(
+            patched(&copy, gate),
+            bare,
+            "a pod without a request is not gated"
+        );
         copy["metadata"]["annotations"]["sluice.dev/locks"] = "deploy".into();
         let gated = json!({
             "metadata": {"annotations": {"example.com/note": "x", "sluice.dev/locks": "deploy"},
@@ -206,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_is_raised_from_its_value_before_the_edit() {
+    fn attempt_is_incremented_from_old_value() {
         let pod = |attempt: Option<&str>| match attempt {
             Some(attempt) => json!({"metadata": {"annotations": {"sluice.dev/attempt": attempt}}}),
             None => json!({"metadata": {}}),
@@ -229,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_its_manifest_has_replaced_goes_on_waiting() {
+    fn replaced_pod_keeps_waiting() {
         let request = json!({"sluice.dev/slots": "gpu"});
         let manifest = json!({"metadata": {"annotations": request}, "spec": {}});
         let waiting = patched(&manifest, gate);
@@ -240,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_without_a_user_gets_its_creator() {
+    fn claim_user_defaults_to_creator() {
         let claim = |user: Value| json!({"spec": {"user": user}});
         let filled = |object| patched(&object, |it| claim_user(it, "dev"));
         assert_eq!(filled(json!({"spec": {}})), claim("dev".into()));

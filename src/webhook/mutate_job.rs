@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_asks_is_suspended_and_labelled() {
+    fn requesting_job_is_suspended_and_labelled() {
         let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
         let patch = gate(&job(&annotations, &json!({})));
         assert_eq!(
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_job_stays_suspended_and_counts_its_edits() {
+    fn waiting_job_stays_suspended_and_counts_its_edits() {
         let old = json!({"metadata": {"annotations": {"sluice.dev/slots": "gpu"}}, "spec": {"suspend": true}});
         let mut applied = old.clone();
         applied["spec"]["suspend"] = false.into();

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn each_path_has_its_function() {
+    fn each_path_applies_its_mutation() {
         let pod = json!({
             "metadata": {"annotations": {"sluice.dev/slots": "gpu"}, "labels": {"sluice.dev/managed": "true"}},
             "spec": {},

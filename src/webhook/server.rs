@@ -134,7 +134,7 @@ mod tests {
     /// Every accept fails, as it does when the process is out of file descriptors. The paused clock
     /// only advances while the runtime is idle, so a busy loop would never finish.
     #[test]
-    fn there_is_a_pause_after_each_accept_that_fails() {
+    fn accept_loop_backs_off_after_errors() {
         let (done, is_done) = mpsc::channel();
         std::thread::spawn(move || {
             let mut runtime = tokio::runtime::Builder::new_current_thread();

@@ -10,24 +10,24 @@ use std::process::Command;
 use crate::support::repository;
 use crate::support::tools::{run_to_exit, words};
 
-/// What a package is built from, one crate on each line.
+/// Returns the dependency tree of a package, one crate per line.
 fn crates_of(package: &str, arguments: &[&str]) -> String {
     let tree = "tree --offline --edges normal,build --prefix none --package";
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(words(tree)).arg(package).args(arguments);
-    let (code, tree, said) = run_to_exit(cargo.current_dir(repository()));
-    assert_eq!(code, Some(0), "{said}");
+    let (code, tree, stderr) = run_to_exit(cargo.current_dir(repository()));
+    assert_eq!(code, Some(0), "{stderr}");
     tree
 }
 
 #[test]
-fn the_core_has_no_dependency() {
+fn core_has_no_dependencies() {
     let tree = crates_of("kube-sluice-core", &["--all-features"]);
     assert_eq!(tree.lines().count(), 1, "{tree}");
 }
 
 #[test]
-fn the_ledger_forbids_clocks_randomness_and_hash_maps() {
+fn ledger_forbids_clocks_randomness_and_hash_maps() {
     let root = repository();
     let module = std::fs::read_to_string(root.join("crates/core/src/lib.rs")).unwrap();
     for lint in [
@@ -42,7 +42,7 @@ fn the_ledger_forbids_clocks_randomness_and_hash_maps() {
         );
     }
     let config = std::fs::read_to_string(root.join("clippy.toml")).unwrap();
-    for tool in [
+    for item in [
         "Instant::now",
         "SystemTime::now",
         "HashMap",
@@ -50,7 +50,10 @@ fn the_ledger_forbids_clocks_randomness_and_hash_maps() {
         "fastrand",
         "env::var",
     ] {
-        assert!(config.contains(tool), "{tool} is not on the list");
+        assert!(
+            config.contains(item),
+            "{item} is not disallowed in clippy.toml"
+        );
     }
 }
 
@@ -84,7 +87,7 @@ const LAYERS: [(&str, &str); 6] = [
 /// Folders of the ledger that have state.
 const WITH_STATE: [&str; 3] = ["limit", "queue", "request"];
 
-/// The code of all files of a module, without their tests.
+/// Returns the path and code of each file of a module, without tests.
 fn module(folder: &Path, name: &str) -> Vec<(String, String)> {
     let file = folder.join(format!("{name}.rs"));
     let mut found: Vec<PathBuf> = Some(file).into_iter().filter(|it| it.is_file()).collect();
@@ -117,13 +120,13 @@ fn module(folder: &Path, name: &str) -> Vec<(String, String)> {
     found.into_iter().map(read).collect()
 }
 
-/// How code names the modules of a source folder.
+/// Returns the import prefix of the modules in a source folder, such as `crate::cli::`.
 fn path_of(folder: &str) -> String {
     let inside = folder.rsplit_once("src").map_or("", |(_, inside)| inside);
     format!("crate{}::", inside.replace('/', "::"))
 }
 
-/// The modules that this code names after such a path.
+/// Returns the modules that `code` references through the prefix `path`.
 fn named_in(code: &str, path: &str) -> Vec<String> {
     let parts = code.split(path).skip(1);
     let word = |rest: &str| {
@@ -134,8 +137,8 @@ fn named_in(code: &str, path: &str) -> Vec<String> {
     parts.map(word).collect()
 }
 
-/// Types of other modules to which this code adds methods that the whole package may call. Code below could then call them
-/// without naming this module.
+/// Returns the imported types to which `code` adds `pub(crate)` methods. Lower layers could call those methods without
+/// importing this module.
 fn hidden_methods(code: &str, path: &str) -> Vec<String> {
     let uses = code.split("use ").skip(1);
     let uses = uses.filter_map(|it| it.split(';').next()?.strip_prefix(path));
@@ -151,7 +154,7 @@ fn hidden_methods(code: &str, path: &str) -> Vec<String> {
     added.collect()
 }
 
-/// The code of a folder's files, without their tests.
+/// Returns the path and code of each file in a folder of the core, without tests.
 fn sources(folder: &str) -> Vec<(String, String)> {
     let root = repository().join("crates/core/src");
     let mut found = Vec::new();
@@ -170,29 +173,29 @@ fn sources(folder: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn no_module_uses_one_that_stands_above_it() {
+fn modules_import_only_lower_layers() {
     for (folder, order) in LAYERS {
         let (root, path) = (repository().join(folder), path_of(folder));
         let order: Vec<&str> = order.split(' ').collect();
         let is_module =
             |name: &str| root.join(name).is_dir() || root.join(format!("{name}.rs")).is_file();
-        for (place, name) in order.iter().enumerate() {
-            let may_use = &order[..=place];
+        for (layer, name) in order.iter().enumerate() {
+            let may_use = &order[..=layer];
             for (file, code) in module(&root, name) {
                 assert!(
                     !code.contains(&format!("use {path}{{")),
-                    "{file}: `use {path}{{` hides names from this test; write a line for each module"
+                    "{file}: `use {path}{{` hides names from this test; import each module separately"
                 );
                 let hidden = hidden_methods(&code, &path);
                 assert!(
                     hidden.is_empty(),
-                    "{file} adds methods to {hidden:?} of another module: write functions"
+                    "{file} adds methods to {hidden:?} of another module: use free functions instead"
                 );
-                let leaves = file.ends_with(&format!("/{name}.rs"))
+                let is_root = file.ends_with(&format!("/{name}.rs"))
                     || file.ends_with(&format!("/{name}/mod.rs"));
                 assert!(
-                    !(leaves && code.contains("use super::")),
-                    "{file} leaves its module by `super::`: say `crate::…`"
+                    !(is_root && code.contains("use super::")),
+                    "{file} leaves its module by `super::`: use `crate::…`"
                 );
                 for used in named_in(&code, &path) {
                     assert!(
@@ -206,25 +209,25 @@ fn no_module_uses_one_that_stands_above_it() {
 }
 
 #[test]
-fn the_ledgers_folders_name_each_other_in_full() {
+fn ledger_folders_use_absolute_paths() {
     let (folder, order) = LAYERS[1];
     for name in order.split(' ') {
         for (file, code) in module(&repository().join(folder), name) {
             assert!(
                 !code.contains("super::super"),
-                "{file} leaves its folder by `super::super`: say `crate::…`"
+                "{file} leaves its folder by `super::super`: use `crate::…`"
             );
         }
     }
 }
 
-/// State is private to its folder. Folders hand each other only plain values, from `values.rs` and `context.rs`.
+/// State is private to its folder. Folders exchange only plain values, from `values.rs` and `context.rs`.
 #[test]
-fn the_ledgers_state_is_private_to_its_folder() {
+fn ledger_state_is_private_to_its_folder() {
     for folder in WITH_STATE {
         for (file, code) in sources(folder) {
             if file.ends_with("/values.rs") || file.ends_with("/context.rs") {
-                assert!(!code.contains("&mut self"), "{file} has more than values");
+                assert!(!code.contains("&mut self"), "{file} has mutating methods");
                 continue;
             }
             let is_root = file.ends_with("/mod.rs");
@@ -235,14 +238,14 @@ fn the_ledgers_state_is_private_to_its_folder() {
                 let is_field = field.is_some_and(|(name, _)| {
                     name.chars().all(|it| it.is_ascii_lowercase() || it == '_')
                 });
-                assert!(!is_field, "{file} shows a field: {line}");
+                assert!(!is_field, "{file} exposes a field: {line}");
             }
         }
     }
 }
 
 #[test]
-fn the_client_feature_compiles_no_controller_and_no_command_line() {
+fn client_feature_excludes_controller_and_cli() {
     let features = ["--no-default-features", "--features", "client"];
     let tree = crates_of("kube-sluice", &features);
     assert!(tree.contains("kube-client"), "{tree}");
@@ -258,7 +261,7 @@ fn the_client_feature_compiles_no_controller_and_no_command_line() {
         let found = tree
             .lines()
             .any(|line| line.starts_with(&format!("{absent} ")));
-        assert!(!found, "feature client brings {absent}:\n{tree}");
+        assert!(!found, "feature client depends on {absent}:\n{tree}");
     }
 }
 

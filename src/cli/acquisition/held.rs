@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_of_limits_and_locks_are_told_apart() {
+    fn limit_and_lock_tokens_are_formatted_separately() {
         let token = |lock, namespace: &str, key: &str, token| Token {
             lock,
             namespace: namespace.to_owned(),

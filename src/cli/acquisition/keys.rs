@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_spelled_as_in_the_sdks() {
+    fn key_syntax_matches_sdks() {
         let table = include_str!("../../../tests/cases/spellings.json");
         let table: Value = serde_json::from_str(table).unwrap();
         let cases = |name: &str| {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_positional_argument_is_split_by_kind() {
+    fn positional_argument_is_split_by_kind() {
         for (text, is_on_demand, slots, locks) in [
             ("gpu=2, ops/db", false, "gpu=2 ops/db", ""),
             (

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_certain_conflict_blocks() {
+    fn only_definite_conflicts_block() {
         for (held, requested, capacity, expected) in [
             (Amount::Exclusive, Requested::Shared, 0, true),
             (Amount::Shared, Requested::Exclusive, 0, true),

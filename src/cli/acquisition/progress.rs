@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_description_of_a_command_has_no_arguments() {
+    fn default_holder_omits_command_arguments() {
         let command = ["/usr/bin/psql", "postgres://u:secret@db"].map(Into::into);
         let description = default_holder(&command);
         assert!(description.ends_with(": psql"), "{description}");

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_written_as_in_annotations() {
+    fn request_arguments_use_annotation_syntax() {
         let request = request_args(
             &["gpu=2,db", "licences/matlab"],
             &["deploy", "schema:shared"],
@@ -328,7 +328,7 @@ mod tests {
 
     /// `--slots "$SLOTS"` with an unset variable must not run the command without slots.
     #[test]
-    fn a_request_for_nothing_is_refused() {
+    fn empty_request_arguments_are_rejected() {
         for (slots, lock, reason) in [
             (&[][..], &[][..], "no slots and no locks requested"),
             (&[""], &[], "--slots: is empty"),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_are_spelled_as_in_the_sdks() {
+    fn timeout_syntax_matches_sdks() {
         let table = include_str!("../../../tests/cases/spellings.json");
         let table: serde_json::Value = serde_json::from_str(table).unwrap();
         for case in table["durations"].as_array().unwrap() {
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_flag_with_the_wrong_value() {
+    fn error_names_the_invalid_flag() {
         let error_for = |slots: &str| {
             request_args(&[slots], &[])
                 .validate("x")

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_priority_warning_of_the_sdk_is_forwarded() {
+    fn only_sdk_priority_warning_is_forwarded() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let subscriber = subscriber(move |it| sender.send(it.to_owned()).unwrap());
         tracing::subscriber::with_default(subscriber, || {

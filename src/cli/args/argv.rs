@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_flags_move_behind_the_subcommand() {
+    fn connection_flags_move_after_subcommand() {
         for (typed, parsed) in [
             ("-n team why a", "why -n team a"),
             ("-nteam --context=x ls", "ls -nteam --context=x"),

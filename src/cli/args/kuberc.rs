@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_file_is_an_error_only_if_kuberc_names_it() {
+    fn missing_file_is_an_error_only_if_kuberc_names_it() {
         let missing = Path::new("/none/kuberc");
         assert!(check_policy_file("sh", missing, false).is_ok());
         let error = check_policy_file("sh", missing, true)
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn plugins_run_as_kubectl_lets_them() {
+    fn credential_plugin_policy_matches_kubectl() {
         // `/bin/sh` exists on every Unix.
         let (path, login) = (OsStr::new("/none:/bin"), "/bin/sh");
         let policy = |rest: &str| format!("kind: Preference\ncredentialPluginPolicy: {rest}\n");

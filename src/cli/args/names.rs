@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_names_are_refused() {
+    fn invalid_names_are_rejected() {
         for good in ["a", "team-a", "0", &"x".repeat(63)] {
             assert!(good.parse::<Namespace>().is_ok(), "{good}");
         }
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_labels_and_values_are_refused() {
+    fn invalid_labels_and_values_are_rejected() {
         for good in ["team", "Team_1", "example.com/team"] {
             assert_eq!(check_label(good), Ok(()), "{good}");
         }

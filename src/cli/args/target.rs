@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_as_in_annotations_and_kinds_as_for_kubectl() {
+    fn parses_annotation_keys_and_kubectl_kinds() {
         for (text, expected) in [
             ("gpu", "limit team/gpu"),
             ("gpu:worker-1", "limit team/gpu:worker-1"),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_short_names_of_the_crds_are_kinds() {
+    fn crd_short_names_parse_as_kinds() {
         use kube::CustomResourceExt as _;
 
         for (short_names, kind) in [
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_key_is_explained_with_examples() {
+    fn invalid_key_is_explained_with_examples() {
         for (text, is_lock, cause) in [
             ("GPU", false, "'G' is not allowed"),
             ("", false, "a segment of the key is empty"),

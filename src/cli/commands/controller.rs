@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_values_are_refused_and_the_last_value_counts() {
+    fn invalid_values_are_rejected_and_last_value_wins() {
         for argument in [
             "--namespaces=",
             "--namespaces=a,",

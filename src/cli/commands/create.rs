@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manifest_has_only_the_given_fields() {
+    fn manifest_has_only_the_given_fields() {
         assert_eq!(
             build_manifest("team", "gpu:a --slots 3").unwrap(),
             json!({
@@ -412,8 +412,8 @@ mod tests {
                 "metadata": {"name": "gpu--a", "namespace": "team"}, "spec": {"slots": 3},
             })
         );
-        let anywhere = build_manifest("", "lock/deploy").unwrap();
-        assert_eq!(anywhere["metadata"], json!({"name": "deploy"}));
+        let no_namespace = build_manifest("", "lock/deploy").unwrap();
+        assert_eq!(no_namespace["metadata"], json!({"name": "deploy"}));
         let family = "ops/build --slots 2 --per-worker --override w=4 --max-workers 9";
         let family = build_manifest("team", family).unwrap();
         assert_eq!(family["metadata"]["namespace"], "ops");
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_spelled_as_in_the_sdks() {
+    fn rate_syntax_matches_sdks() {
         let table = include_str!("../../../tests/cases/spellings.json");
         let table: Value = serde_json::from_str(table).unwrap();
         for case in table["rates"].as_array().unwrap() {
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_and_conflicting_arguments_are_explained() {
+    fn invalid_and_conflicting_arguments_are_explained() {
         for (line, reason) in [
             (
                 "gpu",

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_with_decay_shows_the_slots_that_have_yet_to_come_back() {
+    fn rate_limit_shows_slots_awaiting_refill() {
         let level = json!({"level": {"units": 150_000, "unitsPerSlot": 60_000}});
         let ten = 1_795_255_200_u64;
         for (status, seconds, in_use, expected) in [

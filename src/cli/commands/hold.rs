@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_argument_is_a_request_or_a_claim() {
+    fn argument_is_a_request_or_a_claim() {
         for (line, expected) in [
             ("staging --for 24h", "staging"),
             (

@@ -27,12 +27,12 @@ fn summaries(snapshot: &Snapshot, key: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_queue_is_sorted_by_priority_then_age_then_uid() {
+fn queue_is_sorted_by_priority_then_age_then_uid() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
     let mut urgent = waiting("urgent", 5, slots("gpu"));
     urgent.data["spec"]["priority"] = 9.into();
-    let mut humble = waiting("humble", 1, slots("gpu"));
-    humble
+    let mut low_priority = waiting("humble", 1, slots("gpu"));
+    low_priority
         .metadata
         .annotations
         .as_mut()
@@ -40,7 +40,7 @@ fn the_queue_is_sorted_by_priority_then_age_then_uid() {
         .insert("sluice.dev/priority".to_owned(), "-3".to_owned());
     let pods = [
         waiting("late", 4, slots("gpu")),
-        humble,
+        low_priority,
         waiting("twin-b", 2, slots("gpu")),
         waiting("twin-a", 2, slots("gpu")),
         urgent,
@@ -58,7 +58,7 @@ fn the_queue_is_sorted_by_priority_then_age_then_uid() {
 }
 
 #[test]
-fn a_request_that_cannot_be_granted_has_no_position() {
+fn ungrantable_request_has_no_position() {
     let gpu = limit("gpu", json!({"slots": 2}), &[("holder", 2)]);
     let mut gated = waiting("gated", 1, slots("gpu"));
     gated.data["spec"]["schedulingGates"] =
@@ -83,7 +83,7 @@ fn a_request_that_cannot_be_granted_has_no_position() {
 }
 
 #[test]
-fn a_request_that_waits_for_another_limit_names_it() {
+fn row_names_the_blocking_limit() {
     let gpu = limit("gpu", json!({"slots": 9}), &[]);
     let db = limit("db", json!({"slots": 1}), &[("holder", 1)]);
     let pods = [
@@ -104,7 +104,7 @@ fn a_request_that_waits_for_another_limit_names_it() {
 }
 
 #[test]
-fn a_family_shows_the_queues_of_its_workers() {
+fn family_shows_worker_queues() {
     let family = limit("gpu", json!({"slots": 1, "perWorker": {}}), &[]);
     let mut child = limit("gpu--a", json!({"slots": 1}), &[("holder", 1)]);
     child.metadata.owner_references = Some(
@@ -143,7 +143,7 @@ fn a_family_shows_the_queues_of_its_workers() {
 }
 
 #[test]
-fn the_queues_of_a_lock_and_a_paused_limit_show_the_reasons() {
+fn lock_and_paused_limit_queues_show_reasons() {
     let door = lock("door", json!({}), &[("holder", "Shared")]);
     let gpu = limit("gpu", json!({"slots": 9, "mode": "Paused"}), &[]);
     let pods = [
@@ -170,10 +170,10 @@ fn the_queues_of_a_lock_and_a_paused_limit_show_the_reasons() {
 /// A request counts only towards the limit that blocks it, not every limit that it names. Metrics
 /// and live views use these numbers.
 #[test]
-fn a_request_counts_for_the_limit_that_it_waits_for() {
+fn request_counts_only_towards_blocking_limit() {
     let gpu = limit("gpu", json!({"slots": 2}), &[("holder", 2)]);
     let idle = limit("arnold", json!({"slots": 5}), &[]);
-    let still = limit("still", json!({"slots": 5, "mode": "Paused"}), &[]);
+    let paused = limit("still", json!({"slots": 5, "mode": "Paused"}), &[]);
     let mut gated = waiting("gated", 1, slots("gpu"));
     gated.data["spec"]["schedulingGates"] =
         json!([{"name": "sluice.dev/slots"}, {"name": "kueue.x-k8s.io/admission"}]);
@@ -183,7 +183,7 @@ fn a_request_counts_for_the_limit_that_it_waits_for() {
         waiting("second", 2, slots("gpu=2")),
         waiting("calm", 4, slots("still=3, arnold")),
     ];
-    let found = snapshot(&[gpu, idle, still], &pods);
+    let found = snapshot(&[gpu, idle, paused], &pods);
     let waits = found.ledger.waits();
     let totals: Vec<_> = waits
         .iter()
@@ -198,7 +198,7 @@ fn a_request_counts_for_the_limit_that_it_waits_for() {
 }
 
 #[test]
-fn a_program_that_keeps_slots_stands_behind_a_pod_that_came_later() {
+fn client_with_pooled_slots_queues_behind_later_pod() {
     let pooled = |name, minute, phase| {
         let spec = json!({
             "slots": [{"limit": "gpu", "slots": 1}], "reusable": true, "session": "s", "user": "u",
@@ -231,7 +231,7 @@ fn a_program_that_keeps_slots_stands_behind_a_pod_that_came_later() {
 
 /// The current time in these tests is 10:10.
 #[test]
-fn a_request_that_can_be_overtaken_has_the_overtakers_and_the_end() {
+fn overtakable_request_shows_overtakers_and_deadline() {
     let spec = json!({"slots": 3, "reserveAfterSeconds": 300});
     let limits = [
         limit("gpu", spec, &[("holder", 2)]),

@@ -336,7 +336,7 @@ mod tests {
     use crate::cli::fixtures;
 
     #[test]
-    fn a_holder_is_named_by_pod_or_uid() {
+    fn holder_is_named_by_pod_or_uid() {
         let target = target::parse("gpu", false, "team").unwrap();
         let object = fixtures::limit("gpu", json!({"slots": 9}), &[("a", 1), ("b", 2)]);
         let limit = fixtures::read(&object);
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_and_a_pod_with_the_same_name_are_told_apart() {
+    fn kind_disambiguates_claim_and_pod_names() {
         let target = target::parse("gpu", false, "team").unwrap();
         let mut object = fixtures::limit("gpu", json!({"slots": 9}), &[("a", 1), ("a", 2)]);
         object.data["status"]["leases"][1]["kind"] = "Claim".into();
@@ -366,7 +366,7 @@ mod tests {
 
     /// A holder can be recounted until the controller has confirmed its termination.
     #[test]
-    fn a_holder_whose_end_is_not_proven_could_be_counted_again() {
+    fn holder_is_recountable_until_termination_is_confirmed() {
         let uid: Uid = "uid-a".into();
         let pod = |status: serde_json::Value, node: Option<&str>| {
             let mut pod = fixtures::waiting("a", 1, json!({"sluice.dev/slots": "gpu"}));
@@ -377,9 +377,8 @@ mod tests {
             pod.data["status"] = status;
             pod
         };
-        let over = json!({"terminated": {"exitCode": 0}});
-        let proven =
-            json!({"phase": "Succeeded", "containerStatuses": [{"name": "c", "state": over}]});
+        let terminated = json!({"terminated": {"exitCode": 0}});
+        let proven = json!({"phase": "Succeeded", "containerStatuses": [{"name": "c", "state": terminated}]});
         let unproven = json!({"phase": "Failed"});
         let is = |object: &DynamicObject| may_be_recounted(HolderKind::Pod, object, &uid);
         assert!(is(&pod(json!({"phase": "Running"}), Some("n"))));
@@ -387,10 +386,10 @@ mod tests {
         assert!(!is(&pod(proven, Some("n"))));
         // The pod was never scheduled, so none of its containers ran.
         assert!(!is(&pod(unproven, None)));
-        let mut leaving = pod(json!({"phase": "Pending"}), None);
-        leaving.metadata.deletion_timestamp =
+        let mut deleting = pod(json!({"phase": "Pending"}), None);
+        deleting.metadata.deletion_timestamp =
             Some(serde_json::from_value(json!("2026-11-21T10:05:00Z")).unwrap());
-        assert!(!is(&leaving));
+        assert!(!is(&deleting));
         let other: Uid = "uid-b".into();
         assert!(!may_be_recounted(
             HolderKind::Pod,

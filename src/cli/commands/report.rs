@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_written_when_it_has_changed_or_is_old_or_was_dropped() {
+    fn report_is_due_when_changed_stale_or_missing() {
         let now: Timestamp = "2026-12-23T19:30:30Z".parse().unwrap();
         let due = |annotation| is_due(&limit_with_annotation(annotation), 18, now);
         assert!(!due(Some("18 2026-12-23T19:30:00Z")));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_between_two_counts_has_a_minimum() {
+    fn report_interval_has_a_minimum() {
         assert_eq!(parse_interval("30s").unwrap(), Duration::from_secs(30));
         for text in ["0s", "0", "soon"] {
             assert!(parse_interval(text).unwrap_err().to_string().contains(text));

@@ -155,7 +155,7 @@ mod tests {
     use crate::cli::fixtures;
 
     #[test]
-    fn a_number_with_a_sign_is_refused() {
+    fn signed_slot_count_is_rejected() {
         assert_eq!(parse_slots("5"), Ok(5));
         for (text, expected) in [
             ("+5", "a sign"),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn after_shrinking_a_limit_the_message_counts_the_held_slots() {
+    fn shrink_message_reports_held_slots() {
         let target = target::parse("gpu", false, "team").unwrap();
         let object = fixtures::limit("gpu", json!({"slots": 2}), &[("a", 1), ("b", 2)]);
         assert_eq!(

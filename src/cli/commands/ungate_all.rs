@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_object_is_told_once_and_only_the_first_ones() {
+    fn failure_reports_are_deduplicated_and_capped() {
         let failures = |names: std::ops::Range<usize>, reason: &str| {
             let names = names.map(|number| format!("pod ns/p{number:03}"));
             names.map(|it| (it, reason.to_owned())).collect()

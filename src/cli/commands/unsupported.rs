@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_expect_from_other_tools_is_answered() {
+    fn unsupported_commands_suggest_alternatives() {
         let arguments = |key: &str| UnsupportedArgs {
             key: key.to_owned(),
             more: vec!["-n".to_owned(), "team".to_owned()],

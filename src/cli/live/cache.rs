@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_replaces_what_was_known() {
+    fn relist_replaces_cached_objects() {
         let mut cache = ObjectCache::default();
         let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
         let mut apply_all = |events: Vec<Event<_>>| {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_fails_says_so_until_it_shows_something() {
+    fn watch_failure_is_reported_until_next_event() {
         let mut cache = ObjectCache::default();
         let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
         assert!(reflector.apply(&mut cache, Err(watcher::Error::NoResourceVersion)));

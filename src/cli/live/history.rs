@@ -105,7 +105,7 @@ mod tests {
     use crate::cli::fixtures;
 
     #[test]
-    fn one_hour_of_samples_is_kept_for_existing_limits() {
+    fn retains_one_hour_of_samples_for_existing_limits() {
         let read = |name| {
             let gpu = fixtures::limit(name, json!({"slots": 3}), &[("a", 2)]);
             fixtures::read(&gpu)
@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(known.last(), Some(&last));
     }
     #[test]
-    fn the_past_of_a_family_is_that_of_its_workers() {
+    fn family_history_sums_its_workers() {
         let read = |name, spec, holders: &[(&str, u32)]| {
             fixtures::read(&fixtures::limit(name, spec, holders))
         };

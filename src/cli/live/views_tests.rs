@@ -36,7 +36,7 @@ fn all(snapshot: &LiveSnapshot) -> All {
     }
 }
 
-fn one(snapshot: &LiveSnapshot, name: &str) -> Limit {
+fn limit_view(snapshot: &LiveSnapshot, name: &str) -> Limit {
     let key = LimitKey::new(LimitKind::Limit, "team".into(), name.into());
     match view(snapshot, &Route::Limit(key), None) {
         View::Limit(limit) => *limit,
@@ -53,7 +53,7 @@ fn why(snapshot: &LiveSnapshot, name: &str) -> RequestDetail {
 }
 
 #[test]
-fn a_limit_counts_only_the_requests_that_wait_because_of_it() {
+fn limit_counts_only_requests_it_blocks() {
     let limits = [
         limit("gpu", json!({"slots": 2}), &[("holder", 2)]),
         limit("arnold", json!({"slots": 5}), &[]),
@@ -84,7 +84,7 @@ fn a_limit_counts_only_the_requests_that_wait_because_of_it() {
 }
 
 #[test]
-fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
+fn stuck_request_is_listed_with_suggested_command() {
     let limits = [
         limit("gpu", json!({"slots": 2}), &[]),
         limit("full", json!({"slots": 1}), &[("a", 1)]),
@@ -129,7 +129,7 @@ fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
 
 /// A second limit under a misspelled name would protect nothing.
 #[test]
-fn a_typing_error_is_corrected_and_gets_no_second_limit() {
+fn typo_suggests_correction_instead_of_new_limit() {
     let objects = [
         limit("checkout-db", json!({"slots": 2}), &[]),
         lock("deploy", json!({}), &[]),
@@ -144,16 +144,20 @@ fn a_typing_error_is_corrected_and_gets_no_second_limit() {
     ] {
         let pods = [waiting("a", 1, requested)];
         let snapshot = live_snapshot(&objects, &pods);
-        let answer = why(&snapshot, "a").answer;
-        assert_eq!(answer.reason, "LimitNotFound");
-        assert!(answer.message.contains(hint), "{}", answer.message);
-        assert_eq!(answer.command, None);
+        let explanation = why(&snapshot, "a").answer;
+        assert_eq!(explanation.reason, "LimitNotFound");
+        assert!(
+            explanation.message.contains(hint),
+            "{}",
+            explanation.message
+        );
+        assert_eq!(explanation.command, None);
         assert_eq!(all(&snapshot).trouble[0].command, "sluice why a -n team");
     }
 }
 
 #[test]
-fn a_view_says_first_that_no_controller_is_at_work() {
+fn view_warns_once_about_missing_controller() {
     let full = limit("full", json!({"slots": 1}), &[("a", 1)]);
     let pods = [
         waiting("lost", 1, slots("db")),
@@ -187,7 +191,7 @@ fn a_view_says_first_that_no_controller_is_at_work() {
 
 /// Without access to the Deployments or the Lease, the outage is inferred from the requests.
 #[test]
-fn a_controller_that_cannot_be_seen_and_does_not_respond_needs_attention() {
+fn controller_outage_is_inferred_from_requests() {
     let mut free = limit("free", json!({"slots": 1}), &[]);
     free.data["status"]["waiting"] = 0.into();
     let pods = [
@@ -209,7 +213,7 @@ fn a_controller_that_cannot_be_seen_and_does_not_respond_needs_attention() {
 
 /// Only events reveal that the API server rejects the update that starts a pod.
 #[test]
-fn pods_that_are_refused_need_attention() {
+fn rejected_pod_updates_are_listed_as_problems() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
     let pods = [
         waiting("later", 2, slots("gpu")),
@@ -233,7 +237,7 @@ fn pods_that_are_refused_need_attention() {
 }
 
 #[test]
-fn neighbours_of_one_job_are_one_row() {
+fn adjacent_pods_of_a_job_share_a_row() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
     let mut urgent = of_job("frames", "urgent", 9, "gpu");
     urgent.data["spec"]["priority"] = 7.into();
@@ -245,11 +249,11 @@ fn neighbours_of_one_job_are_one_row() {
         waiting("alone", 5, slots("gpu, nowhere")),
         urgent,
     ];
-    let limit = one(&live_snapshot(&[gpu], &pods), "gpu");
+    let limit = limit_view(&live_snapshot(&[gpu], &pods), "gpu");
     let row = |it: &RequestRow| {
-        let place = it.place.as_deref().unwrap_or("-");
+        let position = it.place.as_deref().unwrap_or("-");
         let (owner, slots) = (it.owner.as_deref().unwrap_or("-"), it.slots.unwrap());
-        format!("{place} {} ({owner}) {} {slots}", it.name, it.count)
+        format!("{position} {} ({owner}) {} {slots}", it.name, it.count)
     };
     let rows: Vec<_> = limit.queue.iter().map(row).collect();
     assert_eq!(
@@ -279,7 +283,7 @@ fn neighbours_of_one_job_are_one_row() {
 }
 
 #[test]
-fn the_view_of_a_pod_says_the_same_as_sluice_why() {
+fn pod_view_matches_sluice_why() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
     let pods = [of_job("frames", "a", 1, "gpu")];
     let snapshot = live_snapshot(&[gpu], &pods);
@@ -300,14 +304,14 @@ fn the_view_of_a_pod_says_the_same_as_sluice_why() {
 }
 
 #[test]
-fn a_search_finds_limits_pods_and_jobs() {
+fn search_finds_limits_pods_and_jobs() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
     let pods = [
         of_job("Frames", "a", 1, "gpu"),
         waiting("gpu-test", 2, slots("gpu")),
     ];
     let snapshot = live_snapshot(&[gpu], &pods);
-    let finds = |text: &str, namespace| {
+    let search = |text: &str, namespace| {
         let requested = Route::Search(text.to_owned());
         let View::Found(found) = view(&snapshot, &requested, namespace) else {
             panic!("{text}");
@@ -316,16 +320,16 @@ fn a_search_finds_limits_pods_and_jobs() {
         let requests = found.requests.iter().map(|it| it.name.clone());
         limits.chain(requests).collect::<Vec<_>>()
     };
-    assert_eq!(finds("GPU", None), ["gpu", "gpu-test"]);
+    assert_eq!(search("GPU", None), ["gpu", "gpu-test"]);
     for text in ["job frames", "job/frames", "jobs.batch/FRAMES", "pod/a"] {
-        assert_eq!(finds(text, None), ["a"], "{text}");
+        assert_eq!(search(text, None), ["a"], "{text}");
     }
-    assert_eq!(finds("climit/gpu", None), ["gpu"]);
-    assert_eq!(finds("gpu", Some("other")), Vec::<String>::new());
+    assert_eq!(search("climit/gpu", None), ["gpu"]);
+    assert_eq!(search("gpu", Some("other")), Vec::<String>::new());
 }
 
 #[test]
-fn slots_of_a_rate_are_used_until_they_come_back() {
+fn rate_limit_usage_decreases_with_refill() {
     let mut api = limit(
         "api",
         json!({"slots": 5, "decay": {"slots": 1, "perSeconds": 10}}),
@@ -338,7 +342,7 @@ fn slots_of_a_rate_are_used_until_they_come_back() {
 }
 
 #[test]
-fn limits_that_a_person_has_to_look_at_need_attention() {
+fn limits_needing_an_operator_are_listed_as_problems() {
     let condition = |kind: &str, reason: &str| {
         json!([{"type": kind, "status": "True", "reason": reason, "message": "why",
             "lastTransitionTime": "2026-11-21T09:00:00Z"}])
@@ -365,7 +369,7 @@ fn limits_that_a_person_has_to_look_at_need_attention() {
 }
 
 #[test]
-fn workers_are_in_the_line_of_their_family_and_others_have_their_own() {
+fn only_workers_are_merged_into_family_row() {
     let limits = [
         limit("gpu", json!({"slots": 2, "perWorker": {}}), &[]),
         limit("gpu--a", json!({"slots": 2}), &[("holder", 1)]),
@@ -383,8 +387,8 @@ fn workers_are_in_the_line_of_their_family_and_others_have_their_own() {
             "gpu 1 of Some(2)"
         ]
     );
-    assert!(one(&snapshot, "db").holders.is_empty());
-    let family = one(&snapshot, "gpu");
+    assert!(limit_view(&snapshot, "db").holders.is_empty());
+    let family = limit_view(&snapshot, "gpu");
     assert_eq!(family.holders[0].note.as_deref(), Some("gpu:a"));
     assert_eq!(line(&family.workers[0]), "gpu:a 1 of Some(2)");
     let View::Found(found) = view(&snapshot, &Route::Search("gpu".to_owned()), None) else {
@@ -398,7 +402,7 @@ fn named_limit_view_has_names_pauses_and_matching_commands() {
     let spec = json!({"slots": 3, "slotNames": ["a", "b", "c"], "pausedNames": {"c": "disk full"}});
     let env = fixtures::named_limit("env", spec, &[("one", &["a"]), ("two", &["b"])]);
     let pods = ["one", "two"].map(|name| of_job("e2e", name, 1, "env"));
-    let view = one(&live_snapshot(&[env], &pods), "env");
+    let view = limit_view(&live_snapshot(&[env], &pods), "env");
     assert_eq!(view.line.state, "1 name paused");
     assert_eq!(view.slot_names.as_deref(), Some("a, b, c"));
     assert_eq!(view.paused_names[0].describe(), "c (disk full)");
@@ -434,9 +438,9 @@ fn name_reasons_have_suggestions() {
         ),
     ] {
         let snapshot = live_snapshot(&[env], &[waiting("pod", 1, slots("env=2"))]);
-        let answer = why(&snapshot, "pod").answer;
+        let explanation = why(&snapshot, "pod").answer;
         assert_eq!(
-            (&*answer.reason, answer.command.as_deref()),
+            (&*explanation.reason, explanation.command.as_deref()),
             (reason, Some(command))
         );
     }

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages_as_kubectl_writes_them() {
+    fn age_format_matches_kubectl() {
         let now = Micros(1_000_000 * 1_000_000);
         for (seconds, written) in [
             (0, "0s"),

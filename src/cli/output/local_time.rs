@@ -40,7 +40,7 @@ mod tests {
     use crate::cli::fixtures::NOW;
 
     #[test]
-    fn a_time_has_a_date_unless_it_is_today_and_seconds_if_it_is_near() {
+    fn time_precision_depends_on_distance_from_now() {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         for (seconds, expected) in [
             (45, "11:10:45 CET"),

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_whatever_their_colour() {
+    fn colour_does_not_affect_column_alignment() {
         let mut table = Table::new("KEY MODE WHY");
         table.row([
             "gpu".into(),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_fits_its_terminal_whatever_is_in_it() {
+    fn lines_are_truncated_to_terminal_width() {
         for (text, columns, line) in [
             ("waiting for gpu", 15, "waiting for gpu"),
             ("waiting for gpu", 14, "waiting for g…"),
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_no_raw_control_characters_and_keeps_its_value() {
+    fn json_control_characters_are_escaped_losslessly() {
         let value = serde_json::json!(["a\u{9b}2J\u{7f}\u{202e}\nü"]);
         let json = printable_json(&format!("{value:#}"));
         assert_eq!(json, "[\n  \"a\\u009b2J\\u007f\\u202e\\nü\"\n]");
@@ -227,12 +227,12 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_table_is_its_heading() {
+    fn empty_table_renders_only_its_header() {
         assert_eq!(Table::new("A B").render(), "A   B\n");
     }
 
     #[test]
-    fn text_of_a_tenant_cannot_control_the_terminal() {
+    fn tenant_text_cannot_control_the_terminal() {
         assert_eq!(
             printable("a\u{1b}]0;title\u{7}\r\nb ü"),
             "a\\u{1b}]0;title\\u{7}\\r\\nb ü"

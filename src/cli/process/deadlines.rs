@@ -166,19 +166,19 @@ mod tests {
 
     /// For any lease duration, the command is killed at least one second before the lease expires.
     #[test]
-    fn the_command_is_killed_before_others_can_get_the_slots() {
+    fn command_is_killed_before_lease_expires() {
         for lease in [15_u64, 20, 60, 3_600, 86_400] {
             let guard = (lease as f64 / 10.0).max(2.0);
             let remaining = Duration::from_secs_f64(lease as f64 - guard);
             let deadlines = Deadlines::of(Duration::from_secs(lease), remaining, START);
             assert!(deadlines.term_at < deadlines.kill_at, "{lease}");
-            let spare = at(lease as f64).saturating_since(deadlines.kill_at);
-            assert!(spare >= Duration::from_secs(1), "{lease}: {spare:?}");
+            let margin = at(lease as f64).saturating_since(deadlines.kill_at);
+            assert!(margin >= Duration::from_secs(1), "{lease}: {margin:?}");
         }
     }
 
     #[test]
-    fn the_command_is_asked_to_end_once_and_then_killed() {
+    fn sigterm_is_sent_once_before_sigkill() {
         let mut tracker = DeadlineTracker::new(deadlines(15, 13));
         assert_eq!(due(&mut tracker, 12.9), DeadlineAction::Wait);
         assert_eq!(due(&mut tracker, 13.0), DeadlineAction::Term);
@@ -189,7 +189,7 @@ mod tests {
 
     /// The guardian was stopped while `sluice` kept renewing the slots.
     #[test]
-    fn a_guardian_that_stood_still_first_reads_what_it_was_told_meanwhile() {
+    fn stalled_guardian_reads_pending_renewals_first() {
         let stalled = || {
             let mut tracker = DeadlineTracker::new(deadlines(15, 13));
             assert_eq!(tracker.due(at(1.0)), DeadlineAction::Wait);
@@ -203,9 +203,9 @@ mod tests {
         on_renewal.on_renewal(deadlines(15, 41));
         assert_eq!(on_renewal.due(at(30.6)), DeadlineAction::Wait);
         // If `sluice` is gone or silent, the old deadlines apply.
-        let mut alone = stalled();
-        alone.on_loss(at(30.1));
-        assert_eq!(alone.due(at(30.1)), DeadlineAction::Kill);
+        let mut orphaned = stalled();
+        orphaned.on_loss(at(30.1));
+        assert_eq!(orphaned.due(at(30.1)), DeadlineAction::Kill);
         assert_eq!(stalled().due(at(31.0)), DeadlineAction::Kill);
         // Stopped before its first check.
         let mut new = DeadlineTracker::new(deadlines(15, 13));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_counts_until_the_command_is_asked_to_end() {
+    fn renewal_applies_only_before_sigterm() {
         let mut tracker = DeadlineTracker::new(deadlines(15, 13));
         tracker.on_renewal(deadlines(15, 20));
         assert_eq!(due(&mut tracker, 15.0), DeadlineAction::Wait);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_of_the_slots_never_moves_the_deadlines_back() {
+    fn slot_loss_never_extends_deadlines() {
         let mut tracker = DeadlineTracker::new(deadlines(60, 54));
         tracker.on_loss(at(10.0));
         assert_eq!(due(&mut tracker, 10.0), DeadlineAction::Term);

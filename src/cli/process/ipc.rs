@@ -104,7 +104,7 @@ mod tests {
     };
 
     #[test]
-    fn messages_are_read_as_they_were_sent() {
+    fn control_messages_and_child_events_round_trip() {
         let controls = [
             ControlMessage::Until(DEADLINES),
             ControlMessage::Signal(15),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_read_as_a_whole_or_not_at_all() {
+    fn truncated_spawn_request_is_rejected() {
         let request = SpawnRequest {
             deadlines: DEADLINES,
             claim: "c".to_owned(),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_too_long_is_read_in_parts() {
+    fn oversized_line_is_read_in_chunks() {
         let text = format!("done\n{}\nlost", "x".repeat(1_000));
         let mut text = text.as_bytes();
         let lines = std::iter::from_fn(|| next_line(&mut text, 512));

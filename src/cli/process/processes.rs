@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_for_children_ends_even_in_a_cycle() {
+    fn descendant_search_terminates_on_cycles() {
         let all =
             [(5, 1), (6, 5), (7, 6), (8, 1), (5, 7)].map(|(pid, parent)| process(pid, parent));
         let found = descendants_of(&all, &[Pid::from_raw(5)]);

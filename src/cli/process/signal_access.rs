@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_looked_at_ever_less_often_until_a_process_is_found() {
+    fn checks_back_off_until_a_process_is_found() {
         let mut access = SignalAccess::new(Moment(0));
         let checks: Vec<u64> = (0..60_000)
             .filter(|now| access.is_due(Moment(*now)))

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_that_has_reached_the_command_is_not_passed_on() {
+    fn delivered_signal_is_not_forwarded() {
         use Recipient::{Guardian, Sluice, Witness};
         for (received, in_group, expected) in [
             (&[(Sluice, 5)][..], true, 1),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn another_signal_to_the_witness_does_not_count() {
+    fn unrelated_witness_signal_is_ignored() {
         let mut log = SignalLog::default();
         log.record(Recipient::Witness, Signal::SIGWINCH, Moment(5));
         log.record(Recipient::Sluice, TERM, Moment(6));

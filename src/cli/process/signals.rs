@@ -334,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reveals_the_ignored_signals() {
+    fn shell_probe_detects_ignored_signals() {
         let inherited = probe_ignored(&[]);
         assert!(!is_in(inherited, Signal::SIGTERM));
         let ignoring = ["/bin/sh", "-c", r#"trap "" HUP QUIT USR1; exec "$@""#, "sh"];
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_signal_has_the_lowest_bit() {
+    fn first_signal_has_the_lowest_bit() {
         assert!(is_in(0x1, Signal::SIGHUP));
         assert!(!is_in(0x1, Signal::SIGINT));
         assert!(is_in(0x4000, Signal::SIGTERM));

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_value_of_an_argument_counts() {
+    fn last_argument_value_wins() {
         let arguments = "controller --lease-name a --namespaces a,b --lease-name=c --webhook-addr";
         let arguments: Vec<&str> = arguments.split(' ').collect();
         let deployment = json!({"spec": {"selector": {}, "template": {"spec": {"containers": [
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_holder_that_renews_the_lease_leads() {
+    fn leadership_requires_a_renewed_lease() {
         let now = Micros(1_000_000_000_000);
         let renewed = |seconds_ago: u64| Micros(now.0 - seconds_ago * 1_000_000);
         let record = |holder: &str, seconds_ago: u64| Record {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_warns_only_of_its_own_namespaces() {
+    fn view_warns_only_about_its_namespaces() {
         let since = Some(Micros(1_795_255_800_000_000));
         let controllers = Controllers::for_test(&[
             (&["a"], ControllerHealth::NoLeader(since)),

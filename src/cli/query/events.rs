@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_event_of_a_controller_counts() {
+    fn newest_controller_event_is_selected() {
         let event = |reason: &str, second: u32, by: &str| -> Event {
             let event = json!({
                 "metadata": {}, "involvedObject": {}, "reason": reason, "message": "why\u{7}",

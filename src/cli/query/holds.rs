@@ -47,7 +47,7 @@ impl Hold {
         })
     }
 
-    /// Returns `held by ana until 18:04 CET ("demo")`, or `requested by ana` without an end time.
+    /// Returns `held by ana until 18:04 CET ("demo")`, or `requested by ana` if it has no end time.
     pub(in crate::cli) fn summary(&self, now: Micros) -> String {
         let user = self.user.as_deref().unwrap_or("an unknown user");
         let reason = quoted(self.holder.as_deref());
@@ -123,7 +123,7 @@ mod tests {
     use crate::cli::query::claims;
 
     #[test]
-    fn a_summary_has_the_user_the_reason_and_only_an_end_that_applies() {
+    fn hold_summary_has_user_reason_and_applicable_end_time() {
         let summary = |claim| Hold::of(&claims::read(claim, None), NOW).map(|it| it.summary(NOW));
         let hold = || fixtures::hold("h", "14:10:00");
         let end = local_time::format(Micros(NOW.0 + 4 * 3_600_000_000), NOW);

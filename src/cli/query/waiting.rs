@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_kind_that_the_server_does_not_know_is_named() {
+    async fn unserved_kind_is_reported() {
         for (unknown, why) in [
             (
                 "/slotclaims",

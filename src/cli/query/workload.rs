@@ -151,7 +151,7 @@ mod tests {
     use crate::cli::fixtures;
 
     #[test]
-    fn workloads_as_kubectl_writes_them() {
+    fn workload_names_follow_kubectl_syntax() {
         for (text, display_owner) in [
             ("job/render", Some("Job render")),
             ("Deploy/web", Some("Deployment web")),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_belongs_to_its_deployment() {
+    fn pod_belongs_to_its_deployment() {
         let mut pod = fixtures::waiting("web-7d9f-x2", 0, json!({}));
         assert_eq!(Workload::of(&pod), None);
         let owner = |kind: &str| {

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scrape_shows_the_last_picture_whole() {
+    fn scrape_exports_only_the_latest_snapshot() {
         let limits = LimitCollector::default();
         let mut registry = Registry::with_prefix("sluice");
         registry.register_collector(Box::new(limits.clone()));

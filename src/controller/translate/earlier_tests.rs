@@ -37,7 +37,7 @@ fn requests() -> Vec<RequestView> {
 }
 
 #[test]
-fn every_stored_status_is_read_and_written_back_unchanged() {
+fn stored_statuses_round_trip_unchanged() {
     for (kind, kind_name) in [
         (LimitKind::Limit, "ConcurrencyLimit"),
         (LimitKind::Lock, "Lock"),
@@ -48,33 +48,33 @@ fn every_stored_status_is_read_and_written_back_unchanged() {
                 panic!("{limit:?}")
             };
             assert!(matches!(limit.spec, Parsed::Read(_)), "{limit:?}");
-            let again = status_json(kind, status, &limit.key.namespace);
-            assert_eq!(again, object["status"]);
+            let rewritten = status_json(kind, status, &limit.key.namespace);
+            assert_eq!(rewritten, object["status"]);
         }
     }
 }
 
 #[test]
-fn every_stored_grant_record_is_written_back_byte_for_byte() {
+fn stored_grant_records_round_trip_byte_for_byte() {
     let mut records = 0;
     for object in objects("Pod") {
         let Some(stored) = object["metadata"]["annotations"][names::GRANTED].as_str() else {
             continue;
         };
         let granted = pod(read(&object), None).granted.unwrap();
-        let again = Granted {
+        let rewritten = Granted {
             leases: granted.leases.iter().map(granted_lease).collect(),
             ..Granted::parse(stored).unwrap()
         };
-        assert_eq!(again.render().unwrap(), stored);
-        assert_eq!(again.slot_name_annotations().count(), 0);
+        assert_eq!(rewritten.render().unwrap(), stored);
+        assert_eq!(rewritten.slot_name_annotations().count(), 0);
         records += 1;
     }
     assert!(records >= 3, "only {records} records");
 }
 
 #[test]
-fn a_controller_that_takes_over_takes_no_slots_from_holders() {
+fn takeover_preserves_existing_leases() {
     let now = |tick| Now {
         tick: Tick(tick),
         server: Micros(2_000_000_000_000_000),

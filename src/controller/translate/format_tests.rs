@@ -52,7 +52,7 @@ fn first_version_schema(plural: &str) -> Value {
 /// Returns the parts of `value` that a reader with this schema would reject or drop.
 fn incompatibilities(path: &str, schema: &Value, value: &Value) -> Vec<String> {
     let mut found = Vec::new();
-    let mut wrong = |what: String| found.push(format!("{path} {what}: {value}"));
+    let mut report = |problem: String| found.push(format!("{path} {problem}: {value}"));
     let within = |size: f64, min_key: &str, max_key: &str| {
         schema[min_key].as_f64().is_none_or(|it| size >= it)
             && schema[max_key].as_f64().is_none_or(|it| size <= it)
@@ -72,13 +72,13 @@ fn incompatibilities(path: &str, schema: &Value, value: &Value) -> Vec<String> {
         _ => false,
     };
     if !is_valid {
-        wrong("cannot be read".to_owned());
+        report("cannot be read".to_owned());
     }
     for name in schema["required"].as_array().into_iter().flatten() {
         let name = name.as_str().unwrap();
         let has_default = !schema["properties"][name]["default"].is_null();
         if value.get(name).is_none() && !has_default {
-            wrong(format!("lacks {name}"));
+            report(format!("lacks {name}"));
         }
     }
     for (name, inner) in value.as_object().into_iter().flatten() {
@@ -174,7 +174,7 @@ fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
 }
 
 #[test]
-fn a_status_of_format_1_is_read_by_the_first_version() {
+fn first_version_reads_format_1_status() {
     let slots = [Amount::Slots(2), Amount::Rate(2)];
     let locks = [Amount::Shared, Amount::Exclusive];
     for (kind, plural, amounts) in [
@@ -196,7 +196,7 @@ fn a_status_of_format_1_is_read_by_the_first_version() {
 }
 
 #[test]
-fn the_first_version_can_read_all_leases_except_those_of_jobs() {
+fn first_version_reads_all_leases_except_job_leases() {
     let job = Lease {
         kind: HolderKind::Job,
         ..lease(Amount::Slots(2))
@@ -211,9 +211,9 @@ fn the_first_version_can_read_all_leases_except_those_of_jobs() {
     let (format, mut found) = incompatibilities(vec![lease(Amount::Slots(1)), job]);
     found.sort();
     // The first version quarantines the limit, whether it checks the format number or the leases.
-    let wrong =
+    let expected =
         ["adopted", "leases"].map(|list| format!("{path}.{list}[].kind cannot be read: \"Job\""));
-    assert_eq!((format, found), (2, wrong.to_vec()));
+    assert_eq!((format, found), (2, expected.to_vec()));
     // Once the Job has finished, the first version can read the limit again.
     assert_eq!(
         incompatibilities(vec![lease(Amount::Slots(1))]),
@@ -224,7 +224,7 @@ fn the_first_version_can_read_all_leases_except_those_of_jobs() {
 /// Versions without slot names support formats up to 2, and quarantine a limit with a later one.
 /// They must be able to parse the status for that, and their CRDs must not prune the format.
 #[test]
-fn a_named_status_differs_only_by_its_format_and_by_fields_that_are_pruned() {
+fn named_status_differs_only_by_format_and_pruned_fields() {
     let named = Lease {
         slot_names: Some(["amber".into()].into()),
         ..lease(Amount::Slots(1))
@@ -246,7 +246,7 @@ fn a_named_status_differs_only_by_its_format_and_by_fields_that_are_pruned() {
 }
 
 #[test]
-fn a_claim_is_read_by_the_first_version() {
+fn first_version_reads_claims() {
     let spec = SlotClaimSpec {
         holder: "h".to_owned(),
         slots: vec![ClaimSlots {
@@ -361,7 +361,7 @@ fn actions() -> Vec<ClaimAction> {
 }
 
 #[test]
-fn the_check_finds_what_the_first_version_cannot_read() {
+fn schema_check_detects_incompatibilities() {
     let schema = &first_version_schema("concurrencylimits")["status"];
     let bad = json!({"schema": 1, "colour": "red", "leases": [{"uid": "u", "kind": "Job", "slots": 1, "token": "x",
         "grantedAt": "2026-11-21T10:00:00Z"}]});

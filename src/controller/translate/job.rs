@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspended_job_waits_until_it_is_resumed_or_has_a_record() {
+    fn suspended_job_waits_until_resumed_or_granted() {
         let is_waiting = read(|_| {});
         assert!(!is_waiting.is_gate_open() && is_waiting.priority == 5);
         assert!(read(|job| job["spec"]["suspend"] = false.into()).is_gate_open());
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_without_pods_is_one_that_wants_some() {
+    fn job_lacks_pods_only_if_it_should_have_some() {
         let lacks = |status: Value, spec: Value| {
             let read = read(|job| {
                 job["status"] = status;
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_has_ended_when_it_is_complete_or_failed() {
+    fn job_is_finished_when_complete_or_failed() {
         use crate::ledger::End;
         for (kind, status, end) in [
             ("Complete", "True", End::Confirmed),
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_timed_out_keeps_its_gate_while_it_fails() {
+    fn timed_out_job_stays_gated_while_failing() {
         let timed_out = |parallelism: i32| {
             read(|job| {
                 job["metadata"]["annotations"]["sluice.dev/attempt"] = "timed-out".into();
@@ -359,7 +359,7 @@ mod tests {
     /// `tests/it/policies/jobs.rs` runs the same cases against the admission policies and the
     /// webhook.
     #[test]
-    fn which_jobs_ask_as_a_whole() {
+    fn job_level_requests_match_shared_cases() {
         let cases: Vec<Value> =
             serde_yaml::from_str(include_str!("../../../tests/cases/jobs.yaml")).unwrap();
         for case in cases {
@@ -371,14 +371,14 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_does_not_ask_as_a_whole_is_a_request_for_nothing() {
-        let left = read(|job| {
-            let asks = json!({"sluice.dev/slots": "gpu"});
-            job["spec"]["template"]["metadata"]["annotations"] = asks;
+    fn job_with_template_request_has_empty_request() {
+        let view = read(|job| {
+            let request = json!({"sluice.dev/slots": "gpu"});
+            job["spec"]["template"]["metadata"]["annotations"] = request;
         });
-        assert!(left.is_gate_open() && !left.job.unwrap().suspended);
-        let Ask::Wants(wants) = left.ask else {
-            panic!("{:?}", left.ask)
+        assert!(view.is_gate_open() && !view.job.unwrap().suspended);
+        let Ask::Wants(wants) = view.ask else {
+            panic!("{:?}", view.ask)
         };
         assert!(wants.mentions.is_empty());
     }

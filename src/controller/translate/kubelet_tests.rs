@@ -34,7 +34,7 @@ fn no_pod_counts_as_terminated_while_a_container_runs() {
 }
 
 #[test]
-fn the_last_report_of_a_kubelet_confirms_termination() {
+fn final_kubelet_report_confirms_termination() {
     let recordings = recordings().unwrap();
     assert!(recordings.len() > 100);
     for recording in recordings {

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_spec_becomes_a_message_and_the_rest_is_read() {
+    fn invalid_spec_yields_message_and_other_fields_parse() {
         let object = read(json!({"slots": "many"}));
         let Parsed::Broken(why) = &object.spec else {
             panic!("{object:?}")
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_derived_spec_reads_back_as_it_was_written() {
+    fn worker_spec_round_trips() {
         let spec = json!({
             "slots": 3, "mode": "Paused", "order": "Strict", "releasePolicy": "Confirmed",
             "allowedNamespaces": {"from": "Selector", "selector": {

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_cannot_be_parsed_is_named_and_left_out() {
+    fn unparsable_pod_is_reported_and_skipped() {
         let list = json!({
             "apiVersion": "v1", "kind": "PodList", "metadata": {"resourceVersion": "9"},
             "items": [manifest("good", &json!({})), manifest("bad", &json!(7))],
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_of_a_watch_is_read_with_its_version() {
+    fn watch_event_retains_resource_version() {
         let event = json!({"type": "MODIFIED", "object": manifest("p", &json!({"nodeName": "n"}))});
         // Use the API server's field order, with `type` first.
         let text = format!(r#"{{"type":"MODIFIED","object":{}}}"#, event["object"]);

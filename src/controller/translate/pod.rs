@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn an_annotation_lowers_a_priority_and_raises_it_only_as_allowed() {
+    fn priority_annotation_is_capped() {
         assert_eq!(effective_priority(5, None, None), 5);
         assert_eq!(effective_priority(5, Some(3), None), 3);
         assert_eq!(effective_priority(5, Some(9), None), 5);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forged_attempt_or_record_is_ignored() {
+    fn forged_attempt_or_record_is_ignored() {
         let view = read(json!({
             "metadata": {"name": "p", "namespace": "ns", "annotations": {
                 "sluice.dev/attempt": "07", "sluice.dev/granted": "{\"attempt\": 1}"}},

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_container_stalls_its_pod_only_for_a_failure() {
+    fn waiting_container_stalls_its_pod_only_for_a_failure() {
         for (reason, expected) in [
             ("CrashLoopBackOff", Some(Stall::CrashLoopBackOff)),
             ("ImagePullBackOff", Some(Stall::ImagePull)),
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_node_differs_from_a_pod_that_is_not_ready() {
+    fn lost_node_differs_from_unready_pod() {
         let status = |containers: &str, reason: Option<&str>| {
             json!({"phase": "Running", "conditions": [
                 {"type": "Ready", "status": "False", "reason": reason},

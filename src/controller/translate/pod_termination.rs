@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_a_kubelet_says_of_containers() {
+    fn reads_container_statuses() {
         let cases = [
             (
                 json!({"containerStatuses": terminated()}),
@@ -147,20 +147,20 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_container_of_a_torn_down_pod_counts_as_ended() {
+    fn waiting_container_of_torn_down_pod_is_terminated() {
         let initializing = |conditions: Value, init: Value| {
             let main = waiting("PodInitializing");
             read(json!({"phase": "Failed", "conditions": conditions,
                 "initContainerStatuses": init, "containerStatuses": main}))
             .containers
         };
-        let ended = conditions("PodFailed", false);
+        let torn_down = conditions("PodFailed", false);
         assert_eq!(
-            initializing(ended.clone(), terminated()),
+            initializing(torn_down.clone(), terminated()),
             Containers::AllTerminated
         );
         assert_eq!(
-            initializing(ended, running()),
+            initializing(torn_down, running()),
             Containers::SomeNotTerminated
         );
         // Another component wrote the phase before the kubelet had started or finished the
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_sandbox_counts_once_the_kubelet_has_observed_the_deletion() {
+    fn missing_sandbox_counts_after_kubelet_observes_deletion() {
         use Containers::{AllTerminated, SomeNotTerminated};
         let deleted = |grace: u32| json!({"generation": 3, "deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace});
         let cases = [
@@ -210,17 +210,17 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_pod_has_a_message_and_no_containers() {
+    fn rejected_pod_has_message_and_no_containers() {
         let message = "Pod was rejected: Node didn't have enough resource: cpu";
-        let refused = json!({"phase": "Failed", "reason": "OutOfcpu", "message": message});
-        assert_eq!(read(refused.clone()).containers, Containers::Refused);
-        let mut ran = refused;
+        let rejected = json!({"phase": "Failed", "reason": "OutOfcpu", "message": message});
+        assert_eq!(read(rejected.clone()).containers, Containers::Refused);
+        let mut ran = rejected;
         ran["containerStatuses"] = running();
         assert_eq!(read(ran).containers, Containers::SomeNotTerminated);
     }
 
     #[test]
-    fn knows_the_garbage_collector_by_its_condition() {
+    fn detects_pod_gc_by_condition() {
         let by = |kind: &str, reason: &str| {
             let conditions = json!([{"type": kind, "status": "True", "reason": reason}]);
             read(json!({"phase": "Failed", "conditions": conditions})).by_pod_gc

@@ -104,7 +104,7 @@ fn worker_spec(family: &Value, worker: &str) -> Value {
 }
 
 #[test]
-fn a_named_status_survives_a_round_trip() {
+fn named_status_survives_a_round_trip() {
     let object = read_limit(&json!({"slots": 4, "slotNames": ["0..3"]}), &named_status());
     let status = object.status.read().unwrap();
     assert_eq!(status.leases[0].names(), ["2", "3"].map(Name::from));
@@ -116,7 +116,7 @@ fn a_named_status_survives_a_round_trip() {
 }
 
 #[test]
-fn a_status_whose_names_were_pruned_retains_its_format() {
+fn status_with_pruned_names_retains_format() {
     let mut pruned = named_status();
     pruned.as_object_mut().unwrap().remove("nextName");
     for list in ["leases", "adopted"] {
@@ -130,7 +130,7 @@ fn a_status_whose_names_were_pruned_retains_its_format() {
 }
 
 #[test]
-fn invalid_names_that_were_stored_make_the_spec_invalid() {
+fn stored_invalid_names_invalidate_spec() {
     let object = read_limit(&json!({"slotNames": ["amber", "amber"]}), &Value::Null);
     let Parsed::Broken(why) = &object.spec else {
         panic!("{object:?}")
@@ -139,7 +139,7 @@ fn invalid_names_that_were_stored_make_the_spec_invalid() {
 }
 
 #[test]
-fn the_gate_opens_with_the_names_and_the_record_returns_them() {
+fn slot_names_round_trip_through_gate_patch() {
     let leases = [
         lease("db", None),
         lease("gpu--worker-1", Some(["2", "3"])),
@@ -154,14 +154,14 @@ fn the_gate_opens_with_the_names_and_the_record_returns_them() {
 }
 
 #[test]
-fn an_unnamed_grant_has_no_new_annotation_or_field() {
+fn unnamed_grant_has_no_new_annotation_or_field() {
     let record = r#"{"attempt":0,"leases":[{"kind":"ConcurrencyLimit","namespace":"ns","key":"db","uid":"l","slots":2,"token":9}]}"#;
     let expected = json!({"sluice.dev/granted": record, "sluice.dev/tokens": "db=9"});
     assert_eq!(annotations_of(&[lease("db", None)]), expected);
 }
 
 #[test]
-fn a_record_with_invalid_names_counts_as_an_unnamed_holder() {
+fn record_with_invalid_names_is_unnamed_holder() {
     for forged in [["a", "a"], ["a", &"b".repeat(64)], ["a", "b,c"]] {
         let annotations = annotations_of(&[lease("gpu", Some(forged))]);
         assert_eq!(
@@ -173,7 +173,7 @@ fn a_record_with_invalid_names_counts_as_an_unnamed_holder() {
 }
 
 #[test]
-fn a_claim_has_its_names_until_they_are_pruned() {
+fn claim_has_its_names_until_they_are_pruned() {
     let named = lease("gpu", Some(["2", "3"]));
     let operations = claim_operations(&ClaimAction::Grant {
         attempt: Attempt::Number(0),
@@ -207,7 +207,7 @@ fn a_claim_has_its_names_until_they_are_pruned() {
 }
 
 #[test]
-fn a_worker_gets_the_names_of_its_family_and_its_own_pauses() {
+fn worker_inherits_family_names_and_applicable_pauses() {
     let family = json!({"slots": 4, "slotNames": ["0..7"], "perWorker": {"overrides": {"big": 8}},
         "pausedNames": {"big:2": "ECC errors", "3": "reserved"}});
     let big = worker_spec(&family, "big");
@@ -232,7 +232,7 @@ fn a_worker_gets_the_names_of_its_family_and_its_own_pauses() {
 }
 
 #[test]
-fn the_worker_of_an_unnamed_family_has_no_new_field() {
+fn unnamed_family_worker_has_no_new_field() {
     let expected = json!({
         "slots": 4, "mode": "Active", "order": "Backfill", "reserveAfterSeconds": 60,
         "allowedNamespaces": {"from": "Same"}, "releasePolicy": "Presumed", "settleSeconds": 10, "lockDelaySeconds": 0,

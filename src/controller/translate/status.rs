@@ -386,7 +386,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_keeps_unknown_fields_in_a_round_trip() {
+    fn status_round_trip_preserves_unknown_fields() {
         let value = json!({
             "schema": 1, "observedGeneration": 2, "lastToken": 9, "epoch": 3, "leader": "p", "batch": "b", "previousBatch": "a",
             "inUse": 2, "waiting": 1, "fenced": true, "open": false, "future": {"x": 1},
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_number_and_the_last_attempt_survive_a_round_trip() {
+    fn maximum_and_timed_out_attempts_round_trip() {
         let lease = |attempt| Lease {
             kind: HolderKind::Claim,
             attempt,
@@ -422,14 +422,14 @@ mod tests {
     }
 
     #[test]
-    fn a_later_format_that_cannot_be_read_says_so() {
+    fn unreadable_newer_format_is_named_in_error() {
         let later = json!({"schema": 9, "leases": [{"uid": "u"}]});
         let why = read(LimitKind::Lock, &later.to_string(), &"ns".into()).unwrap_err();
         assert!(why.contains("format 9"), "{why}");
     }
 
     #[test]
-    fn an_invalid_status_gives_a_message() {
+    fn invalid_status_gives_a_message() {
         let bad = json!({"leases": [{"uid": "u"}]});
         assert!(
             read(LimitKind::Lock, &bad.to_string(), &"ns".into())

@@ -30,7 +30,7 @@ mod tests {
     use crate::cli::process::ipc::{encode, messages};
 
     #[test]
-    fn messages_of_a_keeper_are_read_as_they_were_sent() {
+    fn keeper_messages_round_trip() {
         let acquired = Acquired {
             claim: "c".to_owned(),
             namespace: "team".to_owned(),

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_lives_until_it_has_ended() {
+    fn parent_is_running_until_it_exits() {
         let own = i32::try_from(std::process::id()).unwrap();
         assert!(Parent::of(own).unwrap().is_running());
         let mut child = std::process::Command::new("sleep")

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn other_webhooks_and_policies_are_not_mistaken_for_those_of_the_chart() {
+    fn third_party_webhooks_and_policies_are_distinguished() {
         let mesh = forbidden("failed calling webhook \"inject.mesh.example\": timeout");
         assert_eq!(evaluate_gates("default", "", Some(9443), mesh).remedy, None);
         let site = evaluate_guards(denied("site-rules", "the label team is missing"));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn each_answer_of_the_server_leads_to_its_verdict() {
+    fn server_response_determines_check_status() {
         let webhook = "Internal error occurred: failed calling webhook \"gate.sluice.dev\"";
         for (response, result, remedy) in [
             (pod("sluice.dev/managed"), CheckStatus::Ok, ""),

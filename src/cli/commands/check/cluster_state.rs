@@ -298,7 +298,7 @@ mod tests {
     use crate::cli::fixtures;
 
     #[test]
-    fn a_missing_policy_and_old_crds_are_found_by_what_the_controller_says() {
+    fn conditions_reveal_missing_policies_and_outdated_crds() {
         let found = |status: &str, reason: &str| {
             let mut limit = fixtures::limit("gpu", json!({"slots": 1}), &[]);
             limit.data["status"]["conditions"] = json!([{"type": "Unguarded", "status": status, "reason": reason,
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_pod_without_a_grant_is_uncounted() {
+    fn running_pod_without_a_grant_is_uncounted() {
         let pod = |annotations: serde_json::Value, gates: serde_json::Value| -> DynamicObject {
             let pod = json!({"apiVersion": "v1", "kind": "Pod",
                 "metadata": {"name": "pod", "uid": "u", "annotations": annotations},
@@ -322,13 +322,16 @@ mod tests {
         let requests = json!({"sluice.dev/slots": "gpu"});
         let granted = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
         let rate = json!({"sluice.dev/rate-limits": "api"});
-        let (no_holder, itself) = (BTreeSet::new(), BTreeSet::from([Uid::from("u")]));
+        let (no_holder, own_uid) = (BTreeSet::new(), BTreeSet::from([Uid::from("u")]));
         let none = json!(null);
         assert!(is_uncounted(
             &pod(requests.clone(), none.clone()),
             &no_holder
         ));
-        assert!(!is_uncounted(&pod(requests.clone(), none.clone()), &itself));
+        assert!(!is_uncounted(
+            &pod(requests.clone(), none.clone()),
+            &own_uid
+        ));
         let gated = pod(requests, json!([{"name": "sluice.dev/slots"}]));
         assert!(!is_uncounted(&gated, &no_holder));
         for annotations in [granted, rate, json!({})] {
@@ -337,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
+    fn uncountable_pod_is_reported_as_such() {
         let gpu = fixtures::limit("gpu", json!({"slots": 1}), &[]);
         let pod = |name: &str, namespace: &str| {
             let mut pod = fixtures::waiting(name, 1, json!({"sluice.dev/slots": "team/gpu"}));
@@ -360,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn ending_a_quarantine_is_advised_only_if_an_operator_started_it() {
+    fn only_manual_quarantine_suggests_end_flag() {
         let mut limit = fixtures::limit("gpu", json!({"slots": 1}), &[]);
         limit.data["status"]["conditions"] = json!([{"type": "Quarantined", "status": "True", "reason": "WritesRefused",
             "message": "why", "lastTransitionTime": "2026-11-21T09:00:00Z"}]);
@@ -372,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_are_cut() {
+    fn long_lists_are_truncated() {
         let names: Vec<String> = (1..=5).map(|it| format!("p{it}")).collect();
         assert_eq!(join_truncated(&names), "p1, p2, p3 and 2 more");
         assert_eq!(join_truncated(&names[..2]), "p1, p2");

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_webhook_port_comes_from_the_arguments() {
+    fn webhook_port_comes_from_the_arguments() {
         assert_eq!(
             release("--webhook-addr=[::]:9443").webhook_port(),
             Some(9443)

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn replicas_on_one_node_are_reported_if_another_node_can_run_them() {
+    async fn colocated_replicas_are_reported_if_avoidable() {
         let tainted = |key| json!([{"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}}]);
         let (together, warning) = (&["a", "a"][..], Some(CheckStatus::Warning));
         for (replicas, others, expected) in [

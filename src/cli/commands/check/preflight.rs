@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_numbers_are_read_with_suffixes_of_vendors() {
+    fn version_numbers_ignore_vendor_suffixes() {
         assert_eq!(["34", "34+", "", "x"].map(leading_number), [34, 34, 0, 0]);
     }
 }

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rights_are_read_from_the_chart() {
+    fn permissions_are_read_from_chart() {
         let permissions = permissions(&rules());
         assert!(permissions.len() >= 24, "{permissions:?}");
         for (group, resource, verb) in [

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_the_namespace_that_was_typed() {
+    fn completion_uses_typed_scope_flags() {
         let words = "get -o json -n team --context=test".split(' ');
         let words: Vec<String> = words.map(str::to_owned).collect();
         assert_eq!(
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn each_word_is_completed_with_what_can_stand_there() {
+    fn candidates_depend_on_argument_position() {
         let commands = candidates_for("");
         assert!(commands.iter().any(|it| it.starts_with("limits\tList ")));
         assert!(!commands.iter().any(|it| it.starts_with("guardian")));

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_needs_an_entry_about_this_program() {
+    fn log_filter_must_cover_sluice() {
         let cases = include_str!("../../../../tests/cases/log_levels.yaml");
         let cases: BTreeMap<String, Vec<String>> = serde_yaml::from_str(cases).unwrap();
         for text in &cases["accepted"] {

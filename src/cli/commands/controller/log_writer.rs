@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_stays_on_one_line() {
+    fn record_stays_on_one_line() {
         let record = "error=é\nforged\r\u{1b}[2J\u{9b}\u{2028}\n";
         let escaped = "error=é\\u000aforged\\u000d\\u001b[2J\\u009b\\u2028\n";
         assert_eq!(written(record, false), escaped);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_its_value() {
+    fn escaping_preserves_json_value() {
         let value = serde_json::json!({"description": "a\n\u{7f}\u{85}\u{202e}b"});
         let line = written(&format!("{value}\n"), false);
         assert!(line.is_ascii());

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_leaves_room_for_the_rest_of_the_process() {
+    fn request_budget_reserves_process_overhead() {
         assert_eq!(request_budget("268435456\n"), Some(160 * 1024));
         assert_eq!(request_budget("1048576"), Some(0));
         assert_eq!(request_budget("max\n"), None);

@@ -394,7 +394,7 @@ mod tests {
     use crate::cli::Cli;
 
     #[test]
-    fn checked_in_manual_is_that_of_the_command() {
+    fn checked_in_manual_is_up_to_date() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md");
         let same = std::fs::read_to_string(file).ok() == Some(render(Cli::command()).unwrap());
         assert!(

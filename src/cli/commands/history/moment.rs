@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn unclear_times_are_rejected() {
+    fn ambiguous_and_invalid_times_are_rejected() {
         for text in [
             "",
             "3",

@@ -88,7 +88,7 @@ fn all_formats_and_exports_give_the_same_history() {
 }
 
 #[test]
-fn a_truncated_line_is_never_a_record() {
+fn truncated_line_is_never_a_record() {
     for line in lines("demo") {
         for length in 0..line.len() {
             assert_eq!(records(&line[..length]), [], "{}", &line[..length]);
@@ -97,7 +97,7 @@ fn a_truncated_line_is_never_a_record() {
 }
 
 #[test]
-fn a_description_cannot_forge_a_record_or_control_the_terminal() {
+fn description_cannot_forge_a_record_or_control_the_terminal() {
     let [json, text, _] = lines("forged");
     let pieces = [
         &json,

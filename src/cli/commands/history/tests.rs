@@ -22,7 +22,7 @@ fn json(lines: &[String], period: Period) -> Value {
 }
 
 /// `export` holds two slots from 00:01:00 to 00:10:00, and `load` one from 00:04:00 onwards.
-fn night() -> Vec<String> {
+fn sample_log() -> Vec<String> {
     let mut term = Term::new("a", 0, 0);
     term.lease(60, "granted", "export", 2, 60);
     term.lease(240, "granted", "load", 1, 240);
@@ -32,7 +32,7 @@ fn night() -> Vec<String> {
 }
 
 #[test]
-fn a_complete_log_gives_holders_coverage_and_summary() {
+fn complete_log_gives_holders_coverage_and_summary() {
     let expected = "\
 HOLDER       SLOTS   WAITED   FROM       UNTIL
 job/export   2       20s      00:01:00   00:10:00
@@ -43,9 +43,9 @@ The input covers 2026-12-26 00:00:00 UTC to 2026-12-26 00:11:00 UTC.
 LIMIT     PEAK     AT-CAPACITY   COVERED   GRANTS   MEDIAN-WAIT   LONGEST-WAIT
 team/db   3 of 3   6m            11m       2        15s           20s
 ";
-    assert_eq!(text(&night(), Period::All), expected);
-    assert!(text(&night(), Period::At(time(30))).contains("not held: team/db"));
-    let since = json(&night(), Period::Since(time(601)));
+    assert_eq!(text(&sample_log(), Period::All), expected);
+    assert!(text(&sample_log(), Period::At(time(30))).contains("not held: team/db"));
+    let since = json(&sample_log(), Period::Since(time(601)));
     assert_eq!(since["items"].as_array().unwrap().len(), 1);
     let summary = &since["limits"][0];
     assert_eq!(
@@ -59,16 +59,16 @@ team/db   3 of 3   6m            11m       2        15s           20s
 }
 
 #[test]
-fn a_gap_is_never_presented_as_not_held() {
+fn gap_is_never_presented_as_not_held() {
     let without = |missing: &[usize]| -> Vec<String> {
-        let lines = night().into_iter().enumerate();
+        let lines = sample_log().into_iter().enumerate();
         lines
             .filter(|it| !missing.contains(&it.0))
             .map(|it| it.1)
             .collect()
     };
     for (lines, at, expected) in [
-        (night(), 700, "the use of team/db is unknown"),
+        (sample_log(), 700, "the use of team/db is unknown"),
         (without(&[0]), 30, "the use of team/db is unknown"),
         (
             without(&[1]),
@@ -93,7 +93,7 @@ fn a_gap_is_never_presented_as_not_held() {
 }
 
 #[test]
-fn a_suspended_leader_does_not_vouch_for_its_silence() {
+fn leader_log_silence_is_a_coverage_gap() {
     let mut term = Term::new("a", 0, 1);
     term.lease(10, "released", "export", 1, 0);
     term.log(600, json!({"event": "alive"}));
@@ -105,7 +105,7 @@ fn a_suspended_leader_does_not_vouch_for_its_silence() {
 }
 
 #[test]
-fn the_last_release_counts_and_an_adoption_continues_the_lease() {
+fn adoption_continues_lease_until_last_release() {
     let (mut old, mut new) = (Term::new("a", 0, 0), Term::new("b", 100, 0));
     old.lease(10, "granted", "export", 2, 10);
     old.log(
@@ -143,7 +143,7 @@ fn keys_and_holders_select_rows() {
         let selected: Vec<&str> = all.into_iter().filter(is_selected).collect();
         assert_eq!(selected.join(" "), expected);
     }
-    let history = read(&night());
+    let history = read(&sample_log());
     for (holder, count) in [("Expo", 1), ("job/load", 1), ("team/", 2), ("pod/", 0)] {
         assert_eq!(
             View::new(&history, Period::All, Some(holder)).items.len(),
@@ -179,14 +179,14 @@ fn generate(random: &mut fastrand::Rng, count: u64, failover: u64) -> (Vec<Strin
     (lines, leases)
 }
 
-/// Checks every statement about time `at` against the truth. Returns whether the use was known.
+/// Checks every statement about time `at` against the generated leases. Returns whether the use was known.
 fn check(history: &History, leases: &[Held], at: u64, seed: u64) -> bool {
     let held = leases.iter().filter(|it| it.2 <= at && at < it.3);
-    let truth: BTreeSet<&str> = held.clone().map(|it| it.0.as_str()).collect();
+    let actual: BTreeSet<&str> = held.clone().map(|it| it.0.as_str()).collect();
     let view = View::new(history, Period::At(time(at)), None);
     let certain = view.items.iter().filter(|row| row.held_until.0 >= time(at));
     let certain: BTreeSet<&str> = certain.map(|row| row.name).collect();
-    assert!(certain.is_subset(&truth), "seed {seed} at {at}");
+    assert!(certain.is_subset(&actual), "seed {seed} at {at}");
     let summary = &view.limits[0];
     if let Some(in_use) = summary.in_use {
         assert_eq!(
@@ -196,7 +196,7 @@ fn check(history: &History, leases: &[Held], at: u64, seed: u64) -> bool {
         );
         assert_eq!(
             summary.unattributed == Some(0),
-            certain == truth,
+            certain == actual,
             "seed {seed} at {at}"
         );
     }
@@ -204,7 +204,7 @@ fn check(history: &History, leases: &[Held], at: u64, seed: u64) -> bool {
 }
 
 #[test]
-fn a_complete_log_in_any_order_gives_the_true_holders_at_all_times() {
+fn complete_log_gives_exact_holders_in_any_order() {
     for seed in 0..50 {
         let mut random = fastrand::Rng::with_seed(seed);
         let (mut lines, leases) = generate(&mut random, 40, u64::MAX);
@@ -221,7 +221,7 @@ fn a_complete_log_in_any_order_gives_the_true_holders_at_all_times() {
 }
 
 #[test]
-fn a_log_with_losses_and_failovers_gives_no_false_statement() {
+fn lossy_log_never_yields_false_statements() {
     let (mut known, mut unknown) = (0, 0);
     for seed in 0..200 {
         let mut random = fastrand::Rng::with_seed(seed);
@@ -243,7 +243,7 @@ fn a_log_with_losses_and_failovers_gives_no_false_statement() {
 /// Compares the whole command, from bytes to table, with merely parsing each line as JSON.
 #[test]
 #[ignore = "a measurement; run it with --release --nocapture"]
-fn a_million_lines_take_seconds() {
+fn million_lines_take_seconds() {
     let (lines, leases) = generate(&mut fastrand::Rng::with_seed(1), 999_999, 100_000);
     let input = lines.join("\n");
     let start = Instant::now();

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn pausing_again_replaces_the_reason_only_if_one_is_given() {
+    fn repeated_pause_replaces_reason_only_if_given() {
         let target = || gpu(Some("w"), json!({"w:1": "ECC errors"}));
         let change = target().pause(&names("1,2"), None).unwrap();
         assert_eq!(Value::from(change.entries), json!({"w:2": ""}));

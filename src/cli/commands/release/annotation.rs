@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_annotation_keeps_what_others_wrote() {
+    fn annotation_update_preserves_other_entries() {
         let uid: Uid = "b".into();
         assert_eq!(updated_value("a", &uid, true), Ok(Some("a,b".into())));
         assert_eq!(updated_value("", &uid, true), Ok(Some("b".into())));

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_has_its_own_names_and_those_of_its_node() {
+    fn pod_host_names_include_its_node() {
         let expected = [
             "10.0.0.7",
             "192.0.2.1",
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_identified_by_what_its_client_recorded() {
+    fn claim_hosts_come_from_client_metadata() {
         let mut pods = PodHosts::default();
         pods.by_name
             .insert("10.0.0.7".to_owned(), ["node-1".to_owned()].into());

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_names_with_numbers() {
+    fn parses_host_and_count_lines() {
         let uses = parse_uses("\u{feff}\nws-17\r\n  10.0.0.7\t12\nws-17 0\n").unwrap();
         let expected = [("ws-17", 1), ("10.0.0.7", 12), ("ws-17", 0)];
         assert_eq!(uses, expected.map(|(name, number)| Use::new(name, number)));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn every_spelling_of_a_host_is_the_same_host() {
+    fn host_spellings_are_normalized() {
         for (line, host, count) in [
             ("10.0.0.7/32 2", "10.0.0.7", 2),
             ("10.0.0.7:53412", "10.0.0.7", 1),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_uncertain_line_is_rejected_with_its_number() {
+    fn ambiguous_line_is_rejected_with_line_number() {
         let cases: [(Problem, &[&str]); 6] = [
             (Problem::NoHost, &["17", "0", "17.0", "1e3", "NaN", "17 20"]),
             (

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_script_that_fails_reports_nothing() {
+    async fn failing_script_reports_nothing() {
         assert_eq!(run(&script("echo ws-1 2")).await.unwrap().len(), 1);
         for (text, reason) in [
             ("echo ws-1; exit 3", "exit status: 3"),

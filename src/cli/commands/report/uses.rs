@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_has_at_most_its_slots() {
+    fn holder_usage_is_capped_at_its_slots() {
         let holders = [holder(2, &["sim"]), holder(5, &["idle"])];
         assert_eq!(count(&[("sim", 3), ("desk", 4)], &holders), 2);
         assert_eq!(count(&[("sim", 1), ("sim", 1), ("sim", 1)], &holders), 2);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_cannot_be_recognized_is_reported() {
+    fn unidentified_process_is_reported() {
         let unscheduled_pod = HolderHosts::default();
         let holders = [
             holder(1, &[]),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thousand_holders_are_matched_at_once() {
+    fn matches_a_thousand_holders() {
         let holders: Vec<HolderHosts> = (0..1_000)
             .map(|number| holder(1, &[&format!("pod-{number}"), "10.0.0.1"]))
             .collect();

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_whole_and_names_keep_both_ends() {
+    fn truncation_preserves_numbers_and_name_ends() {
         let row = ["payments-europe", "render-frames-0411-x7k2p", "100000"].map(str::to_owned);
         let rows = || std::iter::once(row.as_slice());
         assert_eq!(
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_is_as_full_as_its_limit() {
+    fn bar_is_proportional_to_usage() {
         assert_eq!(bar(1, Some(3), 6), "██░░░░");
         assert_eq!(bar(9, Some(3), 6), "██████");
         assert_eq!(bar(1, None, 6), "██████");

@@ -76,7 +76,7 @@ fn limits_with_a_queue_come_first() {
 }
 
 #[test]
-fn enter_opens_a_limit_and_then_a_pod_and_escape_goes_back() {
+fn enter_drills_down_and_escape_goes_back() {
     let snapshot = snapshot();
     let mut screen = Screen::new(None);
     press(&mut screen, &snapshot, KeyCode::Null);
@@ -106,7 +106,7 @@ fn enter_opens_a_limit_and_then_a_pod_and_escape_goes_back() {
 }
 
 #[test]
-fn a_search_shows_what_it_finds_while_it_is_typed() {
+fn search_results_update_while_typing() {
     let snapshot = snapshot();
     let mut screen = Screen::new(None);
     press(&mut screen, &snapshot, KeyCode::Null);
@@ -151,7 +151,7 @@ fn named_limit_shows_holder_names_and_escaped_pause_reasons() {
 }
 
 #[test]
-fn names_are_whole_at_80_columns_at_the_expense_of_bars_and_messages() {
+fn narrow_screen_truncates_bars_and_messages_before_names() {
     let name = "render-licences-arnold-in-europe-a";
     let paused = fixtures::limit(name, json!({"slots": 3, "mode": "Paused"}), &[]);
     let pod = "frames-of-the-third-episode-x7k2p";
@@ -169,7 +169,7 @@ fn names_are_whole_at_80_columns_at_the_expense_of_bars_and_messages() {
 }
 
 #[test]
-fn a_hold_shows_its_user_reason_and_end() {
+fn hold_shows_user_reason_and_end_time() {
     let hold = fixtures::hold("h", "14:10:00");
     let snapshot = fixtures::live_snapshot(&[fixtures::held_limit("h")], &[hold]);
     let mut screen = Screen::new(None);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn data_is_sent_only_to_this_machine_and_only_for_the_token() {
+    fn data_requires_loopback_host_and_token() {
         let request = |method: &Method, path: &str, host: &str, authorization: &str| {
             authorize(method, path, &headers(host, authorization), "t0ken").map(|it| it.is_some())
         };
@@ -143,8 +143,8 @@ mod tests {
         }
         let posted = request(&Method::POST, "/view/", "localhost", "Bearer t0ken");
         assert_eq!(posted, Err(StatusCode::METHOD_NOT_ALLOWED));
-        let elsewhere = request(get, "/page", "localhost", "Bearer t0ken");
-        assert_eq!(elsewhere, Err(StatusCode::NOT_FOUND));
+        let unknown_path = request(get, "/page", "localhost", "Bearer t0ken");
+        assert_eq!(unknown_path, Err(StatusCode::NOT_FOUND));
         // A request with two `Host` headers is rejected.
         let mut two = headers("localhost", "Bearer t0ken");
         two.append(HOST, "evil.example".parse().unwrap());

@@ -57,7 +57,7 @@ mod tests {
     use crate::ledger::{HolderKind, LimitKey, LimitKind};
 
     #[test]
-    fn the_page_loads_nothing_from_elsewhere() {
+    fn page_loads_no_external_resources() {
         for (path, _, text) in FILES {
             let addresses =
                 text.matches("http").count() - text.matches("http://www.w3.org/2000/svg").count();
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_say_what_is_shown() {
+    fn paths_parse_to_routes() {
         assert_eq!(parse_route("/view/"), Some(Route::All));
         assert_eq!(
             parse_route("/view/find/%20job%2Fx%C3%BC "),

@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_message_about_a_job_without_pods_says_who_starts_it() {
+    fn podless_job_message_names_its_controller() {
         let job = Workload::parse("job/a").unwrap();
         let left_alone = |why, suspended| PodFallback::LeftAlone {
             why,
@@ -397,7 +397,7 @@ mod tests {
             suspended: true,
             starter: Some(starter),
         };
-        for (fallback, input) in [
+        for (fallback, expected) in [
             (
                 PodFallback::Missing,
                 "Job a does not exist in namespace team",
@@ -425,12 +425,12 @@ mod tests {
             ),
         ] {
             let text = fallback.without_pods(&job, "team");
-            assert!(text.starts_with(input), "{text}");
+            assert!(text.starts_with(expected), "{text}");
         }
     }
 
     #[test]
-    fn pods_and_claims_are_named_as_for_kubectl() {
+    fn pod_and_claim_names_follow_kubectl_syntax() {
         for (input, expected) in [
             ("a", (None, "a")),
             ("Pod/a", (Some(HolderKind::Pod), "a")),

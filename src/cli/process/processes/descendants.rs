@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn an_orphan_that_ignores_term_is_still_found_for_the_kill() {
+    fn orphan_ignoring_sigterm_is_still_tracked() {
         let script = r#"sh -c 'trap "" TERM; echo $$; exec sleep 60' & wait"#;
         let mut shell = Command::new("sh");
         let shell = shell.args(["-c", script]).stdout(Stdio::piped());
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_process_id_is_not_a_descendant() {
+    fn reused_process_id_is_not_a_descendant() {
         let mut descendants = tracked_by_ps(Pid::from_raw(i32::MAX));
         descendants
             .known

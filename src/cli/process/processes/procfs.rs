@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_program_may_contain_anything() {
+    fn stat_parser_accepts_any_command_name() {
         let stat = "7 (a) Z 1 (b) T 4 3 3 34816 3 4194304 0 0 0 0 0 0 0 0 20 0 1 0 9911 0 0";
         let parsed = parse(Pid::from_raw(7), stat).unwrap();
         assert!(parsed.is_stopped());

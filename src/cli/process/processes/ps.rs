@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_in_the_format_of_macos_is_parsed() {
+    fn parses_macos_ps_row() {
         let parsed = parse(
             Pid::from_raw(7),
             "4     3     0 T+   Fri Jan  2 00:00:05 1970",

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn each_deployment_gets_the_advice_that_helps() {
+    fn rollout_advice_depends_on_strategy() {
         let rolling = |surge: u32, unavailable: u32| json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}});
         for (replicas, strategy, running, is_same_template, expected) in [
             // With the default strategy, a single replica is never allowed to be unavailable.

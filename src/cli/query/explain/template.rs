@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn only_workloads_that_do_not_replace_a_waiting_pod_get_advice() {
+    fn advice_is_given_only_if_pod_is_not_replaced() {
         let delete = Some("kubectl delete pod db-0 -n team");
         let resume = Some("kubectl rollout resume deploy/db -n team");
         let staged = json!({"updateStrategy": {"rollingUpdate": {"partition": 1}}});
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_was_edited_itself_is_not_outdated() {
+    fn directly_edited_pod_is_not_outdated() {
         let mut unchanged = owner("rs/db", json!({}));
         unchanged.object.metadata.generation = Some(1);
         let mut scaled = owner("sts/db", json!({}));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_label_is_part_of_the_request() {
+    fn worker_label_is_part_of_the_request() {
         let mut set = owner("sts/db", json!({}));
         set.object.data["spec"]["template"]["metadata"]["labels"] =
             json!({"sluice.dev/worker": "a"});

@@ -44,7 +44,7 @@ fn granted(key: &str, uid: &str) -> Value {
 }
 
 #[test]
-fn a_waiting_pod_is_told_who_holds_the_slots_and_how_many_are_ahead() {
+fn explanation_lists_holders_and_queue_position() {
     let gpu = limit("gpu", json!({"slots": 3}), &[("a", 1), ("b", 2)]);
     let pods = [
         waiting("last", 3, slots("gpu")),
@@ -65,7 +65,7 @@ fn a_waiting_pod_is_told_who_holds_the_slots_and_how_many_are_ahead() {
 }
 
 #[test]
-fn states_keep_their_names_in_json() {
+fn json_state_names_are_stable() {
     use RequestPhase::{Aborting, Granting, Held, Waiting};
     for phase in [Waiting, Granting, Aborting, Held] {
         assert_eq!(json!(State::from(phase)), json!(phase.as_str()));
@@ -77,7 +77,7 @@ fn states_keep_their_names_in_json() {
 }
 
 #[test]
-fn every_cause_has_its_sentence() {
+fn every_wait_cause_has_a_message() {
     let small = limit("small", json!({"slots": 1}), &[]);
     let paused = limit("paused", json!({"slots": 1, "mode": "Paused"}), &[]);
     let family = limit("family", json!({"slots": 1, "perWorker": {}}), &[]);
@@ -121,14 +121,14 @@ fn every_cause_has_its_sentence() {
     let annotations = timed_out.metadata.annotations.as_mut().unwrap();
     annotations.insert("sluice.dev/attempt".to_owned(), "timed-out".to_owned());
     assert_eq!(explain_first(&objects, &[timed_out]).reason, "SlotTimeout");
-    let mut leaving = waiting("pod", 1, slots("nowhere"));
-    leaving.metadata.deletion_timestamp =
+    let mut deleting = waiting("pod", 1, slots("nowhere"));
+    deleting.metadata.deletion_timestamp =
         Some(serde_json::from_value(json!("2026-11-21T10:05:00Z")).unwrap());
-    assert_eq!(explain_first(&objects, &[leaving]).reason, "Deleting");
+    assert_eq!(explain_first(&objects, &[deleting]).reason, "Deleting");
 }
 
 #[test]
-fn the_gates_of_other_controllers_are_named() {
+fn explanation_names_other_scheduling_gates() {
     let gpu = limit("gpu", json!({"slots": 1}), &[]);
     let mut pod = waiting("pod", 1, slots("gpu"));
     pod.data["spec"]["schedulingGates"] = json!([
@@ -139,7 +139,7 @@ fn the_gates_of_other_controllers_are_named() {
 }
 
 #[test]
-fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
+fn unreadable_limit_is_reported_as_the_reason() {
     let pod = waiting("pod", 1, slots("other/x"));
     let mut found = snapshot(&[], std::slice::from_ref(&pod));
     found.visibility.readable_namespaces = Some(["team".to_owned()].into());
@@ -154,7 +154,7 @@ fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
 
 /// The current time in these tests is 10:10.
 #[test]
-fn a_controller_has_some_seconds_to_count_a_waiting_request() {
+fn no_controller_reason_has_a_grace_period() {
     let reason_after = |minute: u32, count: i64| {
         let mut gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
         gpu.data["status"]["waiting"] = count.into();
@@ -166,7 +166,7 @@ fn a_controller_has_some_seconds_to_count_a_waiting_request() {
 }
 
 #[test]
-fn a_pod_that_started_without_a_missing_limit_holds_nothing() {
+fn pod_that_ignored_a_missing_limit_holds_nothing() {
     let record = json!({"attempt": 0, "leases": []}).to_string();
     let pod = running(
         "a",
@@ -177,7 +177,7 @@ fn a_pod_that_started_without_a_missing_limit_holds_nothing() {
 }
 
 #[test]
-fn a_pod_without_our_label_is_shown_as_not_managed() {
+fn unlabelled_pod_is_reported_as_not_managed() {
     let mut pod = waiting("pod", 1, slots("gpu"));
     pod.metadata.labels = None;
     let explanation = explain_first(&[], &[pod]);
@@ -185,7 +185,7 @@ fn a_pod_without_our_label_is_shown_as_not_managed() {
 }
 
 #[test]
-fn a_running_pod_shows_what_it_holds() {
+fn running_pod_shows_held_slots() {
     let gpu = limit("gpu", json!({"slots": 3}), &[("a", 1)]);
     let annotations = granted("gpu", "uid-ConcurrencyLimit-gpu");
     let pod = running("a", annotations.clone());
@@ -197,11 +197,11 @@ fn a_running_pod_shows_what_it_holds() {
     );
     assert!(explanation.limits[0].held);
 
-    let mut taken = gpu.clone();
-    taken.data["status"]["leases"] = json!([]);
-    taken.metadata.annotations =
+    let mut released = gpu.clone();
+    released.data["status"]["leases"] = json!([]);
+    released.metadata.annotations =
         Some([("sluice.dev/release".to_owned(), "uid-a".to_owned())].into());
-    let explanation = explain_first(&[taken], &[running("a", annotations.clone())]);
+    let explanation = explain_first(&[released], &[running("a", annotations.clone())]);
     explanation.assert_status(State::Held, "NotCounted", "an operator released its slots");
 
     let explanation = explain_first(&[], &[running("a", annotations)]);
@@ -216,18 +216,18 @@ fn a_running_pod_shows_what_it_holds() {
 }
 
 #[test]
-fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
+fn terminated_pods_and_pods_without_requests_are_recognized() {
     let confirmed = json!({"slots": 3, "releasePolicy": "Confirmed"});
     let gpu = limit("gpu", confirmed, &[("a", 1)]);
-    let mut ended = running("a", slots("gpu"));
-    ended.data["status"]["phase"] = "Failed".into();
-    let explanation = explain_first(&[gpu], &[ended.clone()]);
+    let mut terminated = running("a", slots("gpu"));
+    terminated.data["status"]["phase"] = "Failed".into();
+    let explanation = explain_first(&[gpu], &[terminated.clone()]);
     explanation.assert_status(
         State::Ended,
         "AwaitingProof",
         "until its termination is confirmed",
     );
-    let explanation = explain_first(&[], &[ended]);
+    let explanation = explain_first(&[], &[terminated]);
     assert_eq!(
         explanation.message,
         "it has terminated (Failed) and holds nothing"
@@ -238,7 +238,7 @@ fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
 }
 
 #[test]
-fn a_pod_that_was_annotated_while_running_does_not_blame_admission() {
+fn late_annotation_is_not_blamed_on_admission() {
     let gpu = limit("gpu", json!({"slots": 1}), &[]);
     let explain_with = |managed: &[Value]| {
         let mut pod = running("web", slots("gpu"));
@@ -258,7 +258,7 @@ fn a_pod_that_was_annotated_while_running_does_not_blame_admission() {
 }
 
 #[test]
-fn a_misspelt_annotation_key_is_named_with_its_correction() {
+fn misspelt_annotation_key_suggests_correction() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
     let unlimited = running("b", json!({"sluice.dev/slot": "gpu"}));
     let explanation = explain_first(std::slice::from_ref(&gpu), &[unlimited]);
@@ -270,7 +270,7 @@ fn a_misspelt_annotation_key_is_named_with_its_correction() {
 }
 
 #[test]
-fn a_hold_has_its_user_and_end_in_its_own_and_in_a_waiters_explanation() {
+fn explanations_include_hold_user_and_end_time() {
     let (gpu, hold) = (fixtures::held_limit("h"), fixtures::hold("h", "14:10:00"));
     let pod = waiting("pod", 1, slots("gpu"));
     let found = snapshot(&[gpu], &[pod.clone(), hold.clone()]);
@@ -294,7 +294,7 @@ fn a_hold_has_its_user_and_end_in_its_own_and_in_a_waiters_explanation() {
 }
 
 #[test]
-fn a_report_about_another_missing_limit_is_ignored() {
+fn report_about_another_missing_limit_is_ignored() {
     let pod = waiting("pod", 1, slots("gpu"));
     let mut found = snapshot(&[], std::slice::from_ref(&pod));
     found.visibility.readable_namespaces = Some(["team".to_owned()].into());
@@ -308,7 +308,7 @@ fn a_report_about_another_missing_limit_is_ignored() {
 }
 
 #[test]
-fn a_missing_rate_limit_is_created_with_a_refill_rate() {
+fn missing_rate_limit_is_created_with_a_refill_rate() {
     let pod = waiting("pod", 1, json!({"sluice.dev/rate-limits": "api"}));
     assert_eq!(
         explain_first(&[], &[pod]).command.unwrap(),
@@ -331,7 +331,7 @@ fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation
 }
 
 #[test]
-fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
+fn claim_is_explained_in_every_phase() {
     let gpu = || limit("gpu", json!({"slots": 2}), &[("a", 2)]);
     let spec = json!({"slots": [{"limit": "gpu"}], "holder": "host-1: import"});
     let of = |status| fixtures::claim("c", 1, spec.clone(), status);
@@ -375,7 +375,7 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
 /// The controller's message is used for causes that only the controller can observe, and for
 /// unreadable limits.
 #[test]
-fn the_message_of_the_controller_is_used_if_reading_is_not_enough() {
+fn controller_message_is_used_as_fallback() {
     let free = limit("gpu", json!({"slots": 1}), &[]);
     let pod = waiting("pod", 1, slots("gpu"));
     let event = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
@@ -393,7 +393,7 @@ fn the_message_of_the_controller_is_used_if_reading_is_not_enough() {
 }
 
 #[test]
-fn requests_ahead_are_not_counted_if_some_may_not_be_read() {
+fn queue_position_is_omitted_if_requests_are_hidden() {
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     let gpu = limit("gpu", open, &[("a", 1)]);
     let pod = waiting("pod", 1, slots("gpu"));
@@ -408,7 +408,7 @@ fn requests_ahead_are_not_counted_if_some_may_not_be_read() {
 }
 
 #[test]
-fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
+fn uncountable_pod_is_reported_as_such() {
     let gpu = limit("gpu", json!({"slots": 1}), &[]);
     let mut pod = running("past", slots("team/gpu"));
     pod.metadata.namespace = Some("other".to_owned());
@@ -421,7 +421,7 @@ fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
 }
 
 #[test]
-fn pods_that_failed_or_fit_on_no_node_say_why() {
+fn failed_and_unschedulable_pods_report_the_cause() {
     let mut late = running("late", slots("gpu"));
     late.data["status"] =
         json!({"phase": "Failed", "reason": "SlotTimeout", "message": "no slots within 9 s"});
