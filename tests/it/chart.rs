@@ -8,36 +8,36 @@
 //! | [`install`] | installing without Helm, from `install.yaml` |
 //! | [`keys`] | the generated annotation key lists |
 //! | [`release`], [`uninstall`] | install, uninstall and reinstall, without a controller |
-//! | [`served`] | [`scenarios`], [`claims`], [`programs`] and [`foreign`] with only the release's permissions, then upgrade and uninstall |
+//! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`] with the release's RBAC; upgrade, uninstall |
 //! | [`read_only`] | `sluice ui` and `sluice top` make no writes |
 //! | [`upgrade`] | upgrade from an earlier version and rollback, with every feature in use |
 //! | [`ungate`] | `sluice ungate-all` |
 //!
-//! The other modules are helpers: [`helm`] runs Helm, [`stage`] provides a control plane for a
-//! release, and [`site`] adds a running controller (a [`process`]) and an [`audit`] log. The
-//! admission policies are tested in `policies`.
+//! The other modules are helpers: [`helm`] runs Helm, [`helm_cluster`] provides a control plane for
+//! a release, and [`running_release`] adds a running controller (a [`process`]) and an [`audit`]
+//! log. The admission policies are tested in `policies`.
 
 mod audit;
 mod claims;
+mod end_to_end;
 mod every_value;
-mod foreign;
 mod gates;
 pub(crate) mod helm;
+pub(crate) mod helm_cluster;
 mod holds;
 mod install;
 mod keys;
 mod platforms;
+mod pod_clients;
 pub(crate) mod process;
-mod programs;
 mod quick_start;
 mod rbac;
 mod read_only;
 mod release;
 mod render;
+pub(crate) mod running_release;
 mod scenarios;
-mod served;
-pub(crate) mod site;
-pub(crate) mod stage;
+mod third_party;
 mod ungate;
 mod uninstall;
 mod upgrade;

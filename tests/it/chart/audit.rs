@@ -11,15 +11,15 @@ use tempfile::TempDir;
 
 use super::helm::NAMESPACE;
 
-/// Who may see what, in the words of [`Request::right`].
-pub(super) type Rights = BTreeSet<String>;
+/// A set of permissions, in the format of [`Request::permission`].
+pub(super) type Permissions = BTreeSet<String>;
 
-/// The audit log of one control plane. It holds what accounts of the release's namespace did, and nothing else.
+/// The audit log of one control plane. It records only requests from ServiceAccounts in the release namespace.
 pub(super) struct Audit {
     directory: TempDir,
 }
 
-/// A request that was answered.
+/// A request that got a response.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) verb: String,
@@ -27,12 +27,12 @@ pub(super) struct Request {
     pub(super) resource: String,
     pub(super) name: String,
     code: u64,
-    why: String,
+    message: String,
 }
 
 impl Audit {
-    /// A log that is still empty.
-    pub(super) fn begin() -> Self {
+    /// Creates an empty log.
+    pub(super) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let ours = format!("system:serviceaccounts:{NAMESPACE}");
         let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"],
@@ -41,7 +41,7 @@ impl Audit {
         Self { directory }
     }
 
-    /// Options of a control plane that writes it.
+    /// Returns control plane options that enable this log.
     pub(super) fn options(&self) -> Options {
         let file = |name| self.directory.path().join(name).display().to_string();
         Options::default()
@@ -49,13 +49,13 @@ impl Audit {
             .apiserver_argument(format!("--audit-log-path={}", file("audit.log")))
     }
 
-    /// What this account of the release was answered until now, in that order.
-    pub(super) fn of(&self, account: &str) -> Vec<Request> {
+    /// Returns this ServiceAccount's requests so far, in response order.
+    pub(super) fn requests_by(&self, account: &str) -> Vec<Request> {
         let text = std::fs::read_to_string(self.directory.path().join("audit.log")).unwrap();
-        // The last line may be half written.
-        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
+        // The last line may be incomplete.
+        let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
         let user = format!("system:serviceaccount:{NAMESPACE}:{account}");
-        whole
+        complete_lines
             .lines()
             .map(|line| serde_json::from_str(line).unwrap())
             .filter(|event: &Value| event["user"]["username"] == *user)
@@ -63,24 +63,24 @@ impl Audit {
             .collect()
     }
 
-    /// The rights that this account has made use of. Everyone who may log in reads documents of the server, which are no
-    /// resources.
-    pub(super) fn used_by(&self, account: &str) -> Rights {
-        let all = self.of(account);
+    /// Returns the permissions that this account has used. Ignores non-resource requests, such as discovery, which every
+    /// authenticated user can make.
+    pub(super) fn used_by(&self, account: &str) -> Permissions {
+        let all = self.requests_by(account);
         let of_resources = all.iter().filter(|it| it.resource != "/");
-        of_resources.map(Request::right).collect()
+        of_resources.map(Request::permission).collect()
     }
 
-    /// Fails if this account was refused anything, by its roles or by a policy. It must have asked for something.
-    pub(super) fn nothing_was_forbidden_to(&self, account: &str) {
-        let all = self.of(account);
-        assert!(!all.is_empty(), "{account} has asked for nothing");
-        let refused: Vec<String> = all
+    /// Panics if RBAC or a policy denied any request from this account, or if it made no requests.
+    pub(super) fn assert_nothing_denied(&self, account: &str) {
+        let all = self.requests_by(account);
+        assert!(!all.is_empty(), "{account} made no requests");
+        let denied: Vec<String> = all
             .iter()
             .filter(|it| matches!(it.code, 401 | 403))
-            .map(|it| format!("{} of {}: {}", it.right(), it.name, it.why))
+            .map(|it| format!("{} of {}: {}", it.permission(), it.name, it.message))
             .collect();
-        assert!(refused.is_empty(), "{account} was refused {refused:#?}");
+        assert!(denied.is_empty(), "{account} was denied {denied:#?}");
     }
 }
 
@@ -101,12 +101,12 @@ impl Request {
             resource,
             name: text("/objectRef/name"),
             code: event["responseStatus"]["code"].as_u64().unwrap(),
-            why: text("/responseStatus/message"),
+            message: text("/responseStatus/message"),
         }
     }
 
-    /// What a role has to allow for it, as `group/resource verb`.
-    pub(super) fn right(&self) -> String {
+    /// Returns the RBAC permission that this request needs, as `group/resource verb`.
+    pub(super) fn permission(&self) -> String {
         format!("{} {}", self.resource, self.verb)
     }
 }

@@ -15,7 +15,7 @@ use super::helm::{Helm, NAMESPACE, RELEASE, chart, documents};
 use super::render::{NEWEST, OLDEST};
 use crate::support::read_repository_file;
 
-/// Signs of a value that was formatted wrongly: nil, a wrong verb of printf, and a large number as a float.
+/// Signs of a wrongly formatted value: nil, a wrong printf verb, and a large number as a float.
 const GARBLED: [&str; 3] = ["<nil>", "%!", "e+07"];
 
 /// One value on Helm's command line.

@@ -10,8 +10,8 @@ use super::render::{NEWEST, OLDEST, find};
 use crate::support::SLUICE;
 use crate::support::tools::{run_to_exit, words};
 
-/// What gates pods in these objects: the version of the policies, the webhook, or nothing.
-fn gatekeeper(objects: &[Value]) -> &str {
+/// Returns the gating mechanism in these objects: the API version of the policies, `webhook`, or `nothing`.
+fn gating_mechanism(objects: &[Value]) -> &str {
     let of_kind = |kind| objects.iter().find(|object| object["kind"] == kind);
     match (
         of_kind("MutatingAdmissionPolicy"),
@@ -32,10 +32,10 @@ fn gatekeeper(objects: &[Value]) -> &str {
 }
 
 #[tokio::test]
-async fn pods_are_gated_by_what_the_cluster_has_or_by_what_is_chosen() {
+async fn gating_mechanism_follows_cluster_and_values() {
     let helm = Helm::offline().await;
     for (version, value, expected) in [
-        // Without a cluster, `auto` goes by the version.
+        // Without a cluster, `auto` decides by the server version.
         (NEWEST, "auto", "v1"),
         (OLDEST, "auto", "webhook"),
         (OLDEST, "enabled", "v1"),
@@ -45,7 +45,7 @@ async fn pods_are_gated_by_what_the_cluster_has_or_by_what_is_chosen() {
     ] {
         let policy = format!(r#"admission.policy="{value}""#);
         let objects = rendered(version, &[&policy]).await;
-        assert_eq!(gatekeeper(&objects), expected, "{version} {value}");
+        assert_eq!(gating_mechanism(&objects), expected, "{version} {value}");
         let hook = find(&objects, "Job", "sluice-cleanup");
         let arguments = &hook["spec"]["template"]["spec"]["containers"][0]["args"];
         let removes = match expected {
@@ -64,7 +64,7 @@ async fn pods_are_gated_by_what_the_cluster_has_or_by_what_is_chosen() {
         (vec!["v1beta1"], "v1beta1"),
         (vec![], "webhook"),
     ] {
-        // A cluster says what it serves, kind by kind; then its version does not matter.
+        // When a cluster reports the kinds that it serves, its version is ignored.
         let served = served
             .iter()
             .map(|it| format!("{group}/{it}/MutatingAdmissionPolicy"));
@@ -86,16 +86,16 @@ async fn pods_are_gated_by_what_the_cluster_has_or_by_what_is_chosen() {
             .run(&[&arguments[..], &["--api-versions", &served]].concat())
             .await;
         assert_eq!(
-            gatekeeper(&documents(&rendered.unwrap())),
+            gating_mechanism(&documents(&rendered.unwrap())),
             expected,
             "{served}"
         );
     }
 }
 
-/// The webhook is called exactly when a policy would run, and its server gets the flags that it needs.
+/// The webhook is called exactly when a policy would run, and the controller gets the flags to serve it.
 #[tokio::test]
-async fn the_webhook_stands_in_for_the_policies() {
+async fn webhook_matches_the_policies() {
     let values = [
         r#"admission.policy="webhook""#,
         r#"controller.namespaces=["a"]"#,
@@ -108,7 +108,7 @@ async fn the_webhook_stands_in_for_the_policies() {
     let mut policies = with_policies
         .iter()
         .filter(|it| it["kind"] == "MutatingAdmissionPolicy")
-        // It acts while no controller runs, so a webhook of the controller cannot stand in for it.
+        // This policy must work while no controller is running, so the controller's webhook cannot replace it.
         .filter(|it| it["metadata"]["name"] != "sluice-end")
         .count();
     for webhook in webhooks {
@@ -141,10 +141,10 @@ async fn the_webhook_stands_in_for_the_policies() {
         let service = &webhook["clientConfig"]["service"];
         assert_eq!(service["path"], format!("/{name}"));
         find(&objects, "Service", service["name"].as_str().unwrap());
-        // Else AKS changes the selector, and the next upgrade fails.
+        // Otherwise AKS changes the selector, and the next upgrade fails.
         let enforcer = &configuration["metadata"]["annotations"]["admissions.enforcer/disabled"];
         assert_eq!(enforcer, "true");
-        // Helm and Argo CD would take away what they brought.
+        // If the chart set this field, Helm and Argo CD would revert the controller's value.
         assert_eq!(webhook["clientConfig"]["caBundle"], Value::Null);
         policies -= 1;
     }
@@ -161,19 +161,19 @@ async fn the_webhook_stands_in_for_the_policies() {
     }
 }
 
-/// Kubernetes 1.34 refuses an edit of a pod that names a port twice, if a policy answers with an applied configuration.
+/// Kubernetes 1.34 rejects an edit of a pod with a duplicate port if a policy responds with an apply configuration.
 #[tokio::test]
-async fn edits_are_answered_by_json_patches() {
+async fn attempt_policy_uses_json_patch() {
     let values = [r#"admission.policy="v1beta1""#];
     let objects = rendered("1.34.0", &values).await;
     let policy = find(&objects, "MutatingAdmissionPolicy", "sluice-attempt");
     assert_eq!(policy["spec"]["mutations"][0]["patchType"], "JSONPatch");
 }
 
-/// It reports the absence of each policy that refuses or changes something: those of this release, and by default those of a
-/// release called `sluice`.
+/// The controller reports any missing policy that denies or mutates requests. It gets the policy names of this release, and
+/// defaults to those of a release named `sluice`.
 #[tokio::test]
-async fn the_controller_knows_every_policy() {
+async fn controller_monitors_every_required_policy() {
     let mut command = std::process::Command::new(&*SLUICE);
     let (_, help, _) = run_to_exit(command.args(["controller", "--help"]));
     for (policy, count) in [("enabled", 18), ("disabled", 13)] {
@@ -181,7 +181,7 @@ async fn the_controller_knows_every_policy() {
         let objects = rendered(NEWEST, &[&value]).await;
         let policies = objects.iter().filter(|it| {
             let kind = it["kind"].as_str().unwrap();
-            // Without these, nothing is refused or counted in another way.
+            // Removing these policies does not change what is denied or how holders are counted.
             let is_optional = [
                 "sluice-hint",
                 "sluice-claim-hint",
@@ -206,25 +206,26 @@ async fn the_controller_knows_every_policy() {
     }
 }
 
-/// Versions that came before have the cage of pods in *cage*, and *request* judges edits. So an upgrade writes *guard* first,
-/// which does both, or there would be a moment without them.
+/// In earlier versions, *cage* restricts the controller's pod writes and *request* validates edits. *guard* now does both, so an
+/// upgrade must write it first, or neither check would apply for a moment.
 #[tokio::test]
-async fn an_upgrade_widens_the_guard_before_it_narrows_others() {
+async fn upgrade_applies_guard_before_narrowed_policies() {
     let objects = rendered(NEWEST, &[]).await;
-    let place = |name: &str| {
-        let is_it = |it: &Value| {
+    let position = |name: &str| {
+        let is_match = |it: &Value| {
             it["kind"] == "ValidatingAdmissionPolicy" && it["metadata"]["name"] == name
         };
-        objects.iter().position(is_it).unwrap()
+        objects.iter().position(is_match).unwrap()
     };
     for narrowed in ["sluice-cage", "sluice-request"] {
-        assert!(place("sluice-guard") < place(narrowed), "{narrowed}");
+        assert!(position("sluice-guard") < position(narrowed), "{narrowed}");
     }
 }
 
-/// Policies have a condition, because the server reads a selector anew for each write in the cluster. The webhook has both.
+/// Policies use a match condition, because the API server parses a selector again for every write in the cluster. The webhook
+/// uses both.
 #[tokio::test]
-async fn policies_leave_out_the_excluded_namespaces() {
+async fn policies_skip_excluded_namespaces() {
     let by_name = |operator: &str, names: &[&str]| json!({"key": "kubernetes.io/metadata.name", "operator": operator, "values": names});
     for (values, condition, selector) in [
         (
@@ -246,7 +247,7 @@ async fn policies_leave_out_the_excluded_namespaces() {
         let policies = objects.iter().filter(|it| {
             let name = it["metadata"]["name"].as_str().unwrap_or_default();
             let kind = it["kind"].as_str().unwrap_or_default();
-            // A cage holds everywhere.
+            // The *cage* policies apply in every namespace.
             kind.ends_with("AdmissionPolicy") && !name.ends_with("cage")
         });
         let mut count = 0;

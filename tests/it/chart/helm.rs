@@ -16,18 +16,18 @@ use tokio::process::{Child, Command};
 
 use crate::support::repository;
 
-/// Name of the release in tests; the names of its objects begin with it.
+/// Name of the test release, and the prefix of its object names.
 pub(crate) const RELEASE: &str = "sluice";
-/// Namespace of the release in tests.
+/// Namespace of the test release.
 pub(crate) const NAMESPACE: &str = "sluice-system";
-/// User name of the controller of that release.
+/// User name of that release's controller.
 pub(crate) const CONTROLLER: &str = "system:serviceaccount:sluice-system:sluice";
-/// Where the image is: a value that the chart requires. No test pulls it.
+/// The image registry, which the chart requires. No test pulls the image.
 pub(crate) const REGISTRY: &str = r#"image.registry="registry.invalid""#;
-/// How long anything that is waited for may take, in seconds.
+/// Timeout of [`eventually`], in seconds.
 const TIMEOUT_SECONDS: u64 = 180;
 
-/// Helm, with a home of its own.
+/// Helm with a temporary home directory.
 pub(crate) struct Helm {
     program: PathBuf,
     kubeconfig: Option<PathBuf>,
@@ -45,7 +45,7 @@ impl Helm {
         }
     }
 
-    /// Helm with all rights on a control plane.
+    /// Helm with admin access to a control plane.
     pub(crate) async fn on(plane: &ControlPlane) -> Self {
         Self {
             kubeconfig: Some(plane.kubeconfig()),
@@ -53,12 +53,12 @@ impl Helm {
         }
     }
 
-    /// The program itself.
+    /// Returns the path of the Helm binary.
     pub(crate) fn program(&self) -> &Path {
         &self.program
     }
 
-    /// Runs a command to its end: what it printed, or, if it failed, what it complained of.
+    /// Runs a command to completion. Returns its stdout, or its stderr if it failed.
     pub(crate) async fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let output = self.command(arguments).output().await.unwrap();
         if output.status.success() {
@@ -68,7 +68,7 @@ impl Helm {
         }
     }
 
-    /// Starts a command that a test works beside.
+    /// Starts a command in the background.
     pub(crate) fn start(&self, arguments: &[&str]) -> Child {
         self.command(arguments)
             .stdout(Stdio::null())
@@ -88,7 +88,7 @@ impl Helm {
         self.release("upgrade", &[], values).await
     }
 
-    /// Renders the chart as [`RELEASE`], as for a server of this version, and gives the objects.
+    /// Renders the chart as [`RELEASE`] for this server version, and returns the objects.
     pub(crate) async fn template(
         &self,
         version: &str,
@@ -112,7 +112,7 @@ impl Helm {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
-        // It ends before its memory matters.
+        // Helm exits before its memory use matters.
         command.env("GOGC", "off");
         command.args(arguments).stdin(Stdio::null());
         for (variable, directory) in [
@@ -130,13 +130,13 @@ impl Helm {
     }
 }
 
-/// The objects of the chart as [`RELEASE`], for a server of this version and with these values.
+/// Renders the chart as [`RELEASE`] for this server version with these values, and returns the objects.
 pub(crate) async fn rendered(version: &str, values: &[&str]) -> Vec<Value> {
     let helm = Helm::offline().await;
     helm.template(version, values).await.unwrap()
 }
 
-/// The objects in a manifest. Panics on duplicate keys, which Helm tolerates and Kustomize rejects.
+/// Parses the objects in a manifest. Panics on duplicate keys, which Helm tolerates and Kustomize rejects.
 pub(crate) fn documents(text: &str) -> Vec<Value> {
     serde_yaml::Deserializer::from_str(text)
         .map(|document| serde::Deserialize::deserialize(document).unwrap())
@@ -145,12 +145,12 @@ pub(crate) fn documents(text: &str) -> Vec<Value> {
         .collect()
 }
 
-/// Path of the chart.
+/// Returns the path of the chart.
 pub(crate) fn chart() -> String {
     repository().join("charts/sluice").display().to_string()
 }
 
-/// Waits until a condition holds; fails with the last thing it said when it does not in time.
+/// Polls until `condition` succeeds. Panics with its last error on timeout.
 pub(crate) async fn eventually<T>(
     what: &str,
     mut condition: impl AsyncFnMut() -> Result<T, String>,
@@ -160,7 +160,7 @@ pub(crate) async fn eventually<T>(
         match condition().await {
             Ok(value) => return value,
             Err(last) if tokio::time::Instant::now() > deadline => {
-                panic!("{what}: not within {TIMEOUT_SECONDS} s; last: {last}")
+                panic!("timed out after {TIMEOUT_SECONDS} s waiting for {what}; last error: {last}")
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }

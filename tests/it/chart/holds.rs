@@ -7,8 +7,8 @@ use super::helm::RELEASE;
 use super::scenarios::TestNamespace;
 
 /// Runs `sluice` with this kubeconfig. Returns its exit code and all of its output.
-async fn sluice(space: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
-    let mut command = tokio::process::Command::from(space.sluice_here(line));
+async fn sluice(ns: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
+    let mut command = tokio::process::Command::from(ns.sluice_here(line));
     let output = command
         .env("KUBECONFIG", kubeconfig)
         .output()
@@ -19,15 +19,15 @@ async fn sluice(space: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option
 }
 
 /// The two users are two logins of one role on EKS, where the session is part of the user name.
-pub(super) async fn a_hold_belongs_to_its_user(space: &TestNamespace) {
-    space.limit("staging", 1).await;
-    space.kubectl(&format!(
+pub(super) async fn hold_belongs_to_its_user(ns: &TestNamespace) {
+    ns.limit("staging", 1).await;
+    ns.kubectl(&format!(
         "create rolebinding developers --clusterrole={RELEASE}-claimer --group=developers"
     ));
-    let login = |name| space.plane().kubeconfig_as(name, &["developers"]).unwrap();
+    let login = |name| ns.plane().kubeconfig_as(name, &["developers"]).unwrap();
     let (first, second) = (login("dev-session-1"), login("dev-session-2"));
-    let is_bound = async || sluice(space, &first, "get staging").await.0 == Some(0);
-    space.eventually("the role to be bound", is_bound).await;
+    let is_bound = async || sluice(ns, &first, "get staging").await.0 == Some(0);
+    ns.eventually("the role to be bound", is_bound).await;
     let hold = "hold staging --for 1h --id demo";
     for (user, line, code, text) in [
         (&first, hold, 0, "claim/demo holds staging until"),
@@ -54,11 +54,11 @@ pub(super) async fn a_hold_belongs_to_its_user(space: &TestNamespace) {
         ),
         (&first, "release claim/demo", 0, "its slots are free"),
     ] {
-        let (found, output) = sluice(space, user, line).await;
+        let (found, output) = sluice(ns, user, line).await;
         assert!(
             found == Some(code) && output.contains(text),
             "{line}: {found:?}: {output}"
         );
     }
-    space.holders("staging", []).await;
+    ns.holders("staging", []).await;
 }

@@ -9,7 +9,7 @@ use kube::api::Api;
 use sluice_testenv::{ControlPlane, Options};
 
 use super::helm::Helm;
-use super::stage::pods_are_gated;
+use super::helm_cluster::wait_until_gating;
 use crate::support::repository;
 use crate::support::tools::run_to_exit;
 
@@ -18,9 +18,9 @@ const NEWER: &str = "install.yaml";
 /// For Kubernetes 1.33 to 1.35.
 const OLDER: &str = "install-before-1.36.yaml";
 
-/// `SLUICE_BLESS=1` writes them anew.
+/// `SLUICE_BLESS=1` regenerates the files.
 #[tokio::test]
-async fn they_are_what_the_chart_installs() {
+async fn install_manifests_match_the_chart() {
     let helm = Helm::offline().await;
     for (file, arguments) in [(NEWER, &[][..]), (OLDER, &["--before-1.36"])] {
         let script = Command::new(repository().join("release/install-yaml"))
@@ -28,8 +28,8 @@ async fn they_are_what_the_chart_installs() {
             .env("HELM", helm.program())
             .output()
             .unwrap();
-        let complaint = String::from_utf8_lossy(&script.stderr);
-        assert!(script.status.success(), "{complaint}");
+        let stderr = String::from_utf8_lossy(&script.stderr);
+        assert!(script.status.success(), "{stderr}");
         let path = repository().join(file);
         if std::env::var_os("SLUICE_BLESS").is_some() {
             std::fs::write(&path, &script.stdout).unwrap();
@@ -41,24 +41,24 @@ async fn they_are_what_the_chart_installs() {
     }
 }
 
-/// Applies one of them; the error if not all of it could be applied.
+/// Applies a manifest file. Returns kubectl's stderr if any object failed to apply.
 fn apply(plane: &ControlPlane, file: &str) -> Result<(), String> {
     let path = repository().join(file).display().to_string();
     let mut apply = plane.kubectl(&["apply", "-f", &path]).unwrap();
-    let (code, _, complaint) = run_to_exit(&mut apply);
-    (code == Some(0)).then_some(()).ok_or(complaint)
+    let (code, _, stderr) = run_to_exit(&mut apply);
+    (code == Some(0)).then_some(()).ok_or(stderr)
 }
 
-/// What an older server does not know is all that is missing, and kubectl names the file that it needs. That one puts right
-/// what the other has begun.
+/// On an older server, only the unsupported kinds fail to apply, and kubectl's error names the correct file. Applying that file
+/// completes the partial install.
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn an_older_server_says_which_file_it_needs() {
+async fn old_server_error_names_the_right_manifest() {
     let options = Options::default().emulated_version("1.35");
     let bare = options.without_scheduler().without_controller_manager();
     let plane = ControlPlane::start(bare).await.unwrap();
-    let complaint = apply(&plane, NEWER).unwrap_err();
-    assert!(complaint.contains(OLDER), "{complaint}");
+    let stderr = apply(&plane, NEWER).unwrap_err();
+    assert!(stderr.contains(OLDER), "{stderr}");
     apply(&plane, OLDER).unwrap();
     let hooks: Api<MutatingWebhookConfiguration> = Api::all(plane.client());
     let hook = hooks.get("sluice-gate").await.unwrap();
@@ -74,5 +74,5 @@ async fn works_on_an_empty_cluster() {
     apply(&plane, NEWER).unwrap();
     let team = plane.namespace("team").await.unwrap();
     let pods: Api<Pod> = Api::namespaced(plane.client(), &team);
-    pods_are_gated(&pods).await;
+    wait_until_gating(&pods).await;
 }

@@ -6,7 +6,7 @@ const FILE: &str = "charts/sluice/templates/_keys.tpl";
 
 /// `SLUICE_BLESS=1` regenerates the file.
 #[test]
-fn the_key_lists_are_up_to_date() {
+fn key_lists_are_up_to_date() {
     let rendered = sluice::api::render_chart_keys();
     let path = repository().join(FILE);
     if std::env::var_os("SLUICE_BLESS").is_some() {

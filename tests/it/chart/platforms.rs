@@ -165,7 +165,7 @@ async fn every_pod_gets_the_pod_level_values() {
 }
 
 #[tokio::test]
-async fn the_host_network_uses_the_configured_ports() {
+async fn host_network_uses_the_configured_ports() {
     let values = [
         r#"controller={"hostNetwork": true, "healthPort": 9441}"#,
         "metrics.port=9442",

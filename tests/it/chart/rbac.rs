@@ -10,7 +10,7 @@ use super::render::find;
 
 const VERSION: &str = "1.37.1";
 
-/// What the controller may do in the namespaces it serves: each resource with its verbs.
+/// The controller's permissions in the namespaces that it serves: each resource with its verbs.
 pub(super) const SERVED: [&str; 10] = [
     "sluice.dev/concurrencylimits get list watch create patch delete",
     "sluice.dev/concurrencylimits/status update patch",
@@ -23,18 +23,18 @@ pub(super) const SERVED: [&str; 10] = [
     "batch/jobs get list watch patch",
     "events.k8s.io/events create",
 ];
-/// What of that it needs on bad days only, for an object is read again when an answer was lost, or came before the watch's; and
-/// on servers that send no lists as a stream.
-pub(super) const SELDOM: [&str; 5] = [
+/// Permissions that the controller rarely needs: to re-read an object when a response was lost or arrived before the watch event,
+/// and on servers without streaming lists.
+pub(super) const RARELY_USED: [&str; 5] = [
     "sluice.dev/concurrencylimits get list",
     "sluice.dev/locks get list",
     "sluice.dev/slotclaims get list",
     "batch/jobs get list",
     "/namespaces list",
 ];
-/// What it may do besides when it serves the whole cluster.
-pub(super) const EVERYWHERE: [&str; 1] = ["/namespaces list watch"];
-/// What it may read that belongs to no namespace.
+/// Additional permissions when the controller serves the whole cluster.
+pub(super) const CLUSTER_WIDE: [&str; 1] = ["/namespaces list watch"];
+/// The controller's read permissions on cluster-scoped resources.
 pub(super) const CLUSTER_SCOPED: [&str; 6] = [
     "/nodes get",
     "scheduling.k8s.io/priorityclasses list",
@@ -43,29 +43,33 @@ pub(super) const CLUSTER_SCOPED: [&str; 6] = [
     "admissionregistration.k8s.io/mutatingadmissionpolicies list",
     "admissionregistration.k8s.io/mutatingadmissionpolicybindings list",
 ];
-/// What it may do in the release's own namespace, to take turns.
-pub(super) const TURNS: [&str; 3] = [
+/// The controller's permissions in the release namespace, for leader election.
+pub(super) const LEADER_ELECTION: [&str; 3] = [
     "coordination.k8s.io/leases create",
     "coordination.k8s.io/leases[sluice] get list watch update",
     "events.k8s.io/events create",
 ];
-/// What the uninstall hook may do in the namespaces that were served.
+/// The uninstall hook's permissions in the served namespaces.
 pub(super) const CLEANUP: [&str; 2] = ["/pods list patch", "batch/jobs list patch"];
-/// What it may do besides where the cluster gates pods: it removes the bindings, or the webhook.
+/// Additional hook permissions when admission gates pods: the hook deletes the bindings or the webhook configuration.
 pub(super) const CLEANUP_CLUSTER_SCOPED: [&str; 3] = [
     "admissionregistration.k8s.io/validatingadmissionpolicybindings[sluice-gate,sluice-job-gate,sluice-request,sluice-job-request] delete",
     "admissionregistration.k8s.io/mutatingadmissionpolicybindings[sluice-gate,sluice-job-gate,sluice-request,sluice-job-request] delete",
     "admissionregistration.k8s.io/mutatingwebhookconfigurations[sluice-gate,sluice-job-gate,sluice-request,sluice-job-request] delete",
 ];
-/// What the controller may do besides where it gates pods by its webhook.
+/// Additional controller permissions when its webhook gates pods.
 const WEBHOOK: [&str; 1] =
     ["admissionregistration.k8s.io/mutatingwebhookconfigurations[sluice-gate] get patch"];
 
 #[tokio::test]
-async fn cluster_wide_rights_are_exactly_these() {
+async fn cluster_wide_permissions_are_exact() {
     let objects = rendered(VERSION, &[r#"admission.policy="enabled""#]).await;
-    has_rights(&objects, "sluice", &[&SERVED, &EVERYWHERE, &CLUSTER_SCOPED]);
-    has_rights(
+    assert_permissions(
+        &objects,
+        "sluice",
+        &[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED],
+    );
+    assert_permissions(
         &objects,
         "sluice-cleanup",
         &[&CLEANUP, &CLEANUP_CLUSTER_SCOPED],
@@ -75,11 +79,11 @@ async fn cluster_wide_rights_are_exactly_these() {
     assert_eq!(names, ["sluice-lease", "sluice-lease-reader"]);
     let reader = find(&objects, "Role", "sluice-lease-reader");
     let reads = ["coordination.k8s.io/leases[sluice] get"];
-    assert_eq!(rights(reader), set(&[&reads]));
+    assert_eq!(permissions(reader), set(&[&reads]));
     let lease = find(&objects, "Role", "sluice-lease");
-    assert_eq!(rights(lease), set(&[&TURNS]));
+    assert_eq!(permissions(lease), set(&[&LEADER_ELECTION]));
     assert_eq!(lease["metadata"]["namespace"], NAMESPACE);
-    // Rights of the hook last for the uninstall only.
+    // The hook's permissions exist only during the uninstall.
     for kind in ["ClusterRole", "ClusterRoleBinding", "ServiceAccount", "Job"] {
         let hook = &find(&objects, kind, "sluice-cleanup")["metadata"]["annotations"];
         assert_eq!(hook["helm.sh/hook"], "pre-delete", "{kind}");
@@ -91,7 +95,7 @@ async fn cluster_wide_rights_are_exactly_these() {
 }
 
 #[test]
-fn the_table_in_security_md_is_complete() {
+fn security_md_lists_every_permission() {
     let text = include_str!("../../../SECURITY.md");
     let (_, section) = text.split_once("## Permissions of the controller").unwrap();
     let (section, _) = section.split_once("\n## ").unwrap();
@@ -108,19 +112,23 @@ fn the_table_in_security_md_is_complete() {
     }
     assert_eq!(
         documented,
-        set(&[&SERVED, &EVERYWHERE, &CLUSTER_SCOPED, &TURNS])
+        set(&[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED, &LEADER_ELECTION])
     );
 }
 
 #[tokio::test]
-async fn a_webhook_needs_its_own_configuration_only() {
+async fn webhook_role_covers_only_its_configuration() {
     let objects = rendered(VERSION, &[r#"admission.policy="webhook""#]).await;
-    has_rights(&objects, "sluice-webhook", &[&WEBHOOK]);
-    has_rights(&objects, "sluice", &[&SERVED, &EVERYWHERE, &CLUSTER_SCOPED]);
+    assert_permissions(&objects, "sluice-webhook", &[&WEBHOOK]);
+    assert_permissions(
+        &objects,
+        "sluice",
+        &[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED],
+    );
 }
 
 #[tokio::test]
-async fn rights_in_listed_namespaces_stay_in_them() {
+async fn permissions_are_limited_to_listed_namespaces() {
     let listed = [
         r#"controller.namespaces=["a","b"]"#,
         r#"admission.policy="enabled""#,
@@ -132,11 +140,11 @@ async fn rights_in_listed_namespaces_stay_in_them() {
         assert_eq!(roles.len(), 2, "{name}");
         for (role, namespace) in roles.iter().zip(["a", "b"]) {
             assert_eq!(role["metadata"]["namespace"], namespace, "{name}");
-            assert_eq!(rights(role), set(&[rules]), "{name}");
+            assert_eq!(permissions(role), set(&[rules]), "{name}");
         }
     }
-    has_rights(&objects, "sluice", &[&CLUSTER_SCOPED]);
-    has_rights(&objects, "sluice-cleanup", &[&CLEANUP_CLUSTER_SCOPED]);
+    assert_permissions(&objects, "sluice", &[&CLUSTER_SCOPED]);
+    assert_permissions(&objects, "sluice-cleanup", &[&CLEANUP_CLUSTER_SCOPED]);
     let least = [
         r#"controller.namespaces=["a"]"#,
         "rbac.clusterScopedReads=false",
@@ -148,28 +156,31 @@ async fn rights_in_listed_namespaces_stay_in_them() {
 }
 
 #[tokio::test]
-async fn no_role_has_a_wildcard_and_people_write_no_status() {
+async fn roles_have_no_wildcards_or_user_status_writes() {
     let objects = rendered(VERSION, &[r#"admission.policy="enabled""#]).await;
     let mut names = BTreeSet::new();
     for role in objects.iter().filter(|it| it["kind"] == "ClusterRole") {
         let name = role["metadata"]["name"].as_str().unwrap();
         let labels = role["metadata"]["labels"].to_string();
-        let is_for_people = labels.contains("rbac.authorization.k8s.io/aggregate-to-");
-        if is_for_people {
+        let is_user_role = labels.contains("rbac.authorization.k8s.io/aggregate-to-");
+        if is_user_role {
             names.insert(name);
         }
-        for right in rights(role) {
-            let is_odd = right.contains('*') || right.contains("secrets");
-            let is_ours = right.contains("/status") || right.contains("bypass");
-            assert!(!(is_odd || is_for_people && is_ours), "{name}: {right}");
+        for permission in permissions(role) {
+            let is_too_broad = permission.contains('*') || permission.contains("secrets");
+            let is_ours = permission.contains("/status") || permission.contains("bypass");
+            assert!(
+                !(is_too_broad || is_user_role && is_ours),
+                "{name}: {permission}"
+            );
         }
     }
     assert_eq!(names, BTreeSet::from(["sluice-admin", "sluice-viewer"]));
 }
 
-/// The role of programs that take slots: it is bound by people, and part of no other.
+/// The role for clients that acquire slots. Users bind it explicitly; it is not aggregated into another role.
 #[tokio::test]
-async fn the_role_for_programs_has_these_rights() {
+async fn claimer_role_permissions_are_exact() {
     let objects = rendered(VERSION, &[]).await;
     let role = find(&objects, "ClusterRole", "sluice-claimer");
     let expected = [
@@ -177,38 +188,39 @@ async fn the_role_for_programs_has_these_rights() {
         "sluice.dev/concurrencylimits get list",
         "sluice.dev/locks get list",
     ];
-    assert_eq!(rights(role), set(&[&expected]));
+    assert_eq!(permissions(role), set(&[&expected]));
     let writers = objects.iter().filter(|object| {
-        object["kind"] == "ClusterRole" && rights(object).contains("sluice.dev/slotclaims create")
+        object["kind"] == "ClusterRole"
+            && permissions(object).contains("sluice.dev/slotclaims create")
     });
     assert_eq!(writers.count(), 1);
 }
 
-/// Fails unless a role has exactly these rights.
+/// Asserts that a ClusterRole has exactly these permissions.
 #[track_caller]
-fn has_rights(objects: &[Value], role: &str, expected: &[&[&str]]) {
+fn assert_permissions(objects: &[Value], role: &str, expected: &[&[&str]]) {
     let role = find(objects, "ClusterRole", role);
-    assert_eq!(rights(role), set(expected), "{}", role["metadata"]);
+    assert_eq!(permissions(role), set(expected), "{}", role["metadata"]);
 }
 
-/// One line for each right of these lists, as `group/resource verb`.
+/// Expands these lists into one `group/resource verb` entry per permission.
 pub(super) fn set(lists: &[&[&str]]) -> BTreeSet<String> {
-    let rights = lists.concat().into_iter().flat_map(|line| {
+    let permissions = lists.concat().into_iter().flat_map(|line| {
         let (resource, verbs) = line.split_once(' ').unwrap();
         verbs
             .split(' ')
             .map(move |verb| format!("{resource} {verb}"))
     });
-    rights.collect()
+    permissions.collect()
 }
 
-/// Spells the rules of a role out, one line for each right.
-fn rights(role: &Value) -> BTreeSet<String> {
+/// Expands a role's rules into one entry per permission.
+fn permissions(role: &Value) -> BTreeSet<String> {
     let texts = |value: &Value| -> Vec<String> {
         let texts = value.as_array().into_iter().flatten();
         texts.map(|it| it.as_str().unwrap().to_owned()).collect()
     };
-    let mut rights = BTreeSet::new();
+    let mut permissions = BTreeSet::new();
     for rule in role["rules"].as_array().unwrap() {
         let names = texts(&rule["resourceNames"]).join(",");
         let names = match names.as_str() {
@@ -218,11 +230,11 @@ fn rights(role: &Value) -> BTreeSet<String> {
         for group in texts(&rule["apiGroups"]) {
             for resource in texts(&rule["resources"]) {
                 for verb in texts(&rule["verbs"]) {
-                    let is_new = rights.insert(format!("{group}/{resource}{names} {verb}"));
-                    assert!(is_new, "twice: {resource} {verb}");
+                    let is_new = permissions.insert(format!("{group}/{resource}{names} {verb}"));
+                    assert!(is_new, "duplicate permission: {resource} {verb}");
                 }
             }
         }
     }
-    rights
+    permissions
 }

@@ -14,52 +14,52 @@ use serde_json::json;
 use sluice_testenv::Page;
 
 use super::helm::NAMESPACE;
-use super::site::Site;
+use super::running_release::RunningRelease;
 use crate::support::SLUICE;
 use crate::support::tools::{Process, tool};
 
-/// How long something may take to be shown.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for the expected output to appear.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Site {
-    /// Both show a pod that waits, and ask for nothing but reads.
-    pub(super) async fn looking_changes_nothing(&self, namespace: &str, pod: &str) {
-        let kubeconfig = self.administrator("looks-at-ui").await;
+impl RunningRelease {
+    /// Checks that both commands display a waiting pod and make only read requests.
+    pub(super) async fn ui_and_top_are_read_only(&self, namespace: &str, pod: &str) {
+        let kubeconfig = self.admin_kubeconfig("looks-at-ui").await;
         let mut ui = Command::new(&*SLUICE);
         let page = Page::open(ui.arg("ui").env("KUBECONFIG", kubeconfig)).unwrap();
         let mut stream = TcpStream::connect(page.address).unwrap();
-        let asked = format!("GET /view/pod/{namespace}/{pod} HTTP/1.1\r\nHost: localhost");
+        let request = format!("GET /view/pod/{namespace}/{pod} HTTP/1.1\r\nHost: localhost");
         write!(
             stream,
-            "{asked}\r\nAuthorization: Bearer {}\r\n\r\n",
+            "{request}\r\nAuthorization: Bearer {}\r\n\r\n",
             page.token
         )
         .unwrap();
-        shows(stream, "has been waiting for").await;
+        wait_for_output(stream, "has been waiting for").await;
         drop(page);
 
-        let kubeconfig = self.administrator("looks-at-top").await;
+        let kubeconfig = self.admin_kubeconfig("looks-at-top").await;
         let terminal = format!("stty rows 40 cols 120; exec {} top -A", SLUICE.display());
         let mut top = Command::new(tool("script", "bsdutils"));
         top.args(["-qec", &terminal, "/dev/null"]);
         top.env("KUBECONFIG", kubeconfig).env("TERM", "xterm");
         let mut top = Process::start(top.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        shows(top.child().stdout.take().unwrap(), "gpu").await;
+        wait_for_output(top.child().stdout.take().unwrap(), "gpu").await;
         drop(top);
 
         for account in ["looks-at-ui", "looks-at-top"] {
-            self.audit.nothing_was_forbidden_to(account);
-            let asked = self.audit.of(account);
+            self.audit.assert_nothing_denied(account);
+            let requests = self.audit.requests_by(account);
             let is_read = |verb: &str| ["get", "list", "watch"].contains(&verb);
-            let written: Vec<_> = asked.iter().filter(|it| !is_read(&it.verb)).collect();
+            let written: Vec<_> = requests.iter().filter(|it| !is_read(&it.verb)).collect();
             assert!(written.is_empty(), "{account}: {written:#?}");
-            let watches = asked.iter().any(|it| it.right() == "/pods watch");
-            assert!(watches, "{account}: {asked:#?}");
+            let watches = requests.iter().any(|it| it.permission() == "/pods watch");
+            assert!(watches, "{account}: {requests:#?}");
         }
     }
 
-    /// Makes an account that may do anything; gives its kubeconfig.
-    async fn administrator(&self, name: &str) -> PathBuf {
+    /// Creates a ServiceAccount with `cluster-admin`, and returns its kubeconfig.
+    async fn admin_kubeconfig(&self, name: &str) -> PathBuf {
         let client = self.fixture.client();
         let account = json!({"metadata": {"name": name}});
         let account: ServiceAccount = serde_json::from_value(account).unwrap();
@@ -83,19 +83,20 @@ impl Site {
     }
 }
 
-/// Waits until this text is written there.
-async fn shows(mut output: impl Read + Send + 'static, text: &'static str) {
-    let shown = tokio::task::spawn_blocking(move || {
-        let (mut shown, mut piece) = (String::new(), vec![0; 1 << 16]);
-        while !shown.contains(text) {
-            match output.read(&mut piece) {
-                Ok(read) if read > 0 => shown += &String::from_utf8_lossy(&piece[..read]),
-                _ => return Err(shown),
+/// Waits until `output` contains `text`.
+async fn wait_for_output(mut output: impl Read + Send + 'static, text: &'static str) {
+    let seen = tokio::task::spawn_blocking(move || {
+        let (mut seen, mut buffer) = (String::new(), vec![0; 1 << 16]);
+        while !seen.contains(text) {
+            match output.read(&mut buffer) {
+                Ok(read) if read > 0 => seen += &String::from_utf8_lossy(&buffer[..read]),
+                _ => return Err(seen),
             }
         }
         Ok(())
     });
-    let shown = tokio::time::timeout(PATIENCE, shown).await;
-    let shown = shown.unwrap_or_else(|_| panic!("waited {PATIENCE:?} in vain for {text:?}"));
-    shown.unwrap().unwrap();
+    let seen = tokio::time::timeout(OUTPUT_TIMEOUT, seen).await;
+    let seen =
+        seen.unwrap_or_else(|_| panic!("timed out after {OUTPUT_TIMEOUT:?} waiting for {text:?}"));
+    seen.unwrap().unwrap();
 }

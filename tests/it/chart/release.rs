@@ -11,36 +11,34 @@ use kube::client::Body;
 use serde_json::json;
 
 use super::helm::{NAMESPACE, RELEASE, eventually};
-use super::stage::{Stage, api};
+use super::helm_cluster::{HelmCluster, api};
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn from_install_to_uninstall_and_back() {
-    let stage = Stage::set().await;
-    stage.create_what_was_there_before().await;
-    let notes = stage.helm.install(&[]).await.unwrap();
+async fn install_upgrade_uninstall_and_reinstall() {
+    let cluster = HelmCluster::start().await;
+    cluster.create_preexisting_workloads().await;
+    let notes = cluster.helm.install(&[]).await.unwrap();
     assert!(
         notes.contains("serves all namespaces") && !notes.contains("WARNING"),
         "{notes}"
     );
-    stage.its_pods_are_admitted().await;
-    stage.a_first_pod_waits().await;
-    stage.what_was_there_before_goes_on().await;
-    stage.an_upgrade_to_the_same_changes_nothing().await;
-    stage.people_have_their_roles().await;
-    stage.grants_have_a_lane_of_their_own().await;
-    stage
-        .an_uninstall_that_would_start_too_many_is_refused()
-        .await;
-    stage.uninstall_opens_every_gate().await;
-    stage.nothing_is_left_but_limits().await;
-    stage.it_comes_back_for_one_namespace().await;
-    stage.everything_can_be_deleted().await;
+    cluster.wait_for_controller_pods().await;
+    cluster.create_first_waiting_pod().await;
+    cluster.preexisting_workloads_are_unaffected().await;
+    cluster.identical_upgrade_changes_nothing().await;
+    cluster.user_roles_are_aggregated().await;
+    cluster.grants_use_a_dedicated_flow_schema().await;
+    cluster.uninstall_fails_with_too_many_waiting_pods().await;
+    cluster.uninstall_ungates_every_pod().await;
+    cluster.only_crds_and_limits_remain().await;
+    cluster.reinstall_for_one_namespace().await;
+    cluster.everything_can_be_deleted().await;
 }
 
-impl Stage {
-    /// A workload that no policy would let in today, and a pod that runs without a gate.
-    async fn create_what_was_there_before(&self) {
+impl HelmCluster {
+    /// Creates a workload that the policies would deny, and a pod that runs without a gate.
+    async fn create_preexisting_workloads(&self) {
         let labels = json!({"app": "old"});
         let spec = json!({"containers": [{"name": "main", "image": "none"}]});
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "old"},
@@ -60,7 +58,7 @@ impl Stage {
         self.running("old").await;
     }
 
-    async fn what_was_there_before_goes_on(&self) {
+    async fn preexisting_workloads_are_unaffected(&self) {
         self.kubectl("scale deployment/old --replicas=1");
         self.kubectl("scale deployment/old --replicas=0");
         self.kubectl("label deployment/old a=b");
@@ -77,48 +75,52 @@ impl Stage {
         self.kubectl("delete pod/old deployment/old --timeout=60s");
     }
 
-    async fn an_upgrade_to_the_same_changes_nothing(&self) {
-        let before = self.release().await;
+    async fn identical_upgrade_changes_nothing(&self) {
+        let before = self.release_objects().await;
         assert!(before.len() > 25, "{before:?}");
         self.helm.upgrade(&[]).await.unwrap();
-        assert_eq!(before, self.release().await);
-        // And one to something else is only that.
+        assert_eq!(before, self.release_objects().await);
+        // An upgrade with a different value changes only the affected objects.
         self.helm
             .upgrade(&["controller.maxPriority=5"])
             .await
             .unwrap();
-        let after = self.release().await;
+        let after = self.release_objects().await;
         let changed: Vec<&String> = after.iter().filter(|line| !before.contains(line)).collect();
         // The hint about a claim's priority contains the maximum.
         let hint = "ValidatingAdmissionPolicy sluice-claim-hint 2";
         assert_eq!(changed, ["Deployment sluice 2", hint]);
     }
 
-    async fn people_have_their_roles(&self) {
+    async fn user_roles_are_aggregated(&self) {
         let can = async |user: &str, verb: &str, what: &str| {
             let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "metadata": {},
                 "spec": {"user": user, "resourceAttributes": {"group": "sluice.dev", "namespace": self.team,
                     "verb": verb, "resource": what.split('/').next(), "subresource": what.split('/').nth(1)}}});
             let kind = ("authorization.k8s.io", "v1", "SubjectAccessReview");
             let review: DynamicObject = serde_json::from_value(review).unwrap();
-            let answer = api(self.plane.client(), kind, None)
+            let response = api(self.plane.client(), kind, None)
                 .create(&PostParams::default(), &review)
                 .await
                 .unwrap();
-            answer.data["status"]["allowed"] == true
+            response.data["status"]["allowed"] == true
         };
         for role in ["view", "edit", "admin"] {
             let user = format!("--clusterrole={role} --user={role}");
             self.kubectl(&format!("create rolebinding {role} {user}"));
-            eventually("the role to reach", async || {
+            eventually("the role binding to take effect", async || {
                 let reads = can(role, "get", "locks").await;
-                reads.then_some(()).ok_or(format!("{role} reads nothing"))
+                reads
+                    .then_some(())
+                    .ok_or(format!("{role} cannot read locks"))
             })
             .await;
         }
-        eventually("the admin's role to be put together", async || {
+        eventually("the admin role to be aggregated", async || {
             let creates = can("admin", "create", "locks").await;
-            creates.then_some(()).ok_or("not yet".to_owned())
+            creates
+                .then_some(())
+                .ok_or("admin cannot create locks".to_owned())
         })
         .await;
         for what in ["concurrencylimits", "locks"] {
@@ -153,28 +155,30 @@ impl Stage {
         assert!(can("admin", "update", "concurrencylimits/scale").await);
     }
 
-    /// The server says which FlowSchema a request was sent through.
-    async fn grants_have_a_lane_of_their_own(&self) {
+    /// A response header identifies the FlowSchema that matched the request.
+    async fn grants_use_a_dedicated_flow_schema(&self) {
         let schemas: Api<FlowSchema> = Api::all(self.plane.client());
         let ours = schemas.get(RELEASE).await.unwrap().metadata.uid.unwrap();
         let controller = self.controller().await;
-        let lane = async |method: &str, path: &str| {
+        let flow_schema = async |method: &str, path: &str| {
             let request = Request::builder().method(method).uri(path);
             let request = request.header("content-type", "application/merge-patch+json");
-            let answer = controller
+            let response = controller
                 .send(request.body(Body::from(b"{}".to_vec())).unwrap())
                 .await
                 .unwrap();
-            let lane = answer
+            let flow_schema = response
                 .headers()
                 .get("x-kubernetes-pf-flowschema-uid")
                 .unwrap();
-            lane.to_str().unwrap().to_owned()
+            flow_schema.to_str().unwrap().to_owned()
         };
         let pod = format!("/api/v1/namespaces/{}/pods/first", self.team);
-        eventually("the FlowSchema to be taken up", async || {
-            let is_ours = lane("GET", &pod).await == ours;
-            is_ours.then_some(()).ok_or("another lane".to_owned())
+        eventually("the FlowSchema to take effect", async || {
+            let is_ours = flow_schema("GET", &pod).await == ours;
+            is_ours
+                .then_some(())
+                .ok_or("another FlowSchema matched".to_owned())
         })
         .await;
         let limits = "/apis/sluice.dev/v1alpha1";
@@ -200,16 +204,16 @@ impl Stage {
                 format!("{limits}/namespaces/{}/slotclaims/none/status", self.team),
             ),
         ] {
-            assert_eq!(lane(method, &path).await, ours, "{method} {path}");
+            assert_eq!(flow_schema(method, &path).await, ours, "{method} {path}");
         }
         let events = format!(
             "/apis/events.k8s.io/v1/namespaces/{}/events/none",
             self.team
         );
         assert_ne!(
-            lane("PATCH", &events).await,
+            flow_schema("PATCH", &events).await,
             ours,
-            "events stand beside the lane"
+            "events must not use the release's FlowSchema"
         );
     }
 }

@@ -11,11 +11,11 @@ use super::helm::{Helm, REGISTRY, chart, rendered};
 use crate::support::tools::words;
 use crate::support::{read_repository_file, repository};
 
-/// A server that has the mutating policy.
+/// A server version that supports mutating policies.
 pub(super) const NEWEST: &str = "1.37.1";
-/// The oldest server that is supported.
+/// The oldest supported server version.
 pub(super) const OLDEST: &str = "1.33.0";
-/// What a platform team may set, all at once.
+/// All values that a platform team typically sets.
 pub(super) const PLATFORM: [&str; 9] = [
     r#"commonLabels={"team": "platform"}"#,
     r#"extraArgs=["--max-priority=7"]"#,
@@ -38,7 +38,7 @@ async fn lints_strictly() {
 }
 
 #[tokio::test]
-async fn refuses_older_servers_and_unknown_values() {
+async fn rejects_old_servers_and_unknown_values() {
     let helm = Helm::offline().await;
     let old = helm.template("1.32.9", &[]).await.unwrap_err();
     assert!(old.contains("1.33.0"), "{old}");
@@ -51,33 +51,33 @@ async fn refuses_older_servers_and_unknown_values() {
         "controller.endedClaimsSeconds=0",
         "controller.releasedClaimsSeconds=-1",
     ] {
-        let refusal = helm.template(NEWEST, &[value]).await.expect_err(value);
+        let error = helm.template(NEWEST, &[value]).await.expect_err(value);
         assert!(
-            refusal.contains("values don't meet the specifications of the schema"),
-            "{value}: {refusal}"
+            error.contains("values don't meet the specifications of the schema"),
+            "{value}: {error}"
         );
     }
-    let nameless = helm
+    let no_account_name = helm
         .template(NEWEST, &["serviceAccount.create=false"])
         .await
         .unwrap_err();
     assert!(
-        nameless.contains("serviceAccount.name is needed"),
-        "{nameless}"
+        no_account_name.contains("serviceAccount.name is needed"),
+        "{no_account_name}"
     );
-    // Without a registry the image would be the one that a public registry has under this name.
-    let homeless = helm
+    // Without a registry, the image name would resolve to whatever a public registry has under that name.
+    let no_registry = helm
         .template(NEWEST, &[r#"image.registry="""#])
         .await
         .unwrap_err();
     assert!(
-        homeless.contains("image.registry is not set") && homeless.contains("--set"),
-        "{homeless}"
+        no_registry.contains("image.registry is not set") && no_registry.contains("--set"),
+        "{no_registry}"
     );
 }
 
 #[tokio::test]
-async fn its_crds_are_those_of_the_repository() {
+async fn chart_crds_match_the_repository() {
     let (ours, copies) = (
         repository().join("crds"),
         repository().join("charts/sluice/files/crds"),
@@ -105,29 +105,30 @@ async fn its_crds_are_those_of_the_repository() {
             copy.display()
         );
         let crd: Value = serde_yaml::from_str(&text).unwrap();
-        let twin = objects.iter().find(|o| {
+        let rendered_crd = objects.iter().find(|o| {
             is(
                 o,
                 "CustomResourceDefinition",
                 crd["metadata"]["name"].as_str().unwrap(),
             )
         });
-        let twin = twin.unwrap_or_else(|| panic!("{} is not rendered", crd["metadata"]["name"]));
+        let rendered_crd =
+            rendered_crd.unwrap_or_else(|| panic!("{} is not rendered", crd["metadata"]["name"]));
         // Typed, because 1000000 and 1000000.0 are the same maximum.
         let spec = |crd: &Value| CustomResourceDefinition::deserialize(crd).unwrap().spec;
         assert!(
-            spec(twin) == spec(&crd),
+            spec(rendered_crd) == spec(&crd),
             "{} is rendered with another spec",
             crd["metadata"]["name"]
         );
         assert_eq!(
-            twin["metadata"]["annotations"]["helm.sh/resource-policy"],
+            rendered_crd["metadata"]["annotations"]["helm.sh/resource-policy"],
             "keep"
         );
     }
-    let parted = rendered(NEWEST, &["crds.keep=false"]).await;
+    let not_retained = rendered(NEWEST, &["crds.keep=false"]).await;
     assert!(
-        !serde_json::to_string(&parted)
+        !serde_json::to_string(&not_retained)
             .unwrap()
             .contains("helm.sh/resource-policy")
     );
@@ -136,7 +137,7 @@ async fn its_crds_are_those_of_the_repository() {
 }
 
 #[tokio::test]
-async fn what_is_switched_off_is_not_rendered() {
+async fn disabled_features_are_not_rendered() {
     let off = [
         "admission.guards=false",
         "cleanup.ungateOnUninstall=false",
@@ -156,7 +157,7 @@ async fn what_is_switched_off_is_not_rendered() {
 }
 
 #[tokio::test]
-async fn the_controller_gets_its_flags_and_a_restricted_pod() {
+async fn controller_gets_flags_and_a_restricted_pod() {
     let all = [
         r#"controller.namespaces=["a","b"]"#,
         "controller.maxPriority=0",
@@ -218,9 +219,9 @@ async fn the_controller_gets_its_flags_and_a_restricted_pod() {
     }
 }
 
-/// What platform teams set: each value reaches the controller's pod, and the uninstall hook's where it concerns both.
+/// Each platform value reaches the controller's pod, and the uninstall hook's pod where it applies to both.
 #[tokio::test]
-async fn pods_take_what_a_platform_asks_for() {
+async fn platform_values_reach_the_pods() {
     let objects = rendered(NEWEST, &PLATFORM).await;
     for object in &objects {
         let labels = &object["metadata"]["labels"];
@@ -265,7 +266,7 @@ async fn pods_take_what_a_platform_asks_for() {
     }
 }
 
-/// With the Prometheus operator: the monitor finds the Service, and the alerts ask for metrics that there are.
+/// With the Prometheus operator, the ServiceMonitor selects the Service, and the alerts query metrics that exist.
 #[tokio::test]
 async fn prometheus_finds_the_metrics_and_gets_alerts() {
     let values = [
@@ -291,38 +292,38 @@ async fn prometheus_finds_the_metrics_and_gets_alerts() {
 
     let dashboard = find(&objects, "ConfigMap", "sluice-dashboard");
     assert_eq!(dashboard["metadata"]["labels"]["grafana_dashboard"], "1");
-    let shown: Value =
+    let parsed: Value =
         serde_json::from_str(dashboard["data"]["sluice.json"].as_str().unwrap()).unwrap();
-    assert!(!shown["panels"].as_array().unwrap().is_empty());
+    assert!(!parsed["panels"].as_array().unwrap().is_empty());
 
     let rule = find(&objects, "PrometheusRule", "sluice");
     for object in [monitor, rule] {
         assert_eq!(object["metadata"]["labels"]["release"], "prometheus");
     }
-    let explained = read_repository_file("docs/cli.md");
+    let documented = read_repository_file("docs/cli.md");
     let rules = rule["spec"]["groups"][0]["rules"].as_array().unwrap();
     for rule in rules {
-        let explained_at = rule["annotations"]["runbook_url"].as_str().unwrap();
-        assert!(explained_at.starts_with("https://wiki.example/sluice#sluice"));
-        let asked = rule["expr"].as_str().unwrap();
-        let words = asked.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+        let runbook_url = rule["annotations"]["runbook_url"].as_str().unwrap();
+        assert!(runbook_url.starts_with("https://wiki.example/sluice#sluice"));
+        let query = rule["expr"].as_str().unwrap();
+        let words = query.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
         let metrics: Vec<&str> = words.filter(|it| it.starts_with("sluice_")).collect();
-        assert!(!metrics.is_empty(), "{asked}");
+        assert!(!metrics.is_empty(), "{query}");
         for metric in metrics {
-            assert!(explained.contains(&format!("`{metric}`")), "{metric}");
+            assert!(documented.contains(&format!("`{metric}`")), "{metric}");
         }
     }
 }
 
-/// OpenShift assigns each namespace its own range of users, and refuses pods that ask for another one.
+/// OpenShift assigns each namespace a range of user IDs, and rejects pods that request an ID outside it.
 #[tokio::test]
-async fn no_pod_asks_for_a_user() {
+async fn no_pod_sets_a_user_id() {
     let objects = rendered(NEWEST, &[]).await;
     let text = serde_json::to_string(&objects).unwrap();
     assert!(!text.contains("runAsUser") && !text.contains("runAsGroup"));
 }
 
-/// The kinds among some objects.
+/// Returns the kinds of these objects.
 fn kinds(objects: &[Value]) -> BTreeSet<&str> {
     objects
         .iter()
@@ -330,7 +331,7 @@ fn kinds(objects: &[Value]) -> BTreeSet<&str> {
         .collect()
 }
 
-/// The object of this kind and name.
+/// Returns the object with this kind and name.
 pub(super) fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
     objects
         .iter()

@@ -12,227 +12,224 @@ use serde_json::json;
 use sluice::api::names;
 
 use super::audit::Audit;
-use super::claims::claims_come_and_go;
-use super::foreign::a_policy_labels_what_is_updated;
+use super::claims::claims_share_a_queue_with_pods;
 use super::helm::RELEASE;
-use super::holds::a_hold_belongs_to_its_user;
-use super::programs::a_program_lives_as_long_as_its_pod;
+use super::holds::hold_belongs_to_its_user;
+use super::pod_clients::pod_bound_claim_lasts_until_pod_terminates;
 use super::quick_start;
-use super::site::LOST_NODE;
+use super::running_release::LOST_NODE;
+use super::third_party::third_party_policy_labels_controller_writes;
 use crate::support::{Fixture, PodFacts as _};
 
 /// One namespace of a fixture.
 pub(super) type TestNamespace = <Fixture as Deref>::Target;
 
-/// How many namespaces [`all`] takes, from the first one on.
+/// Number of namespaces that [`all`] uses, starting from the first.
 pub(super) const NAMESPACES: usize = 13;
 
-/// How many touch a limit at once, so that a write of its status seldom finds it as it was.
-const TOUCHERS: usize = 4;
+/// Number of concurrent writers to one limit, so that status writes usually conflict.
+const CONCURRENT_WRITERS: usize = 4;
 
-/// Every one of them. The audit log is that of the control plane.
+/// Runs all scenarios. `audit` must be the control plane's audit log.
 pub(super) async fn all(fixture: &Fixture, audit: &Audit) {
     tokio::join!(
-        a_job_queues(fixture.nth_namespace(0)),
-        a_lock_goes_round(fixture.nth_namespace(1)),
-        a_family_comes_and_goes(fixture.nth_namespace(2)),
-        a_wait_ends_in_failure(fixture.nth_namespace(3)),
-        a_lost_node_is_proof(fixture.nth_namespace(4)),
-        an_operator_frees_a_slot(fixture.nth_namespace(5)),
-        an_edit_starts_over(fixture.nth_namespace(6)),
-        a_limit_is_touched_all_the_time(fixture.nth_namespace(7), audit),
-        claims_come_and_go(fixture.nth_namespace(8)),
-        a_program_lives_as_long_as_its_pod(fixture.nth_namespace(9)),
-        quick_start::is_typed(fixture.nth_namespace(10)),
-        a_policy_labels_what_is_updated(fixture.nth_namespace(11)),
-        a_hold_belongs_to_its_user(fixture.nth_namespace(12)),
+        job_pods_queue(fixture.nth_namespace(0)),
+        lock_passes_to_next_waiter(fixture.nth_namespace(1)),
+        worker_limit_is_created_and_deleted(fixture.nth_namespace(2)),
+        timeout_fails_the_pod(fixture.nth_namespace(3)),
+        deleted_node_confirms_termination(fixture.nth_namespace(4)),
+        operator_force_releases_a_slot(fixture.nth_namespace(5)),
+        edit_starts_a_new_attempt(fixture.nth_namespace(6)),
+        constantly_edited_limit_still_grants(fixture.nth_namespace(7), audit),
+        claims_share_a_queue_with_pods(fixture.nth_namespace(8)),
+        pod_bound_claim_lasts_until_pod_terminates(fixture.nth_namespace(9)),
+        quick_start::run_documented_commands(fixture.nth_namespace(10)),
+        third_party_policy_labels_controller_writes(fixture.nth_namespace(11)),
+        hold_belongs_to_its_user(fixture.nth_namespace(12)),
     );
 }
 
-async fn a_job_queues(space: &TestNamespace) {
-    space.limit("gpu", 2).await;
-    let pod = space.pod("unused").ungated().slots("gpu").run_for("20ms");
-    space.job("render", 6, pod).await;
-    space
-        .eventually("all pods of the Job to have had a slot", async || {
-            let pods = space.all_pods().await;
-            let had = |pod: &Pod| pod.phase() == "Succeeded" && pod.token("gpu").is_some();
-            pods.len() == 6 && pods.iter().all(had)
-        })
-        .await;
-    a_whole_job_waits(space).await;
+async fn job_pods_queue(ns: &TestNamespace) {
+    ns.limit("gpu", 2).await;
+    let pod = ns.pod("unused").ungated().slots("gpu").run_for("20ms");
+    ns.job("render", 6, pod).await;
+    ns.eventually("all pods of the Job to have had a slot", async || {
+        let pods = ns.all_pods().await;
+        let had = |pod: &Pod| pod.phase() == "Succeeded" && pod.token("gpu").is_some();
+        pods.len() == 6 && pods.iter().all(had)
+    })
+    .await;
+    whole_job_waits_for_all_slots(ns).await;
 }
 
-/// It has no pod before it has all of its slots.
-async fn a_whole_job_waits(space: &TestNamespace) {
-    space.pod("holder").ungated().slots("gpu").create().await;
-    space.granted("holder").await;
-    let pod = space.pod("unused").ungated().run_for("20ms");
+/// A whole Job has no pods until all of its slots are granted.
+async fn whole_job_waits_for_all_slots(ns: &TestNamespace) {
+    ns.pod("holder").ungated().slots("gpu").create().await;
+    ns.granted("holder").await;
+    let pod = ns.pod("unused").ungated().run_for("20ms");
     let job = json!({"apiVersion": "batch/v1", "kind": "Job",
         "metadata": {"name": "whole", "annotations": {(names::SLOTS): "gpu=2"}},
         "spec": {"completions": 2, "parallelism": 2, "template": pod.template()}});
-    space.apply_json(job).await;
-    let told = space.event("whole", "WaitingForSlots").await;
-    assert!(told.contains("holder"), "{told}");
-    assert_eq!(space.all_pods().await.len(), 7, "a waiting Job has no pods");
-    space.end("holder").await;
-    space
-        .eventually("all pods of the whole Job to have run", async || {
-            let pods = space.all_pods().await;
-            pods.len() == 9 && pods.iter().all(|pod| pod.phase() == "Succeeded")
-        })
-        .await;
-    space.holders("gpu", []).await;
+    ns.apply_json(job).await;
+    let message = ns.event("whole", "WaitingForSlots").await;
+    assert!(message.contains("holder"), "{message}");
+    assert_eq!(ns.all_pods().await.len(), 7, "a waiting Job has no pods");
+    ns.end("holder").await;
+    ns.eventually("all pods of the whole Job to have run", async || {
+        let pods = ns.all_pods().await;
+        pods.len() == 9 && pods.iter().all(|pod| pod.phase() == "Succeeded")
+    })
+    .await;
+    ns.holders("gpu", []).await;
 }
 
-/// The second one is told why it waits.
-async fn a_lock_goes_round(space: &TestNamespace) {
-    space.lock("door").await;
-    let first = space.pod("first").ungated().locks("door").create().await;
+/// An event reports why the second pod is waiting.
+async fn lock_passes_to_next_waiter(ns: &TestNamespace) {
+    ns.lock("door").await;
+    let first = ns.pod("first").ungated().locks("door").create().await;
     assert!(first.is_gated(), "{:?}", first.spec);
-    space.granted("first").await;
-    space.pod("second").ungated().locks("door").create().await;
-    let told = space.event("second", "WaitingForSlots").await;
-    assert!(told.contains("door") && told.contains("first"), "{told}");
-    space.is_gated("second").await;
-    space.end("first").await;
-    space.granted("second").await;
-    space.end("second").await;
-    space.lock_holders("door", []).await;
-    space.lock_with("brief", json!({"idleSeconds": 1})).await;
-    space.lock_is_gone("brief").await;
+    ns.granted("first").await;
+    ns.pod("second").ungated().locks("door").create().await;
+    let message = ns.event("second", "WaitingForSlots").await;
+    assert!(
+        message.contains("door") && message.contains("first"),
+        "{message}"
+    );
+    ns.is_gated("second").await;
+    ns.end("first").await;
+    ns.granted("second").await;
+    ns.end("second").await;
+    ns.lock_holders("door", []).await;
+    ns.lock_with("brief", json!({"idleSeconds": 1})).await;
+    ns.lock_is_gone("brief").await;
 }
 
-/// A worker's limit is created, put right after a change by hand, and deleted.
-async fn a_family_comes_and_goes(space: &TestNamespace) {
+/// A worker's limit is created, restored after a manual edit, and deleted.
+async fn worker_limit_is_created_and_deleted(ns: &TestNamespace) {
     let family = json!({"slots": 1, "perWorker": {"idleSeconds": 1}});
-    space.limit_with("tile", family).await;
-    let pod = space.pod("a").ungated().worker("east");
+    ns.limit_with("tile", family).await;
+    let pod = ns.pod("a").ungated().worker("east");
     pod.slots("tile").create().await;
-    space.granted("a").await;
-    space
-        .edit_limit("tile--east", json!({"order": "Strict"}))
+    ns.granted("a").await;
+    ns.edit_limit("tile--east", json!({"order": "Strict"}))
         .await;
-    space
-        .limit_is("tile--east", "put right", |it| {
-            it.spec()["order"] == "Backfill"
-        })
-        .await;
-    space.end("a").await;
-    space
-        .eventually("the end of an idle worker's limit", async || {
-            space.limit_if_any("tile--east").await.is_none()
-        })
-        .await;
+    ns.limit_is("tile--east", "restored", |it| {
+        it.spec()["order"] == "Backfill"
+    })
+    .await;
+    ns.end("a").await;
+    ns.eventually("the idle worker's limit to be deleted", async || {
+        ns.limit_if_any("tile--east").await.is_none()
+    })
+    .await;
 }
 
-async fn a_wait_ends_in_failure(space: &TestNamespace) {
-    space.limit("gpu", 1).await;
-    space.pod("holder").ungated().slots("gpu").create().await;
-    space.granted("holder").await;
-    let late = space.pod("late").ungated().slots("gpu");
+async fn timeout_fails_the_pod(ns: &TestNamespace) {
+    ns.limit("gpu", 1).await;
+    ns.pod("holder").ungated().slots("gpu").create().await;
+    ns.granted("holder").await;
+    let late = ns.pod("late").ungated().slots("gpu");
     late.waits_at_most("500ms").create().await;
-    let late = space.failed("late").await;
+    let late = ns.failed("late").await;
     assert_eq!(late.status.unwrap().reason.as_deref(), Some("SlotTimeout"));
-    space.end("holder").await;
-    space.holders("gpu", []).await;
+    ns.end("holder").await;
+    ns.holders("gpu", []).await;
 }
 
-/// `Confirmed`: what a node took with it counts until the node is known to be gone.
-async fn a_lost_node_is_proof(space: &TestNamespace) {
+/// With `Confirmed`, a pod on a lost node keeps its slots until the node is known to be gone.
+async fn deleted_node_confirms_termination(ns: &TestNamespace) {
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
-    space.granting("licence", spec).await;
+    ns.granting("licence", spec).await;
     let pod = json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": "lost", "annotations": {(names::SLOTS): "licence"}},
         "spec": {"containers": [{"name": "main", "image": "none"}],
             "nodeSelector": {"kubernetes.io/hostname": LOST_NODE}, "tolerations": [{"operator": "Exists"}]}});
-    space.apply_json(pod).await;
-    let lost = space.granted("lost").await;
+    ns.apply_json(pod).await;
+    let lost = ns.granted("lost").await;
     let finalizers = lost.metadata.finalizers.unwrap_or_default();
     assert_eq!(finalizers, [names::FINALIZER]);
-    space.running("lost").await;
-    space.pod("next").ungated().slots("licence").create().await;
-    space.nodes().delete(LOST_NODE).await.unwrap();
-    let nodes = space.nodes();
+    ns.running("lost").await;
+    ns.pod("next").ungated().slots("licence").create().await;
+    ns.nodes().delete(LOST_NODE).await.unwrap();
+    let nodes = ns.nodes();
     nodes
-        .fail_like_pod_gc(space.namespace(), "lost")
+        .fail_like_pod_gc(ns.namespace(), "lost")
         .await
         .unwrap();
-    nodes.force_delete(space.namespace(), "lost").await.unwrap();
-    space.granted("next").await;
-    // Nothing keeps the object any more.
-    space.gone("lost").await;
-    space.end("next").await;
-    space.holders("licence", []).await;
-    space
-        .pod_is("next", "without our finalizer", |it| {
-            it.metadata.finalizers.is_none()
-        })
-        .await;
+    nodes.force_delete(ns.namespace(), "lost").await.unwrap();
+    ns.granted("next").await;
+    // No finalizer blocks the deletion now.
+    ns.gone("lost").await;
+    ns.end("next").await;
+    ns.holders("licence", []).await;
+    ns.pod_is("next", "without our finalizer", |it| {
+        it.metadata.finalizers.is_none()
+    })
+    .await;
 }
 
-async fn an_operator_frees_a_slot(space: &TestNamespace) {
-    space.limit("gpu", 1).await;
-    space.pod("stuck").ungated().slots("gpu").create().await;
-    let stuck = space.granted("stuck").await;
-    space.pod("next").ungated().slots("gpu").create().await;
-    let word = json!({"metadata": {"annotations": {(names::RELEASE): stuck.id()}}});
-    space.patch_limit("gpu", word).await;
-    space.granted("next").await;
-    space.holders("gpu", ["next"]).await;
-    let told = space.event("gpu", "ForcedRelease").await;
-    assert!(told.contains("stuck"), "{told}");
+async fn operator_force_releases_a_slot(ns: &TestNamespace) {
+    ns.limit("gpu", 1).await;
+    ns.pod("stuck").ungated().slots("gpu").create().await;
+    let stuck = ns.granted("stuck").await;
+    ns.pod("next").ungated().slots("gpu").create().await;
+    let annotation = json!({"metadata": {"annotations": {(names::RELEASE): stuck.id()}}});
+    ns.patch_limit("gpu", annotation).await;
+    ns.granted("next").await;
+    ns.holders("gpu", ["next"]).await;
+    let message = ns.event("gpu", "ForcedRelease").await;
+    assert!(message.contains("stuck"), "{message}");
 }
 
-/// The policy of attempts raises the attempt in the edit itself, and the controller goes on from there.
-async fn an_edit_starts_over(space: &TestNamespace) {
-    space.limit("full", 0).await;
-    space.limit("free", 1).await;
-    space.pod("a").ungated().slots("full").create().await;
-    space.waiting("full", 1).await;
-    space.annotate("a", names::SLOTS, Some("free")).await;
-    let edited = space.get("a").await;
+/// The *attempt* policy increments the attempt in the same write as the edit, and the controller grants that attempt.
+async fn edit_starts_a_new_attempt(ns: &TestNamespace) {
+    ns.limit("full", 0).await;
+    ns.limit("free", 1).await;
+    ns.pod("a").ungated().slots("full").create().await;
+    ns.waiting("full", 1).await;
+    ns.annotate("a", names::SLOTS, Some("free")).await;
+    let edited = ns.get("a").await;
     assert_eq!(edited.annotation(names::ATTEMPT), Some("1"));
-    let granted = space.granted("a").await.granted().unwrap();
+    let granted = ns.granted("a").await.granted().unwrap();
     assert_eq!(granted["attempt"], 1);
     assert_eq!(granted["leases"][0]["key"], "free");
 }
 
-/// A limit and a lock whose labels change all the time give their slots all the same: where a conflict is no one writer's
-/// fault, the controller tests what matters and not the version, which takes a right of its own.
-async fn a_limit_is_touched_all_the_time(space: &TestNamespace, audit: &Audit) {
-    space.limit("gpu", 1).await;
-    space.lock("door").await;
+/// A limit and a lock still grant while their labels change constantly. When no single writer causes the conflicts, the
+/// controller tests the relevant fields instead of the resource version, which needs a separate permission.
+async fn constantly_edited_limit_still_grants(ns: &TestNamespace, audit: &Audit) {
+    ns.limit("gpu", 1).await;
+    ns.lock("door").await;
     let wanted =
         ["concurrencylimits", "locks"].map(|kind| format!("sluice.dev/{kind}/status patch"));
-    let locks = space.locks();
+    let locks = ns.locks();
     let touch = async || {
         for count in 0_u64.. {
             let label = json!({"metadata": {"labels": {"count": count.to_string()}}});
             let (params, patch) = (PatchParams::default(), Patch::Merge(&label));
             let (_, lock) = tokio::join!(
-                space.patch_limit("gpu", label.clone()),
+                ns.patch_limit("gpu", label.clone()),
                 locks.patch("door", &params, &patch),
             );
             lock.unwrap();
         }
     };
-    let come_and_go = async || {
+    let run_pods = async || {
         for count in 0_u64.. {
             let name = format!("pod-{count}");
-            let pod = space.pod(&name).ungated().slots("gpu").locks("door");
+            let pod = ns.pod(&name).ungated().slots("gpu").locks("door");
             pod.run_for("0s").create().await;
-            space.succeeded(&name).await;
+            ns.succeeded(&name).await;
 
             let used = audit.used_by(RELEASE);
 
-            if wanted.iter().all(|right| used.contains(right)) {
+            if wanted.iter().all(|permission| used.contains(permission)) {
                 return;
             }
         }
     };
     tokio::select! {
-        _ = join_all((0..TOUCHERS).map(|_| touch())) => {}
-        () = come_and_go() => {}
+        _ = join_all((0..CONCURRENT_WRITERS).map(|_| touch())) => {}
+        () = run_pods() => {}
     }
 }

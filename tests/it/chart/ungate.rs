@@ -7,52 +7,53 @@ use sluice::api::names;
 
 use super::helm::RELEASE;
 use super::process::Program;
-use super::site::Site;
+use super::running_release::RunningRelease;
 use crate::support::PodFacts as _;
 
-/// What a person needs to go over pods: RBAC has no finer word for it.
-const OVER_PODS: &str = "over-pods";
+/// A ClusterRole that can list and patch pods. RBAC has no narrower permission for removing gates.
+const POD_PATCHER_ROLE: &str = "over-pods";
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn by_people() {
-    let mut site = Site::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
-    site.both_hold_and_wait().await;
-    let before = site.fixture.history().await.revision();
-    site.people_without_the_right_to_bypass_read_so().await;
-    site.an_operator_opens_one_namespace().await;
-    site.uninstall(false).await;
-    site.what_is_left_waits_and_can_be_deleted().await;
-    site.an_admin_opens_the_rest().await;
-    site.prove(before).await;
+async fn ungate_all_before_and_after_uninstall() {
+    let mut release = RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
+    release.set_up_both_namespaces().await;
+    let before = release.fixture.history().await.revision();
+    release.user_without_bypass_is_denied().await;
+    release.operator_ungates_one_namespace().await;
+    release.uninstall(false).await;
+    release.remaining_pods_stay_gated_and_deletable().await;
+    release.admin_ungates_all_namespaces().await;
+    release.check_invariants(before).await;
 }
 
-impl Site {
-    /// In both namespaces `holder` holds, `next` and `last` wait, and `licensed` holds what only proof frees.
-    async fn both_hold_and_wait(&self) {
-        for space in [self.fixture.nth_namespace(0), self.fixture.nth_namespace(1)] {
-            space.limit("gpu", 1).await;
+impl RunningRelease {
+    /// In both namespaces, `holder` holds a slot, `next` and `last` are waiting, and `licensed` holds a `Confirmed` limit.
+    async fn set_up_both_namespaces(&self) {
+        for ns in [self.fixture.nth_namespace(0), self.fixture.nth_namespace(1)] {
+            ns.limit("gpu", 1).await;
             let confirmed = json!({"slots": 1, "releasePolicy": "Confirmed"});
-            space.limit_with("licence", confirmed).await;
+            ns.limit_with("licence", confirmed).await;
             for (name, slots) in [
                 ("holder", "gpu"),
                 ("licensed", "licence"),
                 ("next", "gpu"),
                 ("last", "gpu"),
             ] {
-                let pod = space.pod(name).ungated().slots(slots);
+                let pod = ns.pod(name).ungated().slots(slots);
                 assert!(pod.create().await.is_gated(), "{name}");
                 if slots == "licence" || name == "holder" {
-                    space.granted(name).await;
+                    ns.granted(name).await;
                 }
             }
         }
-        let rights = "--verb=get,list,patch --resource=pods";
-        self.fixture
-            .kubectl(&format!("create clusterrole {OVER_PODS} {rights}"));
+        let permissions = "--verb=get,list,patch --resource=pods";
+        self.fixture.kubectl(&format!(
+            "create clusterrole {POD_PATCHER_ROLE} {permissions}"
+        ));
         for (user, role) in [
-            ("dev", OVER_PODS),
-            ("operator", OVER_PODS),
+            ("dev", POD_PATCHER_ROLE),
+            ("operator", POD_PATCHER_ROLE),
             ("operator", "sluice-bypass"),
         ] {
             let name = format!("{user}-{role}");
@@ -62,25 +63,28 @@ impl Site {
         }
     }
 
-    /// `--namespaces` of the first of them.
-    fn first_only(&self, user: &str) -> Program {
+    /// Returns `sluice ungate-all` for the first namespace, run as `user`.
+    fn ungate_first_namespace(&self, user: &str) -> Program {
         let kubeconfig = self.fixture.plane().kubeconfig_as(user, &[]).unwrap();
         let namespaces = format!("--namespaces={}", self.fixture.namespace());
         Program::by_hand(kubeconfig, &["ungate-all", &namespaces])
     }
 
-    async fn people_without_the_right_to_bypass_read_so(&self) {
-        let told = self.first_only("dev").complains("failed to update").await;
+    async fn user_without_bypass_is_denied(&self) {
+        let message = self
+            .ungate_first_namespace("dev")
+            .complains("failed to update")
+            .await;
         assert!(
-            told.contains("sluice-guard") && told.contains("\"bypass\""),
-            "{told}"
+            message.contains("sluice-guard") && message.contains("\"bypass\""),
+            "{message}"
         );
         self.fixture.is_gated("next").await;
     }
 
-    /// The controller is at work meanwhile: pods that were let go count, and no other is granted.
-    async fn an_operator_opens_one_namespace(&self) {
-        let printed = self.first_only("operator").succeed().await;
+    /// The controller is still running: it counts the ungated pods as holders, and grants nothing else.
+    async fn operator_ungates_one_namespace(&self) {
+        let printed = self.ungate_first_namespace("operator").succeed().await;
         assert_eq!(printed, "removed Sluice's gate and finalizer from 3 pods\n");
         let (first, second) = (self.fixture.nth_namespace(0), self.fixture.nth_namespace(1));
         first.holders("gpu", ["holder", "next", "last"]).await;
@@ -94,8 +98,8 @@ impl Site {
         assert!(second.get("licensed").await.metadata.finalizers.is_some());
     }
 
-    /// The release is gone without a hook. No pod is let go by that; whatever is deleted goes, but for what waits for proof.
-    async fn what_is_left_waits_and_can_be_deleted(&self) {
+    /// An uninstall without the hook ungates no pod. Deleted pods are removed, except those that need confirmed termination.
+    async fn remaining_pods_stay_gated_and_deletable(&self) {
         let second = self.fixture.nth_namespace(1);
         second.is_gated("next").await;
         second.is_gated("last").await;
@@ -105,14 +109,14 @@ impl Site {
         }
         second.delete("licensed").await;
         second
-            .pod_is("licensed", "ended, and kept", |it| {
+            .pod_is("licensed", "terminated, with its finalizer", |it| {
                 it.is_terminal() && it.finalizers() == [names::FINALIZER]
             })
             .await;
     }
 
-    /// Of the whole cluster. A second time there is nothing to do, and a binding that is gone is no mistake.
-    async fn an_admin_opens_the_rest(&self) {
+    /// Runs for the whole cluster. A second run changes nothing, and a missing binding is not an error.
+    async fn admin_ungates_all_namespaces(&self) {
         let binding = format!("{RELEASE}-gate");
         let arguments = ["ungate-all", "--remove-admission-binding", &binding];
         let admin = Program::by_hand(self.fixture.plane().kubeconfig(), &arguments);

@@ -7,22 +7,22 @@ use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
 use super::helm::{NAMESPACE, RELEASE, eventually};
+use super::helm_cluster::{HelmCluster, requesting_pod};
 use super::render::PLATFORM;
-use super::site::{hook_pod, refuse_hook, run_hook};
-use super::stage::{Stage, asking};
+use super::running_release::{hook_pod, run_failing_hook, run_hook};
 use crate::support::{PodFacts as _, Shell, commands, dry_run};
 
-impl Stage {
-    /// One pod waits, and none may be started: nothing changes, and the release can be taken up again.
-    pub(super) async fn an_uninstall_that_would_start_too_many_is_refused(&self) {
+impl HelmCluster {
+    /// With one waiting pod and a limit of zero, the uninstall fails without changes, and the release can be restored.
+    pub(super) async fn uninstall_fails_with_too_many_waiting_pods(&self) {
         let none = "cleanup.maxWaitingPods=0";
         self.helm.upgrade(&[none]).await.unwrap();
         let flags = ["-n", NAMESPACE, "--timeout", "120s"];
         let mut uninstall = self
             .helm
             .start(&[&["uninstall", RELEASE][..], &flags].concat());
-        let told = refuse_hook(&self.plane, &hook_pod(&self.plane.client()).await).await;
-        assert!(told.contains("too many waiting pods (1):"), "{told}");
+        let message = run_failing_hook(&self.plane, &hook_pod(&self.plane.client()).await).await;
+        assert!(message.contains("too many waiting pods (1):"), "{message}");
         assert!(!uninstall.wait().await.unwrap().success());
         assert!(self.pods().get("first").await.unwrap().is_gated());
         let binding = "mutatingadmissionpolicybinding/sluice-gate";
@@ -37,7 +37,7 @@ impl Stage {
     }
 
     /// `helm uninstall` waits for the hook's Job.
-    pub(super) async fn uninstall_opens_every_gate(&self) {
+    pub(super) async fn uninstall_ungates_every_pod(&self) {
         let file = tempfile::NamedTempFile::new().unwrap();
         let limit = "{apiVersion: sluice.dev/v1alpha1, kind: ConcurrencyLimit, metadata: {name: gpu}, spec: {slots: 3}}";
         std::fs::write(file.path(), limit).unwrap();
@@ -57,40 +57,40 @@ impl Stage {
             self.helm
                 .start(&["uninstall", RELEASE, "-n", NAMESPACE, "--timeout", "120s"]);
         let hook = hook_pod(&self.plane.client()).await;
-        self.the_hook_is_caged().await;
+        self.hook_account_is_restricted().await;
         let printed = run_hook(&self.plane, &hook).await;
         assert!(printed.contains("finalizer from 1 pod\n"), "{printed}");
-        self.no_pod_is_gated_after_an_uninstall().await;
-        let ended = uninstall.wait().await.unwrap();
-        assert!(ended.success(), "helm uninstall: {ended}");
+        self.new_pods_are_not_gated_after_uninstall().await;
+        let status = uninstall.wait().await.unwrap();
+        assert!(status.success(), "helm uninstall: {status}");
         assert_eq!(leases.get_opt(RELEASE).await.unwrap(), None);
     }
 
-    /// Its account may patch pods, and yet changes nothing of them that is not ours.
-    async fn the_hook_is_caged(&self) {
+    /// The hook's account can patch pods, but a policy restricts it to Sluice's own fields.
+    async fn hook_account_is_restricted(&self) {
         let account = self
             .plane
             .client_for_service_account(NAMESPACE, "sluice-cleanup");
         let pods: Api<Pod> = Api::namespaced(account.await.unwrap(), &self.team);
         let shorten = Patch::Merge(json!({"spec": {"activeDeadlineSeconds": 5}}));
-        let refused = pods.patch("first", &PatchParams::default(), &shorten).await;
-        let error = refused.unwrap_err().to_string();
+        let denied = pods.patch("first", &PatchParams::default(), &shorten).await;
+        let error = denied.unwrap_err().to_string();
         assert!(error.contains("sluice-guard"), "{error}");
     }
 
-    /// The server drops a policy up to a second after its binding. A pod gated meanwhile would wait without an end, so
-    /// the hook's work is not done before that is over.
-    async fn no_pod_is_gated_after_an_uninstall(&self) {
-        let after = asking("after", "gpu");
+    /// The API server keeps applying a policy for up to a second after its binding is deleted. A pod gated in that time would
+    /// wait indefinitely, so the hook must not exit earlier.
+    async fn new_pods_are_not_gated_after_uninstall(&self) {
+        let after = requesting_pod("after", "gpu");
         let pod = self.pods().create(&dry_run(), &after).await.unwrap();
         assert!(
             !pod.is_gated(),
-            "the hook has ended, and pods are still gated"
+            "the hook has exited, but pods are still gated"
         );
     }
 
-    pub(super) async fn nothing_is_left_but_limits(&self) {
-        let left = self.release().await;
+    pub(super) async fn only_crds_and_limits_remain(&self) {
+        let left = self.release_objects().await;
         let crds = [
             "CustomResourceDefinition concurrencylimits.sluice.dev",
             "CustomResourceDefinition locks.sluice.dev",
@@ -110,7 +110,7 @@ impl Stage {
             .delete("first", &DeleteParams::default())
             .await
             .unwrap();
-        eventually("nothing to hold the first pod", async || {
+        eventually("the first pod to be deleted", async || {
             match self.pods().get_opt("first").await {
                 Ok(None) => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -119,9 +119,9 @@ impl Stage {
         .await;
     }
 
-    /// For one namespace, and with all that a platform team may set: the policies hold there and nowhere else, and so do the
-    /// controller's rights.
-    pub(super) async fn it_comes_back_for_one_namespace(&self) {
+    /// Reinstalls for one namespace, with all platform values set. The policies and the controller's permissions apply only in
+    /// that namespace.
+    pub(super) async fn reinstall_for_one_namespace(&self) {
         let elsewhere = self.plane.namespace("elsewhere").await.unwrap();
         let served = format!(r#"controller.namespaces=["{}"]"#, self.team);
         let values = [&PLATFORM[..], &[&served]].concat();
@@ -130,10 +130,10 @@ impl Stage {
             notes.contains(&format!("serves the namespaces {}", self.team)),
             "{notes}"
         );
-        self.its_pods_are_admitted().await;
-        self.a_first_pod_waits().await;
+        self.wait_for_controller_pods().await;
+        self.create_first_waiting_pod().await;
         let free = Api::<Pod>::namespaced(self.plane.client(), &elsewhere)
-            .create(&PostParams::default(), &asking("free", "GPU"))
+            .create(&PostParams::default(), &requesting_pod("free", "GPU"))
             .await;
         assert!(!free.unwrap().is_gated());
         let controller = self.controller().await;
@@ -142,26 +142,26 @@ impl Stage {
             .list(&all)
             .await
             .unwrap();
-        for refused in [
+        for denied in [
             Api::<Pod>::namespaced(controller.clone(), &elsewhere),
             Api::all(controller),
         ] {
-            let error = refused.list(&all).await.unwrap_err().to_string();
+            let error = denied.list(&all).await.unwrap_err().to_string();
             assert!(error.contains("forbidden"), "{error}");
         }
     }
 
-    /// By the commands of docs/operations.md.
+    /// Uses the commands in docs/operations.md.
     pub(super) async fn everything_can_be_deleted(&self) {
         let uninstall = ["uninstall", RELEASE, "-n", NAMESPACE, "--no-hooks"];
         self.helm.run(&uninstall).await.unwrap();
         let shell = Shell::open(&self.plane, &self.team).await;
-        let mut typed = commands("docs/operations.md");
-        typed.retain(|it| it.starts_with("kubectl delete crd") || it.contains("namespace sluice"));
-        assert_eq!(typed.len(), 2, "{typed:?}");
-        for line in typed {
+        let mut lines = commands("docs/operations.md");
+        lines.retain(|it| it.starts_with("kubectl delete crd") || it.contains("namespace sluice"));
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        for line in lines {
             shell.run(&line).await;
         }
-        assert!(self.release().await.is_empty());
+        assert!(self.release_objects().await.is_empty());
     }
 }

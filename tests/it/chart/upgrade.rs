@@ -21,20 +21,20 @@ use sluice::api::{ClaimPhase, names};
 use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, chart};
 use super::process::{Process, Program};
-use super::site::{Site, fixture, ground};
+use super::running_release::{RunningRelease, fixture, start_cluster};
 use crate::support::{Fixture, SLUICE, crds_are_served};
 
-/// Folder with the program `sluice` and the `chart` of the earlier version.
+/// Environment variable: the directory with the earlier version's `sluice` binary and `chart`.
 const EARLIER: &str = "SLUICE_TESTENV_EARLIER";
-/// File that gets what the earlier version stored, if it is to be written down.
+/// Environment variable: an optional file in which to record the objects that the earlier version stored.
 const STORED: &str = "SLUICE_TESTENV_STORED";
-/// Our CRDs. The test control plane begins with those of this version.
+/// Sluice's CRDs. The test control plane starts with those of the current version.
 const CRDS: [&str; 3] = [
     "concurrencylimits.sluice.dev",
     "locks.sluice.dev",
     "slotclaims.sluice.dev",
 ];
-/// Who holds what from the beginning to the end.
+/// The expected holders of each limit and lock throughout the test.
 const HOLDERS: [(&str, &[&str]); 10] = [
     ("gpu", &["render", "report"]),
     ("db", &["render", "import"]),
@@ -48,13 +48,13 @@ const HOLDERS: [(&str, &[&str]); 10] = [
     ("lock/deploy", &["deployer"]),
 ];
 
-/// A release whose controllers are of two versions.
+/// A release that runs controllers of two versions.
 struct Fleet {
-    site: Site,
-    /// The command of the earlier version.
+    release: RunningRelease,
+    /// The earlier version's binary.
     earlier: PathBuf,
     controllers: Vec<Process>,
-    /// How many pods had the only slot of `turns`.
+    /// Number of times that the only slot of `turns` has been handed over.
     turns: usize,
 }
 
@@ -62,57 +62,57 @@ struct Fleet {
 #[ignore = "needs an earlier version: tests/testenv/rollback builds it"]
 async fn from_an_earlier_version_and_back() {
     let folder = earlier_folder();
-    let mut fleet = Fleet::of(&folder).await;
-    let earlier = fleet.site.program().await.0.by(&fleet.earlier);
+    let mut fleet = Fleet::install(&folder).await;
+    let earlier = fleet.release.program().await.0.by(&fleet.earlier);
     fleet.start(&earlier).await;
     fleet.start(&earlier).await;
-    everything_in_use(&fleet.site.fixture).await;
-    fleet.goes_on("before the upgrade").await;
+    use_every_feature(&fleet.release.fixture).await;
+    fleet.check_healthy("before the upgrade").await;
     if let Some(file) = std::env::var_os(STORED) {
-        std::fs::write(file, stored(&fleet.site.fixture)).unwrap();
+        std::fs::write(file, stored(&fleet.release.fixture)).unwrap();
     }
 
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    let today = fleet.site.program().await.0;
-    fleet.start(&today).await;
+    let current = fleet.release.program().await.0;
+    fleet.start(&current).await;
     fleet
-        .goes_on("with a new controller beside two old ones")
+        .check_healthy("with a new controller beside two old ones")
         .await;
-    fleet.stop_first().await;
-    fleet.stop_first().await;
-    fleet.goes_on("after the upgrade").await;
-    whole_jobs(&fleet.site.fixture).await;
+    fleet.stop_oldest().await;
+    fleet.stop_oldest().await;
+    fleet.check_healthy("after the upgrade").await;
+    create_whole_jobs(&fleet.release.fixture).await;
     fleet.replace(&earlier).await;
     if !supports_whole_jobs(&folder) {
-        // That version quarantines the limit that a Job holds, and no other. The event has its wording.
-        let said = fleet.site.fixture.event("whole", "Quarantined").await;
-        assert!(said.contains("its status cannot be read"), "{said}");
+        // That version quarantines only the limit that a Job holds. The event uses that version's wording.
+        let message = fleet.release.fixture.event("whole", "Quarantined").await;
+        assert!(message.contains("its status cannot be read"), "{message}");
     }
     fleet
-        .goes_on("with an old controller in the new release")
+        .check_healthy("with an old controller in the new release")
         .await;
-    fleet.replace(&today).await;
-    fleet.goes_on("with a new controller again").await;
+    fleet.replace(&current).await;
+    fleet.check_healthy("with a new controller again").await;
 
     fleet.helm(&["rollback", RELEASE]).await;
     fleet
-        .goes_on("with a new controller in the old release")
+        .check_healthy("with a new controller in the old release")
         .await;
     fleet.replace(&earlier).await;
-    fleet.goes_on("after the rollback").await;
+    fleet.check_healthy("after the rollback").await;
 
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    fleet.replace(&today).await;
-    fleet.goes_on("after the second upgrade").await;
-    let fixture = fleet.site.fixture;
+    fleet.replace(&current).await;
+    fleet.check_healthy("after the second upgrade").await;
+    let fixture = fleet.release.fixture;
     fixture.holders("whole", ["simulate"]).await;
     fixture.kubectl("delete job simulate");
     fixture.holders("whole", ["next"]).await;
     let end = json!({"metadata": {"annotations": {(names::QUARANTINE): null}}});
     fixture.patch_limit("aside", end).await;
     fixture
-        .limit_is("aside", "counted again", |it| it.is_fenced())
+        .limit_is("aside", "recounted", |it| it.is_fenced())
         .await;
     fixture.end("render").await;
     fixture.granted("waiter").await;
@@ -132,9 +132,9 @@ fn supports_whole_jobs(folder: &Path) -> bool {
 }
 
 impl Fleet {
-    /// A release of the version in this folder, without a controller.
-    async fn of(folder: &Path) -> Self {
-        let (audit, plane, nodes) = ground().await;
+    /// Installs a release of the version in this folder, without starting a controller.
+    async fn install(folder: &Path) -> Self {
+        let (audit, plane, nodes) = start_cluster().await;
         let helm = Helm::on(&plane).await;
         let fixture = fixture(1, plane, nodes).await;
         fixture.kubectl(&format!("delete crd {}", CRDS.join(" ")));
@@ -149,7 +149,7 @@ impl Fleet {
         helm.run(&[&install[..], &flags].concat()).await.unwrap();
         crds_are_served(&fixture.client()).await;
         Self {
-            site: Site::around(fixture, helm, audit).await,
+            release: RunningRelease::without_controller(fixture, helm, audit).await,
             earlier: folder.join("sluice"),
             controllers: Vec::new(),
             turns: 0,
@@ -158,39 +158,39 @@ impl Fleet {
 
     async fn helm(&self, arguments: &[&str]) {
         let all = [arguments, &["--namespace", NAMESPACE]].concat();
-        self.site.helm.run(&all).await.unwrap();
-        crds_are_served(&self.site.fixture.client()).await;
+        self.release.helm.run(&all).await.unwrap();
+        crds_are_served(&self.release.fixture.client()).await;
     }
 
-    /// Starts a controller beside those that run.
+    /// Starts an additional controller.
     async fn start(&mut self, program: &Program) {
-        let directory = self.site.fixture.plane().directory();
+        let directory = self.release.fixture.plane().directory();
         let mut process = program.clone().start(directory);
         process.ready().await;
         self.controllers.push(process);
     }
 
-    /// Stops the controller that has run for longest.
-    async fn stop_first(&mut self) {
-        let ended = self.controllers.remove(0).stop().await;
-        assert!(ended.success(), "on SIGTERM the controller ended {ended}");
+    /// Stops the oldest controller.
+    async fn stop_oldest(&mut self) {
+        let status = self.controllers.remove(0).stop().await;
+        assert!(status.success(), "controller exit after SIGTERM: {status}");
     }
 
     /// Starts a controller, then stops the oldest one, as a rolling update does.
     async fn replace(&mut self, program: &Program) {
         self.start(program).await;
-        self.stop_first().await;
+        self.stop_oldest().await;
     }
 
-    /// Everyone holds what they had, slots go round, and both commands show it.
-    async fn goes_on(&mut self, when: &str) {
-        let fixture = &self.site.fixture;
+    /// Checks that all holders keep their slots, that slots are still granted, and that both CLI versions report the holders.
+    async fn check_healthy(&mut self, when: &str) {
+        let fixture = &self.release.fixture;
         let (last, next) = (self.turns, self.turns + 1);
         if last == 0 {
-            turn(fixture, 0).await;
+            create_turn_pod(fixture, 0).await;
             fixture.granted("turn-0").await;
         }
-        turn(fixture, next).await;
+        create_turn_pod(fixture, next).await;
         fixture.waiting("turns", 1).await;
         fixture.is_gated(&format!("turn-{next}")).await;
         fixture.end(&format!("turn-{last}")).await;
@@ -208,39 +208,43 @@ impl Fleet {
         }
         for limit in fixture.all_limits().await {
             let name = limit.object().metadata.name.clone().unwrap();
-            let aside = (name == "aside").then_some("SetAside");
-            assert_eq!(limit.holds("Quarantined"), aside, "{name} {when}");
+            let quarantine_reason = (name == "aside").then_some("SetAside");
+            assert_eq!(
+                limit.holds("Quarantined"),
+                quarantine_reason,
+                "{name} {when}"
+            );
             // Only named limits use format 3.
             let format = if name == "whole" { 2 } else { 1 };
             assert_eq!(limit.number("schema"), format, "{name} {when}");
         }
     }
 
-    /// Names of the holders, as the command of a version shows them.
+    /// Returns the holder names that this binary reports.
     fn holders(&self, binary: &Path, key: &str) -> BTreeSet<String> {
-        let fixture = &self.site.fixture;
+        let fixture = &self.release.fixture;
         let mut command = Command::new(binary);
         command.args(["holders", key, "-o", "json", "-n", fixture.namespace()]);
         let command = command.env("KUBECONFIG", fixture.plane().kubeconfig());
         let output = command.output().unwrap();
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{key}: {complaint}");
-        let shown: Value = serde_json::from_slice(&output.stdout).unwrap();
-        let names = shown["items"].as_array().unwrap().iter();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{key}: {stderr}");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let names = report["items"].as_array().unwrap().iter();
         names
             .map(|it| it["name"].as_str().unwrap().to_owned())
             .collect()
     }
 }
 
-/// A pod that wants the only slot of `turns`.
-async fn turn(fixture: &Fixture, number: usize) {
+/// Creates a pod that requests the only slot of `turns`.
+async fn create_turn_pod(fixture: &Fixture, number: usize) {
     let name = format!("turn-{number}");
     fixture.pod(&name).ungated().slots("turns").create().await;
 }
 
-/// A Job that holds a limit as a whole, and one that waits for it.
-async fn whole_jobs(fixture: &Fixture) {
+/// Creates a whole Job that holds a limit, and another that waits for it.
+async fn create_whole_jobs(fixture: &Fixture) {
     fixture.limit("whole", 1).await;
     for name in ["simulate", "next"] {
         let template = fixture.pod(name).ungated().template();
@@ -252,8 +256,8 @@ async fn whole_jobs(fixture: &Fixture) {
     fixture.waiting("whole", 1).await;
 }
 
-/// Limits, locks, pods and claims of every kind.
-async fn everything_in_use(fixture: &Fixture) {
+/// Creates limits, locks, pods and claims of every kind.
+async fn use_every_feature(fixture: &Fixture) {
     for (name, spec) in [
         ("gpu", json!({"slots": 4, "maxSlotsPerNamespace": 3})),
         ("db", json!({"slots": 10, "order": "Strict"})),
@@ -293,7 +297,7 @@ async fn everything_in_use(fixture: &Fixture) {
             (slots, "") => pod.slots(slots),
             (slots, locks) => pod.slots(slots).locks(locks),
         };
-        // After `ungated`, which takes all labels off.
+        // Must come after `ungated`, which removes all labels.
         let pod = if name == "tiler" {
             pod.worker("east")
         } else {
@@ -326,22 +330,22 @@ async fn everything_in_use(fixture: &Fixture) {
         created.unwrap();
         fixture.claim_is(name, ClaimPhase::Granted).await;
     }
-    // Its namespace has as much as it may have.
+    // This pod waits, because its namespace has reached `maxSlotsPerNamespace`.
     fixture.pod("waiter").ungated().slots("gpu").create().await;
-    // They run, and do not fit any more.
+    // Both holders keep running, although they no longer fit.
     fixture.delete_limit("shrunk").await;
     fixture.limit_with("shrunk", json!({"slots": 1})).await;
     fixture.holders("shrunk", ["one", "two"]).await;
-    let why = json!({"metadata": {"annotations": {(names::QUARANTINE): "a test"}}});
-    fixture.patch_limit("aside", why).await;
+    let quarantine = json!({"metadata": {"annotations": {(names::QUARANTINE): "a test"}}});
+    fixture.patch_limit("aside", quarantine).await;
     fixture
-        .limit_is("aside", "in quarantine", |it| {
+        .limit_is("aside", "quarantined", |it| {
             it.holds("Quarantined").is_some()
         })
         .await;
 }
 
-/// Limits, locks, claims and pods as they are stored, one each line, without what says nothing to a reader.
+/// Returns the stored limits, locks, claims and pods, one per line, without `managedFields`.
 fn stored(fixture: &Fixture) -> String {
     let mut text = String::new();
     for kinds in ["climit,locks.sluice.dev,sclaim", "pods"] {

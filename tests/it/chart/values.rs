@@ -6,11 +6,11 @@ use super::helm::{Helm, rendered};
 use super::render::{NEWEST, find};
 use crate::support::repository;
 
-/// Values of the right type that no cluster could make sense of, beside some that are unusual and right.
+/// Covers values that have the correct type but are invalid on any cluster, and some that are unusual but valid.
 #[tokio::test]
-async fn what_means_nothing_is_refused() {
+async fn invalid_values_are_rejected() {
     let helm = Helm::offline().await;
-    let refused = [
+    let rejected = [
         r#"nameOverride="my app""#,
         r#"fullnameOverride="Sluice""#,
         r#"commonLabels={"team": "a b"}"#,
@@ -41,33 +41,33 @@ async fn what_means_nothing_is_refused() {
         r#"controller.resources={"limits": {"cpu": 0.5, "memory": "1e9"}, "requests": null}"#,
         r#"controller.tolerations=[{"operator": "Exists"}]"#,
     ];
-    // One run names all of them.
-    let refusal = helm.template(NEWEST, &refused).await.unwrap_err();
-    for value in refused {
+    // A single run reports all invalid values.
+    let error = helm.template(NEWEST, &rejected).await.unwrap_err();
+    for value in rejected {
         let (path, _) = value.split_once('=').unwrap();
-        let place = format!("at '/{}", path.replace('.', "/"));
-        assert!(refusal.contains(&place), "{value}: {refusal}");
+        let pointer = format!("at '/{}", path.replace('.', "/"));
+        assert!(error.contains(&pointer), "{value}: {error}");
     }
     rendered(NEWEST, &accepted).await;
 }
 
 #[tokio::test]
-async fn a_log_level_that_logs_nothing_is_refused() {
+async fn invalid_log_level_is_rejected() {
     let helm = Helm::offline().await;
     let levels = std::fs::read_to_string(repository().join("tests/cases/log_levels.yaml"));
     let levels: Value = serde_yaml::from_str(&levels.unwrap()).unwrap();
-    for (verdict, is_good) in [("accepted", true), ("refused", false)] {
+    for (verdict, is_valid) in [("accepted", true), ("refused", false)] {
         for level in levels[verdict].as_array().unwrap() {
             let value = format!("logLevel={level}");
             let rendered = helm.template(NEWEST, &[&value]).await;
-            assert_eq!(rendered.is_ok(), is_good, "{value}: {rendered:?}");
+            assert_eq!(rendered.is_ok(), is_valid, "{value}: {rendered:?}");
         }
     }
 }
 
-/// A registry in `image.repository` is deprecated, and gives the same image as before.
+/// A registry in `image.repository` is deprecated, but still produces the same image reference.
 #[tokio::test]
-async fn a_repository_may_name_its_registry() {
+async fn repository_can_include_the_registry() {
     let helm = Helm::offline().await;
     let full = "registry.example.com/team/sluice";
     for (registry, repository, image) in [

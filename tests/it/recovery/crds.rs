@@ -10,12 +10,12 @@ use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 use crate::cli::check::findings;
 use crate::support::{Fixture, install_crds};
 
-/// A watch whose kind is gone asks again less and less often, but at least every half a minute.
-const WATCHES_BACK_SECONDS: u64 = 90;
+/// A watch on a deleted kind retries with exponential backoff, capped at 30 seconds.
+const WATCH_RECOVERY_SECONDS: u64 = 90;
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn the_crds_are_deleted_and_applied_again() {
+async fn recovers_after_crds_are_reinstalled() {
     let plane = ControlPlane::start(Options::default().without_controller_manager());
     let plane = plane.await.unwrap();
     let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default());
@@ -44,34 +44,39 @@ async fn the_crds_are_deleted_and_applied_again() {
     install_crds(&fixture.client()).await;
     fixture.limit_with("gpu", json!({"slots": 1})).await;
     fixture
-        .within(WATCHES_BACK_SECONDS, "the limit to be fenced", async || {
-            fixture.limit_now("gpu").await.is_fenced()
-        })
+        .within(
+            WATCH_RECOVERY_SECONDS,
+            "the limit to be fenced",
+            async || fixture.limit_now("gpu").await.is_fenced(),
+        )
         .await;
-    assert!(!fixture.crashed(), "the controller goes on");
+    assert!(!fixture.crashed(), "the controller crashed");
     fixture.holders("gpu", ["a"]).await;
     fixture.is_gated("b").await;
     fixture.is_gated("c").await;
     fixture.end("a").await;
     fixture.granted("b").await;
     fixture.is_gated("c").await;
-    an_older_crd_is_told(&fixture).await;
-    a_spec_that_an_older_crd_let_through_stops_that_limit_alone(&fixture).await;
+    outdated_crd_is_reported(&fixture).await;
+    invalid_stored_spec_quarantines_only_that_limit(&fixture).await;
     fixture.finish().await;
 }
 
 /// The controller reports a CRD that lacks a field of this version.
-async fn an_older_crd_is_told(fixture: &Fixture) {
+async fn outdated_crd_is_reported(fixture: &Fixture) {
     fixture.remove_from_crd("maxSlotsPerNamespace");
     fixture
-        .eventually("the server to forget the field", async || {
-            let document = fixture.kubectl(&format!("get --raw {DOCUMENT}"));
-            !document.contains("maxSlotsPerNamespace")
-        })
+        .eventually(
+            "the field to disappear from the served schema",
+            async || {
+                let document = fixture.kubectl(&format!("get --raw {DOCUMENT}"));
+                !document.contains("maxSlotsPerNamespace")
+            },
+        )
         .await;
     fixture.restart_controller().await;
     fixture
-        .limit_is("gpu", "told that its CRD is older", |it| {
+        .limit_is("gpu", "reporting an outdated CRD", |it| {
             let lacks = "ConcurrencyLimit.spec.maxSlotsPerNamespace";
             it.has_condition("Unguarded", ["True", "CrdsOutdated"], lacks)
         })
@@ -87,22 +92,22 @@ async fn an_older_crd_is_told(fixture: &Fixture) {
     }
     install_crds(&fixture.client()).await;
     fixture
-        .limit_is("gpu", "told that its CRD is as new", |it| {
+        .limit_is("gpu", "no longer reporting an outdated CRD", |it| {
             it.holds("Unguarded").is_none()
         })
         .await;
 }
 
-async fn a_spec_that_an_older_crd_let_through_stops_that_limit_alone(fixture: &Fixture) {
+async fn invalid_stored_spec_quarantines_only_that_limit(fixture: &Fixture) {
     fixture.limit("sane", 1).await;
     fixture.limit("odd", 1).await;
     fixture.holder("holder", "odd").await;
     fixture.remove_from_crd("settleSeconds/minimum");
-    let nonsense = json!({"metadata": {"labels": {"try": "1"}}, "spec": {"settleSeconds": -5}});
+    let invalid = json!({"metadata": {"labels": {"try": "1"}}, "spec": {"settleSeconds": -5}});
     fixture
-        .eventually("the server to let nonsense through", async || {
+        .eventually("the server to accept the invalid spec", async || {
             fixture
-                .try_patch_limit("odd", nonsense.clone())
+                .try_patch_limit("odd", invalid.clone())
                 .await
                 .is_ok()
         })

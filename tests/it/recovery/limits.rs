@@ -3,7 +3,7 @@
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn all_limits_are_deleted_and_created_again() {
+async fn recreated_limits_adopt_their_holders() {
     let fixture = Fixture::with_limit("lost-limits", "gpu", 2).await;
     fixture.lock("door").await;
     fixture.pod("a").slots("gpu").create().await;
@@ -14,8 +14,8 @@ async fn all_limits_are_deleted_and_created_again() {
     fixture.waiting("gpu", 1).await;
 
     fixture.kubectl("delete climit,lock --all");
-    let told = fixture.event("gpu", "GoneWhileHeld").await;
-    assert!(told.contains("while it had 2 holders"), "{told}");
+    let message = fixture.event("gpu", "GoneWhileHeld").await;
+    assert!(message.contains("while it had 2 holders"), "{message}");
     fixture.event("door", "GoneWhileHeld").await;
     fixture.counted("sluice_gone_while_held_total").await;
     fixture.event("c", "LimitNotFound").await;

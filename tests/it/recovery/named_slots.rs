@@ -26,7 +26,7 @@ async fn pod_with_record(fixture: &Fixture, name: &str, record: &Value) {
 }
 
 #[tokio::test]
-async fn a_recreated_limit_adopts_the_names_of_pods_and_claims() {
+async fn recreated_limit_adopts_pod_and_claim_names() {
     let fixture = Fixture::new("names-recreated").await;
     let mut spec = three_names();
     spec["pausedNames"] = json!({"amber": "disk full"});
@@ -47,7 +47,7 @@ async fn a_recreated_limit_adopts_the_names_of_pods_and_claims() {
     names_are_as_recorded(&fixture).await;
 
     vanished_leases_return_with_their_names(&fixture).await;
-    a_lease_that_disagrees_with_its_record_is_rewritten(&fixture).await;
+    lease_is_rewritten_to_match_its_record(&fixture).await;
     fixture.finish().await;
 }
 
@@ -62,7 +62,7 @@ async fn vanished_leases_return_with_their_names(fixture: &Fixture) {
     names_are_as_recorded(fixture).await;
 }
 
-async fn a_lease_that_disagrees_with_its_record_is_rewritten(fixture: &Fixture) {
+async fn lease_is_rewritten_to_match_its_record(fixture: &Fixture) {
     let limit = fixture.limit_now("staging").await;
     let swapped = [("pod", "cedar"), ("claim", "birch"), ("waiter", "amber")];
     let swapped = swapped.map(|(holder, name)| {
@@ -75,7 +75,7 @@ async fn a_lease_that_disagrees_with_its_record_is_rewritten(fixture: &Fixture) 
 }
 
 #[tokio::test]
-async fn a_name_in_two_records_is_unavailable_until_both_holders_finish() {
+async fn duplicate_name_is_unavailable_until_both_holders_finish() {
     let fixture = Fixture::new("names-conflict").await;
     fixture.granting("staging", three_names()).await;
     assert_eq!(fixture.named_holder("original", "staging").await, "amber");
@@ -110,12 +110,12 @@ async fn a_name_in_two_records_is_unavailable_until_both_holders_finish() {
     fixture.end("copy").await;
     assert_eq!(fixture.pod_names("next", "staging").await, "amber");
 
-    a_record_with_too_many_names_counts_as_unnamed(&fixture, record).await;
+    record_with_too_many_names_counts_as_unnamed(&fixture, record).await;
     fixture.finish().await;
 }
 
 /// Adds a holder while `pair` and `next` hold all names.
-async fn a_record_with_too_many_names_counts_as_unnamed(fixture: &Fixture, mut record: Value) {
+async fn record_with_too_many_names_counts_as_unnamed(fixture: &Fixture, mut record: Value) {
     fixture.end("pair").await;
     fixture.holders("staging", ["next"]).await;
     record["leases"][0]["slotNames"] = json!(["birch", "cedar"]);

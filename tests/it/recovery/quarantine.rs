@@ -6,7 +6,7 @@ use sluice::api::names;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-async fn a_limit_is_set_aside_and_comes_back() {
+async fn quarantine_stops_grants_until_lifted() {
     let fixture = Fixture::with_limit("aside", "gpu", 2).await;
     fixture.lock("door").await;
     fixture.pod("a").slots("gpu").create().await;
@@ -15,7 +15,7 @@ async fn a_limit_is_set_aside_and_comes_back() {
     let printed = fixture.sluice("quarantine climit/gpu lock/door --reason drill");
     assert!(printed.contains("2 objects quarantined"), "{printed}");
     fixture
-        .limit_is("gpu", "set aside", |it| {
+        .limit_is("gpu", "quarantined", |it| {
             it.holds("Quarantined") == Some("SetAside") && !it.is_fenced()
         })
         .await;
@@ -27,8 +27,8 @@ async fn a_limit_is_set_aside_and_comes_back() {
     );
     let [ready, reason, _] = limit.condition("Ready").unwrap();
     assert_eq!([ready, reason], ["False", "Quarantined"]);
-    let told = fixture.event("gpu", "Quarantined").await;
-    assert!(told.contains("drill"), "{told}");
+    let message = fixture.event("gpu", "Quarantined").await;
+    assert!(message.contains("drill"), "{message}");
     let ns = fixture.namespace();
     let of_limit = format!("{{kind=\"limit\",namespace=\"{ns}\",name=\"gpu\"}}");
     fixture
@@ -38,7 +38,7 @@ async fn a_limit_is_set_aside_and_comes_back() {
     fixture.pod("b").slots("gpu").create().await;
     fixture.event("b", "LimitQuarantined").await;
     fixture.is_gated("b").await;
-    // A holder may still end, and is not counted after that.
+    // A holder can still finish, and is then no longer counted.
     fixture.end("a").await;
     fixture.holders("gpu", []).await;
     fixture.is_gated("b").await;
@@ -64,30 +64,30 @@ async fn a_limit_is_set_aside_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_familys_quarantine_covers_its_workers() {
+async fn family_quarantine_covers_its_workers() {
     let fixture = Fixture::new("aside-family").await;
     let family = json!({"slots": 1, "perWorker": {"podLabel": "worker"}});
     fixture.limit_with("gpu", family).await;
     let on = |name: &str, worker: &str| fixture.pod(name).slots("gpu").label("worker", worker);
     on("a", "one").create().await;
     fixture.running("a").await;
-    let annotate = async |said: Option<&str>| {
-        let patch = json!({"metadata": {"annotations": {(names::QUARANTINE): said}}});
+    let annotate = async |reason: Option<&str>| {
+        let patch = json!({"metadata": {"annotations": {(names::QUARANTINE): reason}}});
         fixture.patch_limit("gpu", patch).await;
     };
     annotate(Some("")).await;
     fixture
-        .limit_is("gpu--one", "set aside", |it| {
+        .limit_is("gpu--one", "quarantined", |it| {
             it.holds("Quarantined") == Some("SetAside") && !it.is_fenced()
         })
         .await;
-    // Neither a worker that has a limit already nor a new worker is granted slots.
+    // Neither an existing worker nor a new one is granted slots.
     on("b", "one").create().await;
     on("c", "two").create().await;
     fixture.end("a").await;
     fixture.holders("gpu--one", []).await;
     fixture
-        .limit_is("gpu--two", "set aside", |it| {
+        .limit_is("gpu--two", "quarantined", |it| {
             it.holds("Quarantined").is_some()
         })
         .await;
@@ -100,7 +100,7 @@ async fn a_familys_quarantine_covers_its_workers() {
 }
 
 #[tokio::test]
-async fn what_an_operator_wrote_on_a_workers_limit_stays() {
+async fn worker_quarantine_survives_family_edits() {
     let fixture = Fixture::new("aside-kept").await;
     let family = json!({"slots": 1, "perWorker": {"podLabel": "worker"}});
     fixture.limit_with("gpu", family).await;
@@ -132,21 +132,21 @@ async fn what_an_operator_wrote_on_a_workers_limit_stays() {
 }
 
 #[tokio::test]
-async fn without_a_controller_it_cannot_end() {
+async fn ending_quarantine_requires_a_controller() {
     let fixture = Fixture::builder("aside-alone").controllers(0).start().await;
     fixture.limit_with("gpu", json!({"slots": 1})).await;
     fixture.sluice("quarantine climit/gpu");
-    let complaint = fixture.sluice_fails("quarantine climit/gpu --end --wait-seconds 1");
+    let stderr = fixture.sluice_fails("quarantine climit/gpu --end --wait-seconds 1");
     assert!(
-        complaint.contains("no controller has observed this quarantine")
-            && complaint.contains("climit/gpu"),
-        "{complaint}"
+        stderr.contains("no controller has observed this quarantine")
+            && stderr.contains("climit/gpu"),
+        "{stderr}"
     );
-    let complaint = fixture.sluice_fails("quarantine climit/none");
+    let stderr = fixture.sluice_fails("quarantine climit/none");
     let unreadable = format!("failed to read limit {}/none", fixture.namespace());
-    assert!(complaint.contains(&unreadable), "{complaint}");
-    let complaint = fixture.sluice_fails("quarantine GPU");
-    assert!(complaint.contains("invalid limit or lock"), "{complaint}");
+    assert!(stderr.contains(&unreadable), "{stderr}");
+    let stderr = fixture.sluice_fails("quarantine GPU");
+    assert!(stderr.contains("invalid limit or lock"), "{stderr}");
     fixture.start_controller();
     fixture.ready().await;
     fixture.sluice("quarantine climit/gpu --end");

@@ -1,38 +1,45 @@
 //! Uninstalls the release while pods are holding and waiting, and reinstalls it while they are
 //! running.
 
-use crate::chart::site::Site;
+use crate::chart::running_release::RunningRelease;
 
 #[tokio::test]
-async fn pods_let_go_by_an_uninstall_are_counted_after_the_next_install() {
-    let mut site = Site::cluster_wide(1, &[]).await;
-    site.fixture.limit("gpu", 1).await;
-    let ask = async |site: &Site, name: &str| {
-        site.fixture.pod(name).ungated().slots("gpu").create().await;
+async fn reinstall_counts_pods_ungated_by_uninstall() {
+    let mut release = RunningRelease::cluster_wide(1, &[]).await;
+    release.fixture.limit("gpu", 1).await;
+    let create_pod = async |release: &RunningRelease, name: &str| {
+        release
+            .fixture
+            .pod(name)
+            .ungated()
+            .slots("gpu")
+            .create()
+            .await;
     };
-    ask(&site, "first").await;
-    site.fixture.granted("first").await;
-    ask(&site, "second").await;
-    site.fixture.waiting("gpu", 1).await;
+    create_pod(&release, "first").await;
+    release.fixture.granted("first").await;
+    create_pod(&release, "second").await;
+    release.fixture.waiting("gpu", 1).await;
 
-    // `cleanup.ungateOnUninstall`: no pod is left behind a gate, and the limit is kept with its leases.
-    let opened_from = site.fixture.history().await.revision();
-    site.uninstall(true).await;
-    site.fixture.running("second").await;
+    // `cleanup.ungateOnUninstall` ungates every pod. The limit is retained with its leases.
+    let opened_from = release.fixture.history().await.revision();
+    release.uninstall(true).await;
+    release.fixture.running("second").await;
 
-    site.install_again(&[]).await;
-    site.fixture.holders("gpu", ["first", "second"]).await;
-    site.fixture
+    release.reinstall(&[]).await;
+    release.fixture.holders("gpu", ["first", "second"]).await;
+    release
+        .fixture
         .limit_is("gpu", "over-committed", |it| {
             it.holds("OverCommitted") == Some("HoldersKept")
         })
         .await;
-    ask(&site, "third").await;
-    site.fixture.waiting("gpu", 1).await;
-    site.fixture.end("first").await;
-    site.fixture.holders("gpu", ["second"]).await;
-    site.fixture.is_gated("third").await;
-    site.fixture.end("second").await;
-    site.fixture.granted("third").await;
-    site.prove(opened_from).await;
+    create_pod(&release, "third").await;
+    release.fixture.waiting("gpu", 1).await;
+    release.fixture.end("first").await;
+    release.fixture.holders("gpu", ["second"]).await;
+    release.fixture.is_gated("third").await;
+    release.fixture.end("second").await;
+    release.fixture.granted("third").await;
+    release.check_invariants(opened_from).await;
 }

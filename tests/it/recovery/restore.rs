@@ -5,12 +5,12 @@ use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use crate::support::Fixture;
 
-/// The node on which everything runs.
+/// The node that runs all pods.
 const NODE: &str = "node-1";
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn a_backup_is_put_back_and_quarantine_ends_when_all_is_settled() {
+async fn recovers_from_etcd_restore_with_quarantine() {
     let plane = ControlPlane::start(Options::default().without_controller_manager());
     let fixture = Fixture::builder("restored").everywhere().controllers(0);
     let fixture = fixture.on(plane.await.unwrap(), None).start().await;
@@ -21,7 +21,7 @@ async fn a_backup_is_put_back_and_quarantine_ends_when_all_is_settled() {
     fixture.one_runs_one_waits().await;
     let backup = fixture.plane().snapshot().unwrap();
 
-    // The backup lacks these changes: the slot has changed hands, and there is another limit.
+    // The backup lacks these changes: the slot has a new holder, and there is another limit.
     fixture.end("a").await;
     fixture.granted("b").await;
     fixture.limit("late", 1).await;
@@ -36,7 +36,7 @@ async fn a_backup_is_put_back_and_quarantine_ends_when_all_is_settled() {
     fixture.start_controller();
     fixture.ready().await;
     fixture
-        .limit_is("gpu", "set aside", |it| {
+        .limit_is("gpu", "quarantined", |it| {
             it.holds("Quarantined") == Some("SetAside")
         })
         .await;
@@ -44,7 +44,7 @@ async fn a_backup_is_put_back_and_quarantine_ends_when_all_is_settled() {
     fixture.counted("sluice_quarantined{").await;
     fixture.event("b", "LimitQuarantined").await;
 
-    // Pods that had ended after the backup end again, and free their slots.
+    // Pods that finished after the backup finish again, and release their slots.
     fixture.end("a").await;
     fixture.holders("gpu", []).await;
     fixture.is_gated("b").await;

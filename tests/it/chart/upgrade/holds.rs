@@ -17,27 +17,30 @@ use crate::support::{Fixture, dry_run, phase_of};
 #[tokio::test]
 #[ignore = "needs an earlier version: tests/testenv/rollback 55de5199 builds it"]
 async fn holds_from_an_earlier_version_and_back() {
-    let mut fleet = Fleet::of(&earlier_folder()).await;
-    let new = fleet.site.program().await.0;
+    let mut fleet = Fleet::install(&earlier_folder()).await;
+    let new = fleet.release.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    fleet.site.fixture.limit("staging", 1).await;
+    fleet.release.fixture.limit("staging", 1).await;
     let capped = json!({"slots": 1, "leaseDurationSeconds": 7_200});
-    fleet.site.fixture.granting("capped", capped).await;
-    holds_fail(&fleet.site.fixture, "CRDs do not support holds").await;
+    fleet.release.fixture.granting("capped", capped).await;
+    holds_fail(&fleet.release.fixture, "CRDs do not support holds").await;
 
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    crds_store_end_times(&fleet.site.fixture, true).await;
-    holds_fail(&fleet.site.fixture, "controller does not support holds").await;
+    crds_store_end_times(&fleet.release.fixture, true).await;
+    holds_fail(&fleet.release.fixture, "controller does not support holds").await;
 
     fleet.replace(&new).await;
-    fleet.site.fixture.sluice("hold staging --for 4h --id demo");
+    fleet
+        .release
+        .fixture
+        .sluice("hold staging --for 4h --id demo");
     fleet.helm(&["rollback", RELEASE]).await;
-    crds_store_end_times(&fleet.site.fixture, false).await;
+    crds_store_end_times(&fleet.release.fixture, false).await;
     fleet.replace(&old).await;
 
-    let fixture = &fleet.site.fixture;
+    let fixture = &fleet.release.fixture;
     let error = fixture.sluice_fails("hold claim/demo --for 5h");
     assert!(error.contains("CRDs do not support holds"), "{error}");
     fixture.holders("staging", ["demo"]).await;
@@ -51,7 +54,7 @@ async fn holds_from_an_earlier_version_and_back() {
     // The old CRD stores the released claim without `until`, which no other write may remove.
     let pruned = ObjectRef::new(Kind::Claim, fixture.namespace(), "demo");
     fixture.assume(|it| it.except(Invariant::ClaimLife, pruned));
-    fleet.site.fixture.finish().await;
+    fleet.release.fixture.finish().await;
 }
 
 /// The lease that an old controller grants is too short for the first hold, and reveals nothing for

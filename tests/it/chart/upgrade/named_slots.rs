@@ -20,38 +20,38 @@ use crate::support::{Fixture, PodFacts as _, SLUICE, dry_run, name_annotations, 
 #[tokio::test]
 #[ignore = "needs an earlier version: tests/testenv/rollback 55de5199 builds it"]
 async fn named_limits_from_an_earlier_version_and_back() {
-    let mut fleet = Fleet::of(&earlier_folder()).await;
-    crds_store_names(&fleet.site.fixture, false).await;
-    let new = fleet.site.program().await.0;
+    let mut fleet = Fleet::install(&earlier_folder()).await;
+    crds_store_names(&fleet.release.fixture, false).await;
+    let new = fleet.release.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    fleet.site.fixture.limit("db", 1).await;
-    new_clients_receive_no_names_from_an_old_controller(&fleet.site.fixture).await;
+    fleet.release.fixture.limit("db", 1).await;
+    new_clients_receive_no_names_from_an_old_controller(&fleet.release.fixture).await;
 
     fleet.replace(&new).await;
-    old_crds_prune_the_names_of_a_new_limit(&fleet.site.fixture).await;
+    old_crds_prune_the_names_of_a_new_limit(&fleet.release.fixture).await;
 
     fleet.replace(&old).await;
     upgrade(&fleet).await;
-    an_old_controller_cannot_write_a_named_limit(&fleet).await;
-    an_old_controller_grants_on_a_worker_that_has_no_names_yet(&fleet.site.fixture).await;
+    old_controller_cannot_write_a_named_limit(&fleet).await;
+    old_controller_grants_on_worker_without_names(&fleet.release.fixture).await;
 
     fleet.replace(&new).await;
-    names_are_granted_after_the_upgrade(&fleet.site.fixture).await;
-    an_old_command_holds_a_name_that_it_cannot_read(&fleet).await;
+    names_are_granted_after_the_upgrade(&fleet.release.fixture).await;
+    old_cli_holds_a_name_it_cannot_read(&fleet).await;
 
-    // The manual tells operators to pause named families first. `tile` shows why.
-    fleet.site.fixture.sluice("pause gpu");
+    // The manual instructs operators to pause named families first. `tile` shows why.
+    fleet.release.fixture.sluice("pause gpu");
     fleet.helm(&["rollback", RELEASE]).await;
-    crds_store_names(&fleet.site.fixture, false).await;
+    crds_store_names(&fleet.release.fixture, false).await;
     fleet.replace(&old).await;
-    a_rollback_quarantines_named_limits_only(&fleet.site.fixture).await;
-    an_old_controller_recreates_workers_without_names(&fleet.site.fixture).await;
+    rollback_quarantines_only_named_limits(&fleet.release.fixture).await;
+    old_controller_recreates_workers_without_names(&fleet.release.fixture).await;
 
     upgrade(&fleet).await;
     fleet.replace(&new).await;
-    pruned_limits_grant_nothing_until_their_names_are_restored(&fleet.site.fixture).await;
-    fleet.site.fixture.finish().await;
+    pruned_limits_grant_nothing_until_their_names_are_restored(&fleet.release.fixture).await;
+    fleet.release.fixture.finish().await;
 }
 
 /// Returns the spec of the limit `staging`, as in the user's manifest.
@@ -65,7 +65,7 @@ fn staging() -> Value {
 async fn upgrade(fleet: &Fleet) {
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    crds_store_names(&fleet.site.fixture, true).await;
+    crds_store_names(&fleet.release.fixture, true).await;
 }
 
 /// Waits until the API server has loaded the CRDs that store slot names, or those that prune them.
@@ -155,8 +155,8 @@ async fn old_crds_prune_the_names_of_a_new_limit(fixture: &Fixture) {
     assert_eq!(limit.number("schema"), 1);
 }
 
-async fn an_old_controller_cannot_write_a_named_limit(fleet: &Fleet) {
-    let fixture = &fleet.site.fixture;
+async fn old_controller_cannot_write_a_named_limit(fleet: &Fleet) {
+    let fixture = &fleet.release.fixture;
     fixture.limit_with("staging", staging()).await;
     create_pod(fixture, "first", "staging").await;
     let rule = rule_message("names-need-format");
@@ -170,8 +170,8 @@ async fn an_old_controller_cannot_write_a_named_limit(fleet: &Fleet) {
     fixture.is_gated("first").await;
 }
 
-/// This is why the manual tells users to add names only after the rollout.
-async fn an_old_controller_grants_on_a_worker_that_has_no_names_yet(fixture: &Fixture) {
+/// This is why the manual instructs users to add names only after the rollout.
+async fn old_controller_grants_on_worker_without_names(fixture: &Fixture) {
     fixture.family("tile", 2).await;
     create_pod(fixture, "before", "tile:east").await;
     fixture.granted("before").await;
@@ -199,8 +199,8 @@ async fn names_are_granted_after_the_upgrade(fixture: &Fixture) {
     unnamed_limit_grants(fixture, "db-upgraded").await;
 }
 
-async fn an_old_command_holds_a_name_that_it_cannot_read(fleet: &Fleet) {
-    let fixture = &fleet.site.fixture;
+async fn old_cli_holds_a_name_it_cannot_read(fleet: &Fleet) {
+    let fixture = &fleet.release.fixture;
     let output = run_under_slot(fixture, &fleet.earlier, "staging");
     assert_eq!(output, "unset\n[\"birch\"]");
     fixture.holders("staging", ["first"]).await;
@@ -213,7 +213,7 @@ async fn an_old_command_holds_a_name_that_it_cannot_read(fleet: &Fleet) {
     assert_eq!(fixture.claim_names("import").await, "cedar");
 }
 
-async fn a_rollback_quarantines_named_limits_only(fixture: &Fixture) {
+async fn rollback_quarantines_only_named_limits(fixture: &Fixture) {
     for name in ["staging", "gpu--east"] {
         fixture
             .limit_is(name, "quarantined", |it| {
@@ -239,7 +239,7 @@ async fn a_rollback_quarantines_named_limits_only(fixture: &Fixture) {
 }
 
 /// Tests the known gap of a rollback on `tile`, and that pausing closes it on `gpu`.
-async fn an_old_controller_recreates_workers_without_names(fixture: &Fixture) {
+async fn old_controller_recreates_workers_without_names(fixture: &Fixture) {
     for (family, pod) in [("tile", "unpaused"), ("gpu", "paused")] {
         create_pod(fixture, pod, &format!("{family}:east")).await;
         fixture.event(pod, "LimitQuarantined").await;

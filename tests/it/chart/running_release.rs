@@ -17,82 +17,82 @@ use sluice_testenv::{ControlPlane, EXIT_CODE, FakeNodes, NodeOptions, RUN_FOR};
 use super::audit::Audit;
 use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, eventually};
+use super::helm_cluster::{requesting_pod, wait_until_gating};
 use super::process::{Process, Program};
-use super::stage::{asking, pods_are_gated};
 use crate::support::{Fixture, PodFacts as _, dry_run};
 
-/// A node that is to be lost: only pods that tolerate it get there.
+/// A node that a scenario deletes. It is tainted, so only pods with a toleration are scheduled there.
 pub(super) const LOST_NODE: &str = "lost";
-/// Labels of the pods of the Deployment, and of the hook's Job.
-const OF_CONTROLLER: &str = "app.kubernetes.io/component=controller";
-const OF_HOOK: &str = "app.kubernetes.io/component=cleanup";
+/// Label selectors for the pods of the Deployment and of the uninstall hook's Job.
+const CONTROLLER_SELECTOR: &str = "app.kubernetes.io/component=controller";
+const HOOK_SELECTOR: &str = "app.kubernetes.io/component=cleanup";
 
-/// A release with its controller at work.
-pub(crate) struct Site {
+/// An installed release with a running controller.
+pub(crate) struct RunningRelease {
     pub(crate) fixture: Fixture,
     pub(super) helm: Helm,
     pub(super) audit: Audit,
-    /// The controller, and the uid of the pod it stands for.
+    /// The controller process, and the UID of the pod that it represents.
     controller: Option<(Process, String)>,
 }
 
-/// People create more pods during an uninstall than the default lets start at once.
-pub(super) const MANY_START: &str = "cleanup.maxWaitingPods=10000";
+/// Raises the uninstall limit, because the tests create more waiting pods during an uninstall than the default allows.
+pub(super) const HIGH_UNGATE_LIMIT: &str = "cleanup.maxWaitingPods=10000";
 
-impl Site {
-    /// For all namespaces.
+impl RunningRelease {
+    /// Installs a release that serves all namespaces.
     pub(crate) async fn cluster_wide(namespaces: usize, values: &[&str]) -> Self {
-        let (audit, plane, nodes) = ground().await;
+        let (audit, plane, nodes) = start_cluster().await;
         let helm = Helm::on(&plane).await;
         helm.install(values).await.unwrap();
         let fixture = fixture(namespaces, plane, nodes).await;
-        Self::begin(fixture, helm, audit).await
+        Self::with_controller(fixture, helm, audit).await
     }
 
-    /// For some namespaces, in which something was done before.
+    /// Installs a release that serves `count` listed namespaces. `before` runs before the install.
     pub(super) async fn for_namespaces(count: usize, before: impl AsyncFnOnce(&Fixture)) -> Self {
-        let (audit, plane, nodes) = ground().await;
+        let (audit, plane, nodes) = start_cluster().await;
         let helm = Helm::on(&plane).await;
-        // People who may install into some namespaces only get the CRDs from an administrator.
+        // The fixture installs the CRDs, as an administrator does for users who can only install into some namespaces.
         let fixture = fixture(count, plane, nodes).await;
         before(&fixture).await;
         let namespaces: Vec<&str> = (0..count)
             .map(|it| fixture.nth_namespace(it).namespace())
             .collect();
         let namespaces = format!("controller.namespaces={}", json!(namespaces));
-        helm.install(&["crds.install=false", MANY_START, &namespaces])
+        helm.install(&["crds.install=false", HIGH_UNGATE_LIMIT, &namespaces])
             .await
             .unwrap();
-        Self::begin(fixture, helm, audit).await
+        Self::with_controller(fixture, helm, audit).await
     }
 
-    async fn begin(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
-        let mut site = Self::around(fixture, helm, audit).await;
-        site.start_controller().await;
-        site
+    async fn with_controller(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
+        let mut release = Self::without_controller(fixture, helm, audit).await;
+        release.start_controller().await;
+        release
     }
 
-    /// Around a release that is installed, without its controller.
-    pub(super) async fn around(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
-        let site = Self {
+    /// Wraps an installed release without starting its controller.
+    pub(super) async fn without_controller(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
+        let release = Self {
             fixture,
             helm,
             audit,
             controller: None,
         };
-        site.admission_works().await;
-        site
+        release.wait_for_admission().await;
+        release
     }
 
-    /// Waits until pods are gated and edits raise the attempt: the server takes policies up a moment after their install.
-    async fn admission_works(&self) {
+    /// Waits until pods are gated and edits increment the attempt. The API server loads policies shortly after their install.
+    async fn wait_for_admission(&self) {
         let pods = self.fixture.pods();
-        pods_are_gated(&pods).await;
-        let probe = asking("probe", "probe");
+        wait_until_gating(&pods).await;
+        let probe = requesting_pod("probe", "probe");
         pods.create(&PostParams::default(), &probe).await.unwrap();
         let edit = json!({"metadata": {"annotations": {(names::SLOTS): "edited"}}});
         let dry = PatchParams::default().dry_run();
-        eventually("edits to raise the attempt", async || {
+        eventually("edits to increment the attempt", async || {
             let pod = pods.patch("probe", &dry, &Patch::Merge(&edit)).await;
             match pod.map_err(|error| error.to_string())? {
                 pod if pod.annotation(names::ATTEMPT) == Some("1") => Ok(()),
@@ -102,43 +102,44 @@ impl Site {
         .await;
         let now = DeleteParams::default().grace_period(0);
         pods.delete("probe", &now).await.unwrap();
-        self.claims_get_their_user().await;
+        self.wait_for_claim_admission().await;
     }
 
-    /// What is mutated by policies is refused until the server has learnt its schema, up to some seconds after its CRD.
-    async fn claims_get_their_user(&self) {
+    /// Waits until admission sets a claim's user. The API server rejects objects that a policy mutates until it has discovered
+    /// their schema, up to a few seconds after the CRD is created.
+    async fn wait_for_claim_admission(&self) {
         let claims = self.fixture.claims();
         let probe = claim("probe", json!({"slots": [{"limit": "probe"}]}));
-        eventually("claims to be given their user", async || {
-            let made = claims.create(&dry_run(), &probe).await;
-            match made.map_err(|error| error.to_string())?.spec.user {
-                user if user.is_empty() => Err("nobody".to_owned()),
+        eventually("admission to set spec.user of claims", async || {
+            let created = claims.create(&dry_run(), &probe).await;
+            match created.map_err(|error| error.to_string())?.spec.user {
+                user if user.is_empty() => Err("spec.user is empty".to_owned()),
                 _ => Ok(()),
             }
         })
         .await;
     }
 
-    /// Starts the controller as the Deployment's pod says, and waits until it is ready.
+    /// Starts the controller from the Deployment's pod spec, and waits until it is ready.
     async fn start_controller(&mut self) {
-        assert!(self.controller.is_none(), "one at a time");
+        assert!(self.controller.is_none(), "a controller is already running");
         let (program, pod) = self.program().await;
         let mut process = program.start(self.fixture.plane().directory());
         process.ready().await;
         self.controller = Some((process, pod.uid().unwrap()));
     }
 
-    /// What the Deployment's newest template runs, and a pod of it.
+    /// Returns the program of the Deployment's newest template, and one of its pods.
     pub(super) async fn program(&self) -> (Program, Pod) {
-        self.rolled_out().await;
-        let pod = running_pod(&self.fixture.client(), OF_CONTROLLER).await;
+        self.wait_for_rollout().await;
+        let pod = running_pod(&self.fixture.client(), CONTROLLER_SELECTOR).await;
         (Program::of(self.fixture.plane(), &pod).await, pod)
     }
 
-    /// Waits until all replicas are of the newest template, and none of an older one is left.
-    async fn rolled_out(&self) {
+    /// Waits until all replicas use the newest template and no old replica is left.
+    async fn wait_for_rollout(&self) {
         let deployments: Api<Deployment> = Api::namespaced(self.fixture.client(), NAMESPACE);
-        eventually("the rollout to end", async || {
+        eventually("the rollout to finish", async || {
             let found = deployments.get(RELEASE).await;
             let found = found.map_err(|error| error.to_string())?;
             let wanted = found.spec.and_then(|spec| spec.replicas);
@@ -158,22 +159,21 @@ impl Site {
     /// Stops the controller, as a kubelet does when its pod is deleted.
     async fn stop_controller(&mut self) {
         let (process, _) = self.controller.take().unwrap();
-        let ended = process.stop().await;
-        assert!(ended.success(), "on SIGTERM the controller ended {ended}");
+        let status = process.stop().await;
+        assert!(status.success(), "controller exit after SIGTERM: {status}");
     }
 
-    /// Upgrades the release to values that change the Deployment, and does what its rollout asks for: the controller is
-    /// stopped, something happens while there is none, and the next is started from the new pod.
+    /// Upgrades the release to values that change the Deployment, and simulates the rollout: stops the controller, runs
+    /// `meanwhile`, then starts a controller from the new pod.
     pub(super) async fn upgrade(&mut self, values: &[&str], meanwhile: impl AsyncFnOnce(&Fixture)) {
         self.helm.upgrade(values).await.unwrap();
-        self.await_end_of_controllers_pod().await;
+        self.wait_for_controller_pod_termination().await;
         self.stop_controller().await;
         meanwhile(&self.fixture).await;
         self.start_controller().await;
     }
 
-    /// Uninstalls the release as `helm uninstall` and the cluster do it together; gives what the hook printed, if there
-    /// was one.
+    /// Runs `helm uninstall` and simulates the cluster's part in it. If `hook` is set, runs the hook and returns its stdout.
     pub(crate) async fn uninstall(&mut self, hook: bool) -> Option<String> {
         let command = ["uninstall", RELEASE, "-n", NAMESPACE, "--timeout", "120s"];
         let mut uninstall = self.helm.start(&command);
@@ -182,35 +182,40 @@ impl Site {
             let pod = hook_pod(&self.fixture.client()).await;
             printed = Some(run_hook(self.fixture.plane(), &pod).await);
         }
-        let ended = uninstall.wait().await.unwrap();
-        assert!(ended.success(), "helm uninstall: {ended}");
-        self.await_end_of_controllers_pod().await;
+        let status = uninstall.wait().await.unwrap();
+        assert!(status.success(), "helm uninstall: {status}");
+        self.wait_for_controller_pod_termination().await;
         self.stop_controller().await;
         printed
     }
 
-    /// Waits until the pod that the controller stands for is told to end, or gone.
-    async fn await_end_of_controllers_pod(&self) {
+    /// Waits until the controller's pod is terminating or gone.
+    async fn wait_for_controller_pod_termination(&self) {
         let (_, uid) = self.controller.as_ref().unwrap();
         let client = self.fixture.client();
-        eventually("the end of the controller's pod", async || {
-            let live = list(&client, OF_CONTROLLER).await?.into_iter().find(|pod| {
-                pod.uid().as_deref() == Some(uid) && pod.metadata.deletion_timestamp.is_none()
-            });
-            live.map_or(Ok(()), |pod| Err(format!("{} lives", pod.name_any())))
+        eventually("the controller's pod to terminate", async || {
+            let live = list(&client, CONTROLLER_SELECTOR)
+                .await?
+                .into_iter()
+                .find(|pod| {
+                    pod.uid().as_deref() == Some(uid) && pod.metadata.deletion_timestamp.is_none()
+                });
+            live.map_or(Ok(()), |pod| {
+                Err(format!("{} is still running", pod.name_any()))
+            })
         })
         .await;
     }
 
-    /// Installs the release once more, and starts its controller.
-    pub(crate) async fn install_again(&mut self, values: &[&str]) {
+    /// Reinstalls the release and starts its controller.
+    pub(crate) async fn reinstall(&mut self, values: &[&str]) {
         self.helm.install(values).await.unwrap();
-        self.admission_works().await;
+        self.wait_for_admission().await;
         self.start_controller().await;
     }
 
-    /// Proves from etcd's history that no invariant was broken, but for the gates opened from this revision on.
-    pub(crate) async fn prove(&self, gates_opened_from: i64) {
+    /// Checks all invariants against the etcd history, ignoring gates that were removed from this revision on.
+    pub(crate) async fn check_invariants(&self, gates_opened_from: i64) {
         let history = self.fixture.history().await;
         let assumptions = Assumptions::none().gates_opened_from(gates_opened_from);
         let violations = check(&history, &assumptions);
@@ -224,9 +229,9 @@ impl Site {
     }
 }
 
-/// A control plane with an audit log, and nodes.
-pub(super) async fn ground() -> (Audit, ControlPlane, FakeNodes) {
-    let audit = Audit::begin();
+/// Starts a control plane with an audit log and fake nodes.
+pub(super) async fn start_cluster() -> (Audit, ControlPlane, FakeNodes) {
+    let audit = Audit::new();
     let plane = ControlPlane::start(audit.options()).await.unwrap();
     let nodes = FakeNodes::start(&plane, &["node-1", LOST_NODE], NodeOptions::default())
         .await
@@ -239,7 +244,7 @@ pub(super) async fn ground() -> (Audit, ControlPlane, FakeNodes) {
     (audit, plane, nodes)
 }
 
-/// People's namespaces; the release brings the controller.
+/// Creates the user namespaces. Starts no controller, because the release provides one.
 pub(super) async fn fixture(namespaces: usize, plane: ControlPlane, nodes: FakeNodes) -> Fixture {
     Fixture::builder("team")
         .namespaces(namespaces)
@@ -250,23 +255,23 @@ pub(super) async fn fixture(namespaces: usize, plane: ControlPlane, nodes: FakeN
         .await
 }
 
-/// Does the work of the uninstall hook's pod with its own account, and lets the pod succeed; gives what it printed.
+/// Runs the uninstall hook with its pod's ServiceAccount, and makes the pod succeed. Returns the hook's stdout.
 pub(super) async fn run_hook(plane: &ControlPlane, pod: &Pod) -> String {
     let printed = Program::of(plane, pod).await.succeed().await;
-    end_pod(plane, pod, 0).await;
+    terminate_pod(plane, pod, 0).await;
     printed
 }
 
-/// The same, for a hook that refuses; gives what it complained of.
-pub(super) async fn refuse_hook(plane: &ControlPlane, pod: &Pod) -> String {
-    let (code, _, complaint) = Program::of(plane, pod).await.run().await;
+/// Like [`run_hook`], but expects the hook to fail. Returns its stderr.
+pub(super) async fn run_failing_hook(plane: &ControlPlane, pod: &Pod) -> String {
+    let (code, _, stderr) = Program::of(plane, pod).await.run().await;
     assert_ne!(code, 0);
-    end_pod(plane, pod, code).await;
-    complaint
+    terminate_pod(plane, pod, code).await;
+    stderr
 }
 
-/// Lets a pod of a fake node end with this exit code.
-async fn end_pod(plane: &ControlPlane, pod: &Pod, code: i32) {
+/// Terminates a pod on a fake node with this exit code.
+async fn terminate_pod(plane: &ControlPlane, pod: &Pod, code: i32) {
     let done = Patch::Merge(json!({"metadata": {"annotations": {
         RUN_FOR: "0s", EXIT_CODE: code.to_string()}}}));
     Api::<Pod>::namespaced(plane.client(), NAMESPACE)
@@ -275,9 +280,9 @@ async fn end_pod(plane: &ControlPlane, pod: &Pod, code: i32) {
         .unwrap();
 }
 
-/// Waits for the pod of the hook.
+/// Waits until the hook's pod is running, and returns it.
 pub(super) async fn hook_pod(client: &Client) -> Pod {
-    running_pod(client, OF_HOOK).await
+    running_pod(client, HOOK_SELECTOR).await
 }
 
 async fn running_pod(client: &Client, labels: &str) -> Pod {

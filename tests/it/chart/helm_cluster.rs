@@ -48,43 +48,43 @@ const KINDS: [(&str, &str, &str); 16] = [
 ];
 
 /// A control plane with nodes, and Helm.
-pub(crate) struct Stage {
+pub(crate) struct HelmCluster {
     pub(crate) plane: ControlPlane,
     _nodes: FakeNodes,
     pub(crate) helm: Helm,
-    /// Namespace of people's pods.
+    /// Namespace for user pods.
     pub(crate) team: String,
 }
 
-impl Stage {
-    /// Starts it all; the namespace of the release enforces restricted pods.
-    pub(crate) async fn set() -> Self {
+impl HelmCluster {
+    /// Starts the cluster. The release namespace enforces the `restricted` Pod Security Standard.
+    pub(crate) async fn start() -> Self {
         let plane = ControlPlane::start(Options::default()).await.unwrap();
         let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default())
             .await
             .unwrap();
         let helm = Helm::on(&plane).await;
         let team = plane.namespace("team").await.unwrap();
-        let stage = Self {
+        let cluster = Self {
             plane,
             _nodes: nodes,
             helm,
             team,
         };
-        // Pods of the release are held to the strictest standard that there is.
-        stage.kubectl(&format!("create namespace {NAMESPACE}"));
+        // `restricted` is the strictest standard.
+        cluster.kubectl(&format!("create namespace {NAMESPACE}"));
         let restricted = "pod-security.kubernetes.io/enforce=restricted";
-        stage.kubectl(&format!("label namespace {NAMESPACE} {restricted}"));
-        stage
+        cluster.kubectl(&format!("label namespace {NAMESPACE} {restricted}"));
+        cluster
     }
 
-    /// Waits until the controller's pods run: they met the namespace's standard.
-    pub(crate) async fn its_pods_are_admitted(&self) {
+    /// Waits until the controller's pods are running, which shows that they passed Pod Security admission.
+    pub(crate) async fn wait_for_controller_pods(&self) {
         let pods: Api<Pod> = Api::namespaced(self.plane.client(), NAMESPACE);
-        let of_controller = ListParams::default().labels("app.kubernetes.io/component=controller");
+        let selector = ListParams::default().labels("app.kubernetes.io/component=controller");
         eventually("the controller's pods to run", async || {
             let pods = pods
-                .list(&of_controller)
+                .list(&selector)
                 .await
                 .map_err(|error| error.to_string())?;
             let phases: Vec<&str> = pods.items.iter().map(PodFacts::phase).collect();
@@ -94,26 +94,26 @@ impl Stage {
         .await;
     }
 
-    /// A client with the token of the controller's ServiceAccount.
+    /// Returns a client that authenticates as the controller's ServiceAccount.
     pub(crate) async fn controller(&self) -> Client {
         let account = self.plane.client_for_service_account(NAMESPACE, RELEASE);
         account.await.unwrap()
     }
 
-    /// The pods of the team.
+    /// Returns the pod API of the user namespace.
     pub(crate) fn pods(&self) -> Api<Pod> {
         Api::namespaced(self.plane.client(), &self.team)
     }
 
-    /// Runs kubectl as the admin in the team's namespace, with such a [line](words); gives what it printed.
+    /// Runs a kubectl [command line](words) as the admin in the user namespace. Returns its stdout.
     pub(crate) fn kubectl(&self, line: &str) -> String {
         let all = [&["-n", &self.team], &*words(line)].concat();
-        let (code, printed, said) = run_to_exit(&mut self.plane.kubectl(&all).unwrap());
-        assert_eq!(code, Some(0), "kubectl {line}: {said}");
+        let (code, printed, stderr) = run_to_exit(&mut self.plane.kubectl(&all).unwrap());
+        assert_eq!(code, Some(0), "kubectl {line}: {stderr}");
         printed
     }
 
-    /// Waits until a pod runs.
+    /// Waits until a pod is running.
     pub(crate) async fn running(&self, name: &str) {
         eventually("the pod to run", async || {
             let pod = self.pods().get(name).await;
@@ -125,22 +125,22 @@ impl Stage {
         .await;
     }
 
-    /// Creates pod `first` once the policies work: it waits.
-    pub(crate) async fn a_first_pod_waits(&self) {
-        let object = asking("first", "gpu");
-        pods_are_gated(&self.pods()).await;
+    /// Waits until the policies are active, then creates the pod `first` and checks that it is gated.
+    pub(crate) async fn create_first_waiting_pod(&self) {
+        let object = requesting_pod("first", "gpu");
+        wait_until_gating(&self.pods()).await;
         let pod = self.pods().create(&PostParams::default(), &object).await;
         assert!(pod.unwrap().is_gated());
     }
 
-    /// The objects of the release, one line each with its version. Where others write too (a status, a
-    /// subject that was bound), it is the generation of the spec.
-    pub(crate) async fn release(&self) -> Vec<String> {
+    /// Lists the release's objects, one line each, with a version. The version is the spec generation for objects that have other
+    /// writers (of a status, or a bound subject).
+    pub(crate) async fn release_objects(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for kind in KINDS {
-            let of_release = ListParams::default().labels("app.kubernetes.io/managed-by=Helm");
+            let selector = ListParams::default().labels("app.kubernetes.io/managed-by=Helm");
             let objects = api(self.plane.client(), kind, None)
-                .list(&of_release)
+                .list(&selector)
                 .await
                 .unwrap();
             for object in objects {
@@ -166,16 +166,16 @@ pub(crate) fn api(
     }
 }
 
-/// A pod that asks for slots as its user writes it.
-pub(super) fn asking(name: &str, slots: &str) -> Pod {
+/// Builds a pod that requests slots, as a user writes it.
+pub(super) fn requesting_pod(name: &str, slots: &str) -> Pod {
     let pod = json!({"metadata": {"name": name, "annotations": {"sluice.dev/slots": slots}},
         "spec": {"containers": [{"name": "main", "image": "none"}]}});
     serde_json::from_value(pod).unwrap()
 }
 
-/// Waits until a pod that asks for slots would be gated: the server takes policies up a moment after their install.
-pub(super) async fn pods_are_gated(pods: &Api<Pod>) {
-    let probe = asking("probe", "probe");
+/// Waits until a pod that requests slots would be gated. The API server loads policies shortly after their install.
+pub(super) async fn wait_until_gating(pods: &Api<Pod>) {
+    let probe = requesting_pod("probe", "probe");
     eventually("pods to be gated", async || {
         match pods.create(&dry_run(), &probe).await {
             Ok(pod) if pod.is_gated() => Ok(()),
