@@ -1,7 +1,7 @@
 //! Tests the chart's admission policies on a real API server: how they mutate pods, and which
 //! requests they allow and deny.
 //!
-//! The policies are cluster-wide, so all tests share one control plane. [`plane`] installs the
+//! The policies are cluster-wide, so all tests share one control plane. [`cluster`] installs the
 //! release and provides a client for each identity: `dev` and `eve`, who have every permission
 //! except `bypass`; an `operator`, who also has `bypass`; the controller's account; and a kubelet.
 //! [`claims`] covers `SlotClaim`s. The annotation cases come from `tests/cases/annotations.yaml`,
@@ -12,18 +12,18 @@
 //! [`older`] covers webhook failures, and [`beta`] covers clusters that serve the policies as
 //! `v1beta1`.
 
-/// Makes two tests of each case: on the cluster with policies, and on the one with the webhook.
+/// Generates two tests for each case: one on the cluster with policies, and one on the cluster with the webhook.
 macro_rules! by_policy_and_webhook {
     ($($case:ident,)*) => {$(
         mod $case {
             #[tokio::test]
             async fn by_policy() {
-                super::$case(crate::policies::plane::world("policy").await).await;
+                super::$case(crate::policies::cluster::policy_cluster("policy").await).await;
             }
 
             #[tokio::test]
             async fn by_webhook() {
-                super::$case(crate::policies::plane::world_with_webhook("webhook").await).await;
+                super::$case(crate::policies::cluster::webhook_cluster("webhook").await).await;
             }
         }
     )*};
@@ -31,8 +31,9 @@ macro_rules! by_policy_and_webhook {
 
 mod attempt;
 mod beta;
+mod builtin_controllers;
 mod claims;
-mod collectors;
+mod cluster;
 mod creation;
 mod edit_hint;
 mod examples;
@@ -43,7 +44,6 @@ mod jobs;
 mod least_privilege;
 mod manifests;
 mod older;
-mod plane;
 mod replicas;
 mod service_proxy;
 mod termination;

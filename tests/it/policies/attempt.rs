@@ -5,17 +5,17 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use super::plane::{PolicyCluster, annotated, annotation, is_gated, labelled, must_say};
+use super::cluster::{PolicyCluster, annotated, annotation, assert_denied, is_gated, labelled};
 
 const ATTEMPT: &str = "sluice.dev/attempt";
 
 by_policy_and_webhook! {
-    every_edit_of_the_request_raises_it,
-    other_edits_leave_it,
-    an_attempt_that_the_editor_writes_is_ignored,
+    request_edits_increment_attempt,
+    other_edits_keep_attempt,
+    user_written_attempt_is_ignored,
     timed_out_is_final,
-    a_manifest_that_replaces_a_waiting_pod_leaves_it_waiting,
-    the_controller_raises_it_itself,
+    replaced_waiting_pod_stays_gated,
+    controller_can_set_attempt,
 }
 
 fn attempt(pod: &DynamicObject) -> Option<&str> {
@@ -26,17 +26,18 @@ fn annotations(value: Value) -> Value {
     json!({"metadata": {"annotations": value}})
 }
 
-/// `kubectl replace`, and Argo CD with Replace=true: the manifest has neither gate nor label. Administrators may remove gates.
-async fn a_manifest_that_replaces_a_waiting_pod_leaves_it_waiting(world: PolicyCluster) {
-    let waits = world.waiting("pod").await;
-    let operator = world.operator();
-    let mut manifest = waits.clone();
+/// With `kubectl replace`, or Argo CD with Replace=true, the manifest has neither gate nor label, and administrators are allowed
+/// to remove gates.
+async fn replaced_waiting_pod_stays_gated(cluster: PolicyCluster) {
+    let waiting = cluster.create_waiting_pod("pod").await;
+    let operator = cluster.operator();
+    let mut manifest = waiting.clone();
     manifest.metadata.labels = None;
     manifest.metadata.resource_version = None;
     manifest.data["spec"]["schedulingGates"] = Value::Null;
     let resource = ApiResource::erase::<Pod>(&());
     let pods: Api<DynamicObject> =
-        Api::namespaced_with(operator.clone(), &world.namespace, &resource);
+        Api::namespaced_with(operator.clone(), &cluster.namespace, &resource);
     for number in ["1", "2"] {
         let params = PostParams::default();
         let replaced = pods.replace("pod", &params, &manifest).await.unwrap();
@@ -45,16 +46,16 @@ async fn a_manifest_that_replaces_a_waiting_pod_leaves_it_waiting(world: PolicyC
     }
     // An administrator who removes only the gate wants the pod to start.
     let open = json!({"spec": {"schedulingGates": null}});
-    assert!(!is_gated(&world.edited(&operator, "pod", &open).await));
+    assert!(!is_gated(&cluster.edited(&operator, "pod", &open).await));
 }
 
-async fn every_edit_of_the_request_raises_it(world: PolicyCluster) {
-    let made = world.waiting("pod").await;
-    assert_eq!(attempt(&made), None);
-    let dev = world.dev();
+async fn request_edits_increment_attempt(cluster: PolicyCluster) {
+    let created = cluster.create_waiting_pod("pod").await;
+    assert_eq!(attempt(&created), None);
+    let dev = cluster.dev();
     let edits = [
         annotated("sluice.dev/slots", "gpu=2"),
-        // Back to the first value. This edit matters most, because only the attempt shows it.
+        // Reverts to the first value. This edit matters most, because only the attempt reveals it.
         annotated("sluice.dev/slots", "gpu"),
         annotated("sluice.dev/locks", "deploy"),
         annotated("sluice.dev/locks", Value::Null),
@@ -67,17 +68,17 @@ async fn every_edit_of_the_request_raises_it(world: PolicyCluster) {
         annotated("sluice.dev/slots", "gpu"),
     ];
     for (number, edit) in edits.iter().enumerate() {
-        let edited = world.edited(&dev, "pod", edit).await;
+        let edited = cluster.edited(&dev, "pod", edit).await;
         assert_eq!(
             attempt(&edited),
             Some((number + 1).to_string().as_str()),
             "{edit}"
         );
     }
-    // Edits by an administrator raise the attempt too.
-    let edited = world
+    // Edits by an administrator also increment the attempt.
+    let edited = cluster
         .edit(
-            &world.plane.client(),
+            &cluster.plane.client(),
             "pod",
             &annotated("sluice.dev/slots", "db"),
         )
@@ -85,9 +86,9 @@ async fn every_edit_of_the_request_raises_it(world: PolicyCluster) {
     assert_eq!(attempt(&edited.unwrap()), Some("11"));
 }
 
-async fn other_edits_leave_it(world: PolicyCluster) {
-    world.waiting("pod").await;
-    let dev = world.dev();
+async fn other_edits_keep_attempt(cluster: PolicyCluster) {
+    cluster.create_waiting_pod("pod").await;
+    let dev = cluster.dev();
     for edit in [
         annotations(json!({"sluice.dev/timeout": "5m", "sluice.dev/on-timeout": "Fail"})),
         annotated("sluice.dev/priority", "-1"),
@@ -96,62 +97,62 @@ async fn other_edits_leave_it(world: PolicyCluster) {
         json!({"spec": {"tolerations": [{"key": "x", "operator": "Exists"}]}}),
         json!({"metadata": {"finalizers": ["example.com/mine"]}}),
     ] {
-        let edited = world.edited(&dev, "pod", &edit).await;
+        let edited = cluster.edited(&dev, "pod", &edit).await;
         assert_eq!(attempt(&edited), None, "{edit}");
     }
 }
 
-async fn an_attempt_that_the_editor_writes_is_ignored(world: PolicyCluster) {
-    world.waiting("pod").await;
-    let dev = world.dev();
+async fn user_written_attempt_is_ignored(cluster: PolicyCluster) {
+    cluster.create_waiting_pod("pod").await;
+    let dev = cluster.dev();
     for forged in ["7", "0", "timed-out", "x"] {
         let edit =
             annotations(json!({"sluice.dev/slots": format!("db-{forged}"), ATTEMPT: forged}));
-        let before = world.edited(&dev, "pod", &json!({})).await;
+        let before = cluster.edited(&dev, "pod", &json!({})).await;
         let expected = attempt(&before)
             .map_or(1, |text| text.parse::<u32>().unwrap() + 1)
             .to_string();
-        let edited = world.edited(&dev, "pod", &edit).await;
+        let edited = cluster.edited(&dev, "pod", &edit).await;
         assert_eq!(attempt(&edited), Some(expected.as_str()), "{forged}");
     }
-    // A user cannot change the attempt without an edit of the request, not even by one.
+    // A user cannot change the attempt without editing the request, not even by one.
     for forged in [json!("5"), json!("99"), json!(null), json!("timed-out")] {
-        let answer = world.edit(&dev, "pod", &annotated(ATTEMPT, forged)).await;
-        must_say(
+        let result = cluster.edit(&dev, "pod", &annotated(ATTEMPT, forged)).await;
+        assert_denied(
             "guard",
-            answer,
+            result,
             "annotation sluice.dev/attempt: only the Sluice controller",
         );
     }
 }
 
-async fn timed_out_is_final(world: PolicyCluster) {
-    world.waiting("pod").await;
-    world
+async fn timed_out_is_final(cluster: PolicyCluster) {
+    cluster.create_waiting_pod("pod").await;
+    cluster
         .edited(
-            &world.controller().await,
+            &cluster.controller().await,
             "pod",
             &annotated(ATTEMPT, "timed-out"),
         )
         .await;
-    let edited = world
-        .edited(&world.dev(), "pod", &annotated("sluice.dev/slots", "db"))
+    let edited = cluster
+        .edited(&cluster.dev(), "pod", &annotated("sluice.dev/slots", "db"))
         .await;
     assert_eq!(attempt(&edited), Some("timed-out"));
 }
 
-async fn the_controller_raises_it_itself(world: PolicyCluster) {
-    world.waiting("pod").await;
-    let controller = world.controller().await;
-    let raised = world
+async fn controller_can_set_attempt(cluster: PolicyCluster) {
+    cluster.create_waiting_pod("pod").await;
+    let controller = cluster.controller().await;
+    let raised = cluster
         .edited(&controller, "pod", &annotated(ATTEMPT, "4"))
         .await;
     assert_eq!(attempt(&raised), Some("4"));
     let labels = labelled("sluice.dev/managed", "yes");
-    let labelled = world.edited(&controller, "pod", &labels).await;
+    let labelled = cluster.edited(&controller, "pod", &labels).await;
     assert_eq!(
         attempt(&labelled),
         Some("4"),
-        "a write of the controller is no edit"
+        "a controller write must not count as an edit"
     );
 }

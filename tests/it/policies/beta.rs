@@ -6,14 +6,14 @@
 
 use serde_json::json;
 
-use super::plane::{create_dry, patch_at, world};
+use super::cluster::{create_dry, patch_at, policy_cluster};
 use crate::chart::helm::rendered;
 
 const GROUP: &str = "admissionregistration.k8s.io";
 
 #[tokio::test]
-async fn the_policies_of_v1beta1_are_those_of_v1() {
-    let admin = world("beta").await.plane.client();
+async fn v1beta1_policies_match_v1() {
+    let admin = policy_cluster("beta").await.plane.client();
     let values = [r#"admission.policy="v1beta1""#];
     let objects = rendered("1.35.0", &values).await;
     let mut names = Vec::new();

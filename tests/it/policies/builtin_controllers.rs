@@ -4,13 +4,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, PropagationPolicy};
 use serde_json::json;
 
-use super::plane::{PolicyCluster, workload, world};
+use super::cluster::{PolicyCluster, policy_cluster, workload};
 use crate::chart::helm::eventually;
 use crate::support::PodFacts as _;
 
 impl PolicyCluster {
-    /// Creates, as `dev`, a workload whose pods ask for a slot, and waits for the first pod.
-    async fn asking(&self, kind: &str) -> Pod {
+    /// Creates a workload as `dev` whose pods request a slot, and waits for its first pod.
+    async fn create_workload(&self, kind: &str) -> Pod {
         let request = json!({"annotations": {"sluice.dev/slots": "gpu"}});
         let work = workload(kind, "work", &request);
         self.create(&self.dev(), &work).await.unwrap();
@@ -31,29 +31,29 @@ impl PolicyCluster {
     }
 }
 
-async fn pods_are_gone(world: &PolicyCluster) {
+async fn pods_are_gone(cluster: &PolicyCluster) {
     eventually("the pods to be gone", async || {
-        let left = world.all_pods().await?.len();
+        let left = cluster.all_pods().await?.len();
         (left == 0).then_some(()).ok_or(format!("{left} left"))
     })
     .await;
 }
 
 #[tokio::test]
-async fn pods_of_every_workload_are_made_gated() {
+async fn pods_of_every_workload_are_gated() {
     for kind in ["Job", "Deployment", "StatefulSet", "ReplicaSet"] {
-        let world = world("made").await;
-        let pod = world.asking(kind).await;
+        let cluster = policy_cluster("made").await;
+        let pod = cluster.create_workload(kind).await;
         assert!(pod.is_gated(), "{kind}");
     }
 }
 
 #[tokio::test]
-async fn the_garbage_collector_orphans_and_collects() {
-    let world = world("garbage").await;
+async fn garbage_collector_orphans_and_deletes_pods() {
+    let cluster = policy_cluster("garbage").await;
     let sets: Api<k8s_openapi::api::apps::v1::ReplicaSet> =
-        Api::namespaced(world.plane.client(), &world.namespace);
-    let pod = world.asking("ReplicaSet").await;
+        Api::namespaced(cluster.plane.client(), &cluster.namespace);
+    let pod = cluster.create_workload("ReplicaSet").await;
     let name = pod.metadata.name.unwrap();
     let orphan = DeleteParams {
         propagation_policy: Some(PropagationPolicy::Orphan),
@@ -61,7 +61,7 @@ async fn the_garbage_collector_orphans_and_collects() {
     };
     sets.delete("work", &orphan).await.unwrap();
     eventually("the pod to be orphaned", async || {
-        let pod = world.pods().get(&name).await;
+        let pod = cluster.pods().get(&name).await;
         let owners = pod
             .map_err(|error| error.to_string())?
             .metadata
@@ -69,9 +69,9 @@ async fn the_garbage_collector_orphans_and_collects() {
         owners.map_or(Ok(()), |owners| Err(format!("{owners:?}")))
     })
     .await;
-    let deleted = world.pods().delete(&name, &DeleteParams::default()).await;
+    let deleted = cluster.pods().delete(&name, &DeleteParams::default()).await;
     deleted.unwrap();
-    eventually("the set to be gone", async || {
+    eventually("the ReplicaSet to be deleted", async || {
         match sets.get_opt("work").await {
             Ok(None) => Ok(()),
             other => Err(format!(
@@ -81,30 +81,30 @@ async fn the_garbage_collector_orphans_and_collects() {
         }
     })
     .await;
-    world.asking("ReplicaSet").await;
+    cluster.create_workload("ReplicaSet").await;
     sets.delete("work", &DeleteParams::foreground())
         .await
         .unwrap();
-    pods_are_gone(&world).await;
+    pods_are_gone(&cluster).await;
 }
 
 #[tokio::test]
-async fn the_job_controller_takes_its_finalizer_off() {
-    let world = world("job").await;
-    let pod = world.asking("Job").await;
+async fn job_controller_removes_its_finalizer() {
+    let cluster = policy_cluster("job").await;
+    let pod = cluster.create_workload("Job").await;
     assert!(!pod.metadata.finalizers.unwrap().is_empty());
     let jobs: Api<k8s_openapi::api::batch::v1::Job> =
-        Api::namespaced(world.plane.client(), &world.namespace);
+        Api::namespaced(cluster.plane.client(), &cluster.namespace);
     jobs.delete("work", &DeleteParams::background())
         .await
         .unwrap();
-    pods_are_gone(&world).await;
+    pods_are_gone(&cluster).await;
 }
 
 #[tokio::test]
-async fn a_namespace_with_waiting_pods_can_be_deleted() {
-    let world = world("leaving").await;
-    world.waiting("pod").await;
-    world.asking("Deployment").await;
-    world.goes().await;
+async fn namespace_with_waiting_pods_can_be_deleted() {
+    let cluster = policy_cluster("leaving").await;
+    cluster.create_waiting_pod("pod").await;
+    cluster.create_workload("Deployment").await;
+    cluster.delete_namespace().await;
 }

@@ -7,20 +7,22 @@ use kube::Client;
 use serde_json::{Value, json};
 use sluice_testenv::ControlPlane;
 
-use super::plane::{Answer, PolicyCluster, create, create_dry, delete_at, patch_at, refused};
+use super::cluster::{
+    ApiResult, PolicyCluster, create, create_dry, delete_at, expect_denial, patch_at,
+};
 use crate::chart::helm::eventually;
 
-/// A claim as its user writes it.
+/// Builds a claim as a user writes it.
 pub(super) fn claim(name: &str, spec: Value) -> Value {
     json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim", "metadata": {"name": name}, "spec": spec})
 }
 
-/// The request of most claims here.
-fn a_slot() -> Value {
+/// Returns the spec that most of these tests use.
+fn one_slot_spec() -> Value {
     json!({"slots": [{"limit": "gpu"}], "session": "s"})
 }
 
-/// A renewal, as its holder writes it.
+/// Returns the patch with which a holder renews its claim.
 fn renewal(seq: i64) -> Value {
     json!([
         {"op": "test", "path": "/spec/session", "value": "s"},
@@ -28,7 +30,7 @@ fn renewal(seq: i64) -> Value {
     ])
 }
 
-/// A release, as its holder writes it.
+/// Returns the patch with which a holder releases its claim.
 fn release() -> Value {
     json!([
         {"op": "test", "path": "/spec/session", "value": "s"},
@@ -36,7 +38,7 @@ fn release() -> Value {
     ])
 }
 
-/// A status that the controller writes.
+/// Returns the patch with which the controller sets the phase.
 fn phase(phase: &str) -> Value {
     json!([{"op": "replace", "path": "/status/phase", "value": phase}])
 }
@@ -46,55 +48,61 @@ fn path(namespace: &str, name: &str) -> String {
 }
 
 impl PolicyCluster {
-    async fn edit_claim(&self, client: &Client, name: &str, edit: &Value) -> Answer {
+    async fn edit_claim(&self, client: &Client, name: &str, edit: &Value) -> ApiResult {
         patch_at(client, &path(&self.namespace, name), edit, false).await
     }
 
-    /// Like `edit_claim`, but the edit has to succeed.
+    /// Like `edit_claim`, but panics on failure.
     async fn edited_claim(&self, client: &Client, name: &str, edit: &Value) {
-        let answer = self.edit_claim(client, name, edit).await;
-        answer.unwrap_or_else(|error| panic!("{edit}: {error}"));
+        let result = self.edit_claim(client, name, edit).await;
+        result.unwrap_or_else(|error| panic!("{edit}: {error}"));
     }
 
-    async fn edit_claim_status(&self, client: &Client, name: &str, edit: &Value) -> Answer {
+    async fn edit_claim_status(&self, client: &Client, name: &str, edit: &Value) -> ApiResult {
         let path = format!("{}/status", path(&self.namespace, name));
         patch_at(client, &path, edit, false).await
     }
 
-    async fn delete_claim(&self, client: &Client, name: &str) -> Answer {
+    async fn delete_claim(&self, client: &Client, name: &str) -> ApiResult {
         delete_at(client, &path(&self.namespace, name), false).await
     }
 
-    /// Creates, as `dev`, a claim that waits for a slot of `gpu`.
-    async fn claims(&self, name: &str) {
-        let made = self.create(&self.dev(), &claim(name, a_slot())).await;
-        assert_eq!(made.unwrap().data["spec"]["user"], "dev");
+    /// Creates a claim as `dev` that waits for a slot of `gpu`.
+    async fn create_claim(&self, name: &str) {
+        let created = self
+            .create(&self.dev(), &claim(name, one_slot_spec()))
+            .await;
+        assert_eq!(created.unwrap().data["spec"]["user"], "dev");
     }
 }
 
-/// Waits until the policies about claims are in force: the server applies them a moment after they are written.
-pub(super) async fn claims_are_guarded(plane: &ControlPlane, namespace: &str, controller: &Client) {
+/// Waits until the claim policies are active. The API server loads policies shortly after they are written.
+pub(super) async fn wait_for_claim_policies(
+    plane: &ControlPlane,
+    namespace: &str,
+    controller: &Client,
+) {
     let dev = plane.client_as("dev", &[]).unwrap();
     let eve = plane.client_as("eve", &[]).unwrap();
-    let probe = claim("probe", a_slot());
-    eventually("users to be filled in", async || {
-        let made = create_dry(&dev, namespace, &probe).await?;
-        match &made.data["spec"]["user"] {
+    let probe = claim("probe", one_slot_spec());
+    eventually("admission to set spec.user of claims", async || {
+        let created = create_dry(&dev, namespace, &probe).await?;
+        match &created.data["spec"]["user"] {
             Value::String(user) if user == "dev" => Ok(()),
             other => Err(other.to_string()),
         }
     })
     .await;
     create(&dev, namespace, &probe).await.unwrap();
-    let mut forged = claim("forged", a_slot());
+    let mut forged = claim("forged", one_slot_spec());
     forged["spec"]["user"] = "eve".into();
     let path = path(namespace, "probe");
     let status = format!("{path}/status");
-    eventually("refusals of claims", async || {
-        refused("claim", create_dry(&dev, namespace, &forged).await)?;
-        refused("claim-guard", delete_at(&eve, &path, true).await)?;
-        refused("claim-cage", delete_at(controller, &path, true).await)?;
-        refused(
+    eventually("invalid claim writes to be denied", async || {
+        expect_denial("claim", create_dry(&dev, namespace, &forged).await)?;
+        expect_denial("claim-guard", delete_at(&eve, &path, true).await)?;
+        expect_denial("claim-cage", delete_at(controller, &path, true).await)?;
+        expect_denial(
             "status",
             patch_at(&dev, &status, &phase("Granted"), true).await,
         )

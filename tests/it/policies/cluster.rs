@@ -9,36 +9,36 @@ use serde_json::{Value, json};
 use sluice_testenv::{ControlPlane, Options};
 use tokio::sync::OnceCell;
 
-use super::claims::claims_are_guarded;
-pub(super) use super::manifests::{annotated, asking, labelled, pod, workload};
+use super::claims::wait_for_claim_policies;
+pub(super) use super::manifests::{annotated, labelled, pod, requesting_pod, workload};
 use super::replicas::Replicas;
 use crate::chart::helm::{Helm, NAMESPACE, RELEASE, eventually};
 
-/// The gate, as in a pod's spec.
+/// Name of the scheduling gate.
 pub(super) const GATE: &str = "sluice.dev/slots";
 
-/// One test's view: a namespace, and clients.
+/// One test's namespace on a shared control plane, with a client for each identity.
 pub(super) struct PolicyCluster {
     pub(super) plane: &'static ControlPlane,
     pub(super) namespace: String,
 }
 
-/// The server's answer: the object, or the text of the error.
-pub(super) type Answer = Result<DynamicObject, String>;
+/// The API server's response: the object, or the error message.
+pub(super) type ApiResult = Result<DynamicObject, String>;
 
-/// Oldest version that a server can be made to behave like.
+/// Oldest version that the API server can emulate.
 pub(super) const OLDEST: &str = "1.34";
 
 static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
 static PLANE_WITH_WEBHOOK: OnceCell<(ControlPlane, Replicas)> = OnceCell::const_new();
 
-/// Gives a namespace on the control plane that all tests of the policies share. It ends with this process.
-pub(super) async fn world(prefix: &str) -> PolicyCluster {
+/// Creates a namespace on the control plane that all policy tests share. The control plane stops when this process exits.
+pub(super) async fn policy_cluster(prefix: &str) -> PolicyCluster {
     PolicyCluster::on(PLANE.get_or_init(start).await, prefix).await
 }
 
-/// Gives a namespace on a control plane that serves no mutating policies: there a webhook gates pods.
-pub(super) async fn world_with_webhook(prefix: &str) -> PolicyCluster {
+/// Creates a namespace on a control plane without mutating policies, where the webhook gates pods.
+pub(super) async fn webhook_cluster(prefix: &str) -> PolicyCluster {
     let (plane, _) = PLANE_WITH_WEBHOOK.get_or_init(start_with_webhook).await;
     PolicyCluster::on(plane, prefix).await
 }
@@ -52,8 +52,8 @@ async fn start() -> ControlPlane {
         .await
         .unwrap();
     Helm::on(&plane).await.install(&[]).await.unwrap();
-    people(&plane.client()).await;
-    active(&plane).await;
+    create_users(&plane.client()).await;
+    wait_for_policies(&plane).await;
     plane
 }
 
@@ -64,20 +64,22 @@ async fn start_with_webhook() -> (ControlPlane, Replicas) {
         .unwrap();
     let notes = Helm::on(&plane).await.install(&[]).await.unwrap();
     assert!(notes.contains("from a webhook inside"), "{notes}");
-    people(&plane.client()).await;
-    // Every replica serves the webhook, whether it leads or not. Here no replica may lead, because a leader would change the
-    // pods and claims of these tests.
-    let turns = format!(
+    create_users(&plane.client()).await;
+    // Every replica serves the webhook, whether or not it is the leader. No replica may become the leader here, because it would
+    // change the pods and claims of these tests.
+    let lease_binding = format!(
         "/apis/rbac.authorization.k8s.io/v1/namespaces/{NAMESPACE}/rolebindings/{RELEASE}-lease"
     );
-    delete_at(&plane.client(), &turns, false).await.unwrap();
+    delete_at(&plane.client(), &lease_binding, false)
+        .await
+        .unwrap();
     let replicas = Replicas::start(&plane).await;
-    active(&plane).await;
+    wait_for_policies(&plane).await;
     (plane, replicas)
 }
 
-/// Gives `dev` and `eve` every verb but `bypass` on everything, and `operator` also `bypass`.
-pub(super) async fn people(admin: &Client) {
+/// Grants `dev` and `eve` every verb except `bypass` on all resources, and `operator` also `bypass`.
+pub(super) async fn create_users(admin: &Client) {
     let everything = json!([{"apiGroups": ["*"], "resources": ["*"],
         "verbs": ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"]}]);
     let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
@@ -98,8 +100,8 @@ pub(super) async fn people(admin: &Client) {
     }
 }
 
-/// Waits until every policy of the release works: the server applies them a moment after they are written.
-async fn active(plane: &ControlPlane) {
+/// Waits until every policy of the release is active. The API server loads policies shortly after they are written.
+async fn wait_for_policies(plane: &ControlPlane) {
     let namespace = plane.namespace("active").await.unwrap();
     let dev = plane.client_as("dev", &[]).unwrap();
     let controller = plane
@@ -108,15 +110,17 @@ async fn active(plane: &ControlPlane) {
         .unwrap();
     let limit = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
         "metadata": {"name": "probe"}, "spec": {"slots": 1}});
-    let waiting = asking("waiting");
-    eventually("gates and labels", async || {
-        let made = create_dry(&dev, &namespace, &waiting).await?;
-        is_gated(&made).then_some(()).ok_or("not gated".to_owned())
+    let waiting = requesting_pod("waiting");
+    eventually("pods to be gated and labelled", async || {
+        let created = create_dry(&dev, &namespace, &waiting).await?;
+        is_gated(&created)
+            .then_some(())
+            .ok_or("not gated".to_owned())
     })
     .await;
     create(&dev, &namespace, &waiting).await.unwrap();
     create(&dev, &namespace, &limit).await.unwrap();
-    eventually("attempts", async || {
+    eventually("edits to increment the attempt", async || {
         let edit = annotated("sluice.dev/slots", "db");
         let edited = patch(&dev, &namespace, "waiting", "", &edit, true).await?;
         let attempt = annotation(&edited, "sluice.dev/attempt");
@@ -131,28 +135,28 @@ async fn active(plane: &ControlPlane) {
     let label = labelled("sluice.dev/worker", "x");
     let open = json!({"spec": {"schedulingGates": null}});
     let status = json!({"status": {"waiting": 1}});
-    eventually("refusals", async || {
-        refused(
+    eventually("invalid writes to be denied", async || {
+        expect_denial(
             "request",
             create_dry(&dev, &namespace, &pod("bad", bad.clone())).await,
         )?;
-        refused("template", create_dry(&dev, &namespace, &job).await)?;
-        refused(
+        expect_denial("template", create_dry(&dev, &namespace, &job).await)?;
+        expect_denial(
             "guard",
             patch(&dev, &namespace, "waiting", "", &open, true).await,
         )?;
-        refused("binding", bind(&dev, &namespace, "waiting", &binding).await)?;
-        refused(
+        expect_denial("binding", bind(&dev, &namespace, "waiting", &binding).await)?;
+        expect_denial(
             "guard",
             patch(&controller, &namespace, "waiting", "", &label, true).await,
         )?;
-        refused(
+        expect_denial(
             "status",
             limit_status(&dev, &namespace, "probe", &status).await,
         )
     })
     .await;
-    claims_are_guarded(plane, &namespace, &controller).await;
+    wait_for_claim_policies(plane, &namespace, &controller).await;
 }
 
 impl PolicyCluster {
@@ -161,17 +165,17 @@ impl PolicyCluster {
         Self { plane, namespace }
     }
 
-    /// A client of `dev`.
+    /// Returns a client for `dev`.
     pub(super) fn dev(&self) -> Client {
         self.plane.client_as("dev", &[]).unwrap()
     }
 
-    /// A client of `operator`.
+    /// Returns a client for `operator`.
     pub(super) fn operator(&self) -> Client {
         self.plane.client_as("operator", &[]).unwrap()
     }
 
-    /// A client with the token of the controller's ServiceAccount.
+    /// Returns a client that authenticates as the controller's ServiceAccount.
     pub(super) async fn controller(&self) -> Client {
         self.plane
             .client_for_service_account(NAMESPACE, RELEASE)
@@ -180,13 +184,13 @@ impl PolicyCluster {
     }
 
     /// Deletes the namespace, and waits until it is gone.
-    pub(super) async fn goes(&self) {
+    pub(super) async fn delete_namespace(&self) {
         let namespaces: Api<Namespace> = Api::all(self.plane.client());
         let deleted = namespaces
             .delete(&self.namespace, &DeleteParams::default())
             .await;
         deleted.unwrap();
-        eventually("the end of the namespace", async || {
+        eventually("the namespace to be deleted", async || {
             let found = namespaces.get_opt(&self.namespace).await;
             let left = found.map_err(|error| error.to_string())?;
             left.map_or(Ok(()), |left| Err(format!("{:?}", left.status)))
@@ -194,42 +198,45 @@ impl PolicyCluster {
         .await;
     }
 
-    /// Creates something as `dev` in a dry run; returns the object as it would be.
-    pub(super) async fn would_create(&self, object: &Value) -> Answer {
+    /// Creates an object as `dev` in a dry run, and returns the admitted object.
+    pub(super) async fn create_dry_run(&self, object: &Value) -> ApiResult {
         create_dry(&self.dev(), &self.namespace, object).await
     }
 
-    /// Creates something.
-    pub(super) async fn create(&self, client: &Client, object: &Value) -> Answer {
+    /// Creates an object.
+    pub(super) async fn create(&self, client: &Client, object: &Value) -> ApiResult {
         create(client, &self.namespace, object).await
     }
 
     /// Patches a pod, as [`patch`] does.
-    pub(super) async fn edit(&self, client: &Client, name: &str, edit: &Value) -> Answer {
+    pub(super) async fn edit(&self, client: &Client, name: &str, edit: &Value) -> ApiResult {
         patch(client, &self.namespace, name, "", edit, false).await
     }
 
-    /// Like `edit`, but the edit has to succeed.
+    /// Like `edit`, but panics on failure.
     pub(super) async fn edited(&self, client: &Client, name: &str, edit: &Value) -> DynamicObject {
-        let answer = self.edit(client, name, edit).await;
-        answer.unwrap_or_else(|error| panic!("{edit}: {error}"))
+        let result = self.edit(client, name, edit).await;
+        result.unwrap_or_else(|error| panic!("{edit}: {error}"))
     }
 
     /// Patches a pod's status.
-    pub(super) async fn edit_status(&self, client: &Client, name: &str, edit: &Value) -> Answer {
+    pub(super) async fn edit_status(&self, client: &Client, name: &str, edit: &Value) -> ApiResult {
         patch(client, &self.namespace, name, "status", edit, false).await
     }
 
-    /// Creates, as `dev`, a pod that waits for a slot of `gpu`.
-    pub(super) async fn waiting(&self, name: &str) -> DynamicObject {
-        let made = self.create(&self.dev(), &asking(name)).await.unwrap();
-        assert!(is_gated(&made), "{made:?}");
-        made
+    /// Creates a pod as `dev` that waits for a slot of `gpu`.
+    pub(super) async fn create_waiting_pod(&self, name: &str) -> DynamicObject {
+        let created = self
+            .create(&self.dev(), &requesting_pod(name))
+            .await
+            .unwrap();
+        assert!(is_gated(&created), "{created:?}");
+        created
     }
 
-    /// Creates a pod whose gate the controller has opened.
-    pub(super) async fn opened(&self, name: &str) {
-        self.waiting(name).await;
+    /// Creates a pod, and removes its gate as the controller.
+    pub(super) async fn create_granted_pod(&self, name: &str) {
+        self.create_waiting_pod(name).await;
         let open_gate = json!({
             "metadata": {"annotations": {"sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1", "sluice.dev/slot-names.gpu": "2"},
                 "finalizers": ["sluice.dev/confirm-end"]},
@@ -240,17 +247,17 @@ impl PolicyCluster {
     }
 }
 
-/// Creates something.
-pub(super) async fn create(client: &Client, namespace: &str, object: &Value) -> Answer {
+/// Creates an object.
+pub(super) async fn create(client: &Client, namespace: &str, object: &Value) -> ApiResult {
     post(client, namespace, object, false).await
 }
 
-/// Creates something in a dry run; returns the object as it would be.
-pub(super) async fn create_dry(client: &Client, namespace: &str, object: &Value) -> Answer {
+/// Creates an object in a dry run, and returns the admitted object.
+pub(super) async fn create_dry(client: &Client, namespace: &str, object: &Value) -> ApiResult {
     post(client, namespace, object, true).await
 }
 
-async fn post(client: &Client, namespace: &str, object: &Value, dry_run: bool) -> Answer {
+async fn post(client: &Client, namespace: &str, object: &Value, dry_run: bool) -> ApiResult {
     let object: DynamicObject = serde_json::from_value(object.clone()).unwrap();
     let kind = GroupVersionKind::try_from(object.types.as_ref().unwrap()).unwrap();
     let resource = ApiResource::from_gvk(&kind);
@@ -262,10 +269,10 @@ async fn post(client: &Client, namespace: &str, object: &Value, dry_run: bool) -
         dry_run,
         ..PostParams::default()
     };
-    api.create(&params, &object).await.map_err(text)
+    api.create(&params, &object).await.map_err(error_message)
 }
 
-/// Patches a pod, or its status: by JSON patch if it is a list, else by JSON merge patch.
+/// Patches a pod or its subresource. An array is sent as a JSON patch, anything else as a JSON merge patch.
 pub(super) async fn patch(
     client: &Client,
     namespace: &str,
@@ -273,14 +280,19 @@ pub(super) async fn patch(
     subresource: &str,
     patch: &Value,
     dry_run: bool,
-) -> Answer {
+) -> ApiResult {
     let slash = if subresource.is_empty() { "" } else { "/" };
     let path = format!("/api/v1/namespaces/{namespace}/pods/{name}{slash}{subresource}");
     patch_at(client, &path, patch, dry_run).await
 }
 
-/// Patches what is at this path.
-pub(super) async fn patch_at(client: &Client, path: &str, patch: &Value, dry_run: bool) -> Answer {
+/// Patches the object at this path.
+pub(super) async fn patch_at(
+    client: &Client,
+    path: &str,
+    patch: &Value,
+    dry_run: bool,
+) -> ApiResult {
     let kind = if patch.is_array() {
         "json-patch"
     } else {
@@ -292,26 +304,31 @@ pub(super) async fn patch_at(client: &Client, path: &str, patch: &Value, dry_run
         .header("content-type", format!("application/{kind}+json"))
         .body(serde_json::to_vec(patch).unwrap())
         .unwrap();
-    client.request(request).await.map_err(text)
+    client.request(request).await.map_err(error_message)
 }
 
-/// Deletes what is at this path. An answer that is no object is read as an object without a name.
-pub(super) async fn delete_at(client: &Client, path: &str, dry_run: bool) -> Answer {
+/// Deletes the object at this path. A `Status` response is parsed as an object without a name.
+pub(super) async fn delete_at(client: &Client, path: &str, dry_run: bool) -> ApiResult {
     let dry_run = if dry_run { "?dryRun=All" } else { "" };
     let request = http::Request::delete(format!("{path}{dry_run}"));
     let request = request.body(Vec::new()).unwrap();
-    client.request(request).await.map_err(text)
+    client.request(request).await.map_err(error_message)
 }
 
 /// Binds a pod to a node.
-pub(super) async fn bind(client: &Client, namespace: &str, name: &str, binding: &Value) -> Answer {
+pub(super) async fn bind(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    binding: &Value,
+) -> ApiResult {
     let request = http::Request::post(format!(
         "/api/v1/namespaces/{namespace}/pods/{name}/binding"
     ))
     .header("content-type", "application/json")
     .body(serde_json::to_vec(binding).unwrap())
     .unwrap();
-    client.request(request).await.map_err(text)
+    client.request(request).await.map_err(error_message)
 }
 
 /// Patches the status of a limit.
@@ -320,55 +337,63 @@ pub(super) async fn limit_status(
     namespace: &str,
     name: &str,
     patch: &Value,
-) -> Answer {
+) -> ApiResult {
     let kind = GroupVersionKind::gvk("sluice.dev", "v1alpha1", "ConcurrencyLimit");
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), namespace, &ApiResource::from_gvk(&kind));
     api.patch_status(name, &PatchParams::default(), &Patch::Merge(patch))
         .await
-        .map_err(text)
+        .map_err(error_message)
 }
 
-/// Fails unless this policy of the release refused; gives its message.
-pub(super) fn refused(policy: &str, answer: Answer) -> Result<(), String> {
-    refusal(policy, answer).map(|_| ())
+/// Returns an error unless this policy of the release denied the request.
+pub(super) fn expect_denial(policy: &str, result: ApiResult) -> Result<(), String> {
+    denial_message(policy, result).map(|_| ())
 }
 
-/// Gives the sentence with which this policy of the release refused; fails if it did not.
-pub(super) fn refusal(policy: &str, answer: Answer) -> Result<String, String> {
-    let error = match answer {
-        Ok(object) => return Err(format!("{policy} let through: {:?}", object.metadata)),
+/// Returns the denial message of this policy of the release, or an error if that policy did not deny the request.
+pub(super) fn denial_message(policy: &str, result: ApiResult) -> Result<String, String> {
+    let error = match result {
+        Ok(object) => {
+            return Err(format!(
+                "{policy} allowed the request: {:?}",
+                object.metadata
+            ));
+        }
         Err(error) => error,
     };
-    let begin = format!(
+    let prefix = format!(
         "ValidatingAdmissionPolicy '{RELEASE}-{policy}' with binding '{RELEASE}-{policy}' denied request: "
     );
-    match error.split_once(&begin) {
-        Some((_, sentence)) => Ok(sentence.to_owned()),
-        None => Err(format!("not refused by {policy} but: {error}")),
+    match error.split_once(&prefix) {
+        Some((_, message)) => Ok(message.to_owned()),
+        None => Err(format!("expected a denial by {policy}, got: {error}")),
     }
 }
 
-/// Fails unless this policy of the release refused, and said this.
+/// Asserts that this policy of the release denied the request with a message that contains `expected`.
 #[track_caller]
-pub(super) fn must_say(policy: &str, answer: Answer, says: &str) {
-    let sentence = refusal(policy, answer).unwrap();
-    assert!(sentence.contains(says), "it lacks {says:?}: {sentence}");
+pub(super) fn assert_denied(policy: &str, result: ApiResult, expected: &str) {
+    let message = denial_message(policy, result).unwrap();
+    assert!(
+        message.contains(expected),
+        "expected {expected:?} in: {message}"
+    );
 }
 
-/// Whether a pod has our gate and label.
+/// Returns whether a pod has Sluice's gate and label.
 pub(super) fn is_gated(pod: &DynamicObject) -> bool {
     let gates = pod.data["spec"]["schedulingGates"].as_array();
     let gated = gates.is_some_and(|gates| gates.iter().any(|gate| gate["name"] == GATE));
     gated && pod.labels().get("sluice.dev/managed") == Some(&"true".to_owned())
 }
 
-/// The value of an annotation.
+/// Returns the value of an annotation.
 pub(super) fn annotation<'a>(object: &'a DynamicObject, name: &str) -> Option<&'a str> {
     object.annotations().get(name).map(String::as_str)
 }
 
-fn text(error: Error) -> String {
+fn error_message(error: Error) -> String {
     match error {
         Error::Api(status) => status.message,
         other => other.to_string(),

@@ -4,27 +4,27 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 use sluice::api::request::unknown_annotation;
 
-use super::plane::{
-    GATE, PolicyCluster, annotated, annotation, asking, create_dry, is_gated, must_say, pod,
-    refusal, workload, world, world_with_webhook,
+use super::cluster::{
+    GATE, PolicyCluster, annotated, annotation, assert_denied, create_dry, denial_message,
+    is_gated, pod, policy_cluster, requesting_pod, webhook_cluster, workload,
 };
 
 by_policy_and_webhook! {
     requests_are_gated_and_labelled,
-    what_the_user_wrote_stays,
-    other_pods_are_left_alone,
-    a_pod_cannot_choose_its_slot_names,
-    a_pod_that_skips_the_scheduler_is_refused,
-    mirror_pods_are_left_alone_and_others_cannot_pass_for_one,
-    a_copy_of_a_pod_asks_anew,
-    annotations_that_mean_nothing_are_refused,
-    a_gate_without_label_is_refused,
-    an_excluded_namespace_is_left_alone,
+    user_fields_are_preserved,
+    other_pods_are_unchanged,
+    pod_cannot_choose_its_slot_names,
+    pod_with_node_name_is_denied,
+    only_real_mirror_pods_are_exempt,
+    copied_pod_makes_a_new_request,
+    unknown_annotations_are_denied,
+    gate_without_label_is_denied,
+    excluded_namespace_is_ignored,
 }
 
-/// A pod that asks for a slot, with this spec merged into its own.
-fn asking_with(spec: Value) -> Value {
-    let mut object = asking("pod");
+/// Builds a pod that requests a slot, with these fields added to its spec.
+fn requesting_pod_with(spec: Value) -> Value {
+    let mut object = requesting_pod("pod");
     object["spec"]
         .as_object_mut()
         .unwrap()
@@ -32,63 +32,64 @@ fn asking_with(spec: Value) -> Value {
     object
 }
 
-async fn requests_are_gated_and_labelled(world: PolicyCluster) {
+async fn requests_are_gated_and_labelled(cluster: PolicyCluster) {
     for annotations in [
         json!({"sluice.dev/slots": "gpu=1, db=2, licences/matlab"}),
         json!({"sluice.dev/locks": "deploy"}),
         json!({"sluice.dev/slots": "gpu", "sluice.dev/locks": "deploy:shared", "sluice.dev/timeout": "10m",
             "sluice.dev/on-timeout": "Fail", "sluice.dev/priority": "-5", "sluice.dev/if-missing": "Ignore"}),
     ] {
-        let made = world
-            .would_create(&pod("pod", json!({"annotations": annotations})))
+        let created = cluster
+            .create_dry_run(&pod("pod", json!({"annotations": annotations})))
             .await
             .unwrap();
-        assert!(is_gated(&made), "{annotations}: {made:?}");
+        assert!(is_gated(&created), "{annotations}: {created:?}");
     }
 }
 
-async fn what_the_user_wrote_stays(world: PolicyCluster) {
-    let mut object =
-        asking_with(json!({"schedulingGates": [{"name": "example.com/other"}, {"name": GATE}]}));
+async fn user_fields_are_preserved(cluster: PolicyCluster) {
+    let mut object = requesting_pod_with(
+        json!({"schedulingGates": [{"name": "example.com/other"}, {"name": GATE}]}),
+    );
     object["metadata"]["labels"] =
         json!({"app": "x", "sluice.dev/worker": "w1", "sluice.dev/managed": "false"});
-    // Lists that are keyed in the schema but may hold a key twice.
+    // These lists are keyed in the schema, but can contain duplicate keys.
     object["spec"]["containers"][0]["env"] =
         json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
     object["spec"]["containers"][0]["ports"] =
         json!([{"containerPort": 80}, {"containerPort": 80}]);
-    let made = world.would_create(&object).await.unwrap();
-    assert!(is_gated(&made));
-    let gates = &made.data["spec"]["schedulingGates"];
+    let created = cluster.create_dry_run(&object).await.unwrap();
+    assert!(is_gated(&created));
+    let gates = &created.data["spec"]["schedulingGates"];
     assert_eq!(
         *gates,
         json!([{"name": "example.com/other"}, {"name": GATE}])
     );
-    let labels = made.metadata.labels.unwrap();
+    let labels = created.metadata.labels.unwrap();
     assert_eq!(
         (labels["app"].as_str(), labels["sluice.dev/worker"].as_str()),
         ("x", "w1")
     );
-    let container = &made.data["spec"]["containers"][0];
+    let container = &created.data["spec"]["containers"][0];
     assert_eq!(container["env"].as_array().unwrap().len(), 2);
     assert_eq!(container["ports"].as_array().unwrap().len(), 2);
 }
 
-async fn other_pods_are_left_alone(world: PolicyCluster) {
+async fn other_pods_are_unchanged(cluster: PolicyCluster) {
     for metadata in [
         json!({}),
         json!({"annotations": {"example.com/slots": "gpu"}, "labels": {"app": "x"}}),
     ] {
-        let made = world
-            .would_create(&pod("pod", metadata.clone()))
+        let created = cluster
+            .create_dry_run(&pod("pod", metadata.clone()))
             .await
             .unwrap();
         assert_eq!(
-            made.data["spec"]["schedulingGates"],
+            created.data["spec"]["schedulingGates"],
             Value::Null,
             "{metadata}"
         );
-        let labels = made.metadata.labels.unwrap_or_default();
+        let labels = created.metadata.labels.unwrap_or_default();
         assert!(
             !labels.keys().any(|label| label.starts_with("sluice.dev/")),
             "{metadata}"
@@ -96,43 +97,43 @@ async fn other_pods_are_left_alone(world: PolicyCluster) {
     }
 }
 
-async fn a_pod_that_skips_the_scheduler_is_refused(world: PolicyCluster) {
-    let sentence = refusal(
+async fn pod_with_node_name_is_denied(cluster: PolicyCluster) {
+    let message = denial_message(
         "request",
-        world
-            .would_create(&asking_with(json!({"nodeName": "node-1"})))
+        cluster
+            .create_dry_run(&requesting_pod_with(json!({"nodeName": "node-1"})))
             .await,
     )
     .unwrap();
     assert!(
-        sentence.starts_with("a pod with spec.nodeName set cannot wait for slots or locks"),
-        "{sentence}"
+        message.starts_with("a pod with spec.nodeName set cannot wait for slots or locks"),
+        "{message}"
     );
-    let mut plain = asking_with(json!({"nodeName": "node-1"}));
+    let mut plain = requesting_pod_with(json!({"nodeName": "node-1"}));
     plain["metadata"]["annotations"] = json!({});
-    world.would_create(&plain).await.unwrap();
+    cluster.create_dry_run(&plain).await.unwrap();
 }
 
-async fn mirror_pods_are_left_alone_and_others_cannot_pass_for_one(world: PolicyCluster) {
+async fn only_real_mirror_pods_are_exempt(cluster: PolicyCluster) {
     let mut mirror =
-        asking_with(json!({"nodeName": "node-1", "automountServiceAccountToken": false}));
+        requesting_pod_with(json!({"nodeName": "node-1", "automountServiceAccountToken": false}));
     mirror["metadata"]["annotations"]["kubernetes.io/config.mirror"] = "abc".into();
-    let kubelet = world
+    let kubelet = cluster
         .plane
         .client_as("system:node:node-1", &["system:nodes"])
         .unwrap();
-    let made = create_dry(&kubelet, &world.namespace, &mirror)
+    let created = create_dry(&kubelet, &cluster.namespace, &mirror)
         .await
         .unwrap();
-    assert_eq!(made.data["spec"]["schedulingGates"], Value::Null);
-    assert!(made.metadata.labels.is_none());
-    let answer = world.would_create(&mirror).await;
-    must_say("request", answer, "spec.nodeName");
+    assert_eq!(created.data["spec"]["schedulingGates"], Value::Null);
+    assert!(created.metadata.labels.is_none());
+    let result = cluster.create_dry_run(&mirror).await;
+    assert_denied("request", result, "spec.nodeName");
 }
 
 /// Copies come from `kubectl get -o yaml | kubectl replace --force -f -`, `kubectl debug --copy-to` or a backup. A user may
 /// also write such records by hand.
-async fn a_copy_of_a_pod_asks_anew(world: PolicyCluster) {
+async fn copied_pod_makes_a_new_request(cluster: PolicyCluster) {
     let record = json!({"sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1", "sluice.dev/lock-tokens": "deploy=1",
         "sluice.dev/attempt": "timed-out", "sluice.dev/confirmed-by": "kubelet", "example.com/note": "x",
         "sluice.dev/slot-names.gpu": "2,3", "sluice.dev/slot-names.staging": "amber"});
@@ -143,56 +144,65 @@ async fn a_copy_of_a_pod_asks_anew(world: PolicyCluster) {
         json!({"annotations": record, "labels": labels, "finalizers": finalizers}),
     );
     copy["spec"]["nodeName"] = "node-1".into();
-    let left = |made: &DynamicObject| {
-        let annotations = made.metadata.annotations.clone().unwrap_or_default();
+    let left = |created: &DynamicObject| {
+        let annotations = created.metadata.annotations.clone().unwrap_or_default();
         annotations.into_keys().collect::<Vec<_>>()
     };
-    for client in [world.dev(), world.operator()] {
-        let made = create_dry(&client, &world.namespace, &copy).await.unwrap();
-        assert_eq!(left(&made), ["example.com/note"]);
-        assert_eq!(made.metadata.finalizers.unwrap(), ["example.com/mine"]);
+    for client in [cluster.dev(), cluster.operator()] {
+        let created = create_dry(&client, &cluster.namespace, &copy)
+            .await
+            .unwrap();
+        assert_eq!(left(&created), ["example.com/note"]);
+        assert_eq!(created.metadata.finalizers.unwrap(), ["example.com/mine"]);
         assert!(
-            !made.data["spec"]["nodeName"].is_null(),
-            "it asks for nothing"
+            !created.data["spec"]["nodeName"].is_null(),
+            "a copy without a request keeps its node"
         );
 
-        let mut asks = copy.clone();
-        asks["metadata"]["annotations"]["sluice.dev/slots"] = "gpu".into();
-        let made = create_dry(&client, &world.namespace, &asks).await.unwrap();
-        assert!(is_gated(&made), "{made:?}");
-        assert_eq!(left(&made), ["example.com/note", "sluice.dev/slots"]);
-        assert!(made.data["spec"]["nodeName"].is_null(), "it is scheduled");
+        let mut requesting = copy.clone();
+        requesting["metadata"]["annotations"]["sluice.dev/slots"] = "gpu".into();
+        let created = create_dry(&client, &cluster.namespace, &requesting)
+            .await
+            .unwrap();
+        assert!(is_gated(&created), "{created:?}");
+        assert_eq!(left(&created), ["example.com/note", "sluice.dev/slots"]);
+        assert!(
+            created.data["spec"]["nodeName"].is_null(),
+            "a copy with a request must be scheduled again"
+        );
         // `kubectl debug` leaves its copies without labels.
-        asks["metadata"]["labels"] = json!({});
-        let made = create_dry(&client, &world.namespace, &asks).await.unwrap();
-        assert!(is_gated(&made), "{made:?}");
+        requesting["metadata"]["labels"] = json!({});
+        let created = create_dry(&client, &cluster.namespace, &requesting)
+            .await
+            .unwrap();
+        assert!(is_gated(&created), "{created:?}");
     }
 }
 
-async fn a_pod_cannot_choose_its_slot_names(world: PolicyCluster) {
+async fn pod_cannot_choose_its_slot_names(cluster: PolicyCluster) {
     let key = "sluice.dev/slot-names.staging";
     let forged = pod("pod", json!({"annotations": {key: "amber"}}));
-    let created = world.would_create(&forged).await.unwrap();
+    let created = cluster.create_dry_run(&forged).await.unwrap();
     assert_eq!(annotation(&created, key), None);
 
-    world.waiting("waiting").await;
-    let answer = world
-        .edit(&world.dev(), "waiting", &annotated(key, "amber"))
+    cluster.create_waiting_pod("waiting").await;
+    let result = cluster
+        .edit(&cluster.dev(), "waiting", &annotated(key, "amber"))
         .await;
-    must_say(
+    assert_denied(
         "guard",
-        answer,
+        result,
         "slot-names.staging: only the Sluice controller",
     );
 
     let template = workload("Job", "job", &json!({"annotations": {key: "amber"}}));
-    must_say("template", world.would_create(&template).await, key);
+    assert_denied("template", cluster.create_dry_run(&template).await, key);
 }
 
 /// The controller emits an event for exactly the pods that the policy labels.
 #[tokio::test]
-async fn a_pod_with_a_misspelt_key_is_labelled_but_not_gated() {
-    let (world, older) = tokio::join!(world("misspelt"), world_with_webhook("misspelt"));
+async fn pod_with_misspelt_key_is_labelled_not_gated() {
+    let (cluster, older) = tokio::join!(policy_cluster("misspelt"), webhook_cluster("misspelt"));
     for (key, is_misspelt) in [
         ("sluice.dev/slot", true),
         ("sluice.io/slots", true),
@@ -207,8 +217,8 @@ async fn a_pod_with_a_misspelt_key_is_labelled_but_not_gated() {
         let reported = unknown_annotation(&annotations);
         assert_eq!(reported.is_some(), is_misspelt, "{key}");
         let object = pod("pod", json!({"annotations": annotations}));
-        for (world, is_labelled) in [(&world, is_misspelt), (&older, false)] {
-            let created = create_dry(&world.operator(), &world.namespace, &object).await;
+        for (cluster, is_labelled) in [(&cluster, is_misspelt), (&older, false)] {
+            let created = create_dry(&cluster.operator(), &cluster.namespace, &object).await;
             let created = created.unwrap();
             let labels = created.metadata.labels.unwrap_or_default();
             let has_label = labels.contains_key("sluice.dev/managed");
@@ -218,50 +228,50 @@ async fn a_pod_with_a_misspelt_key_is_labelled_but_not_gated() {
     }
 }
 
-async fn annotations_that_mean_nothing_are_refused(world: PolicyCluster) {
+async fn unknown_annotations_are_denied(cluster: PolicyCluster) {
     for name in ["sluice.dev/group", "sluice.dev/slot"] {
         let unknown = pod("pod", json!({"annotations": {name: "1"}}));
-        let sentence = refusal("request", world.would_create(&unknown).await).unwrap();
+        let message = denial_message("request", cluster.create_dry_run(&unknown).await).unwrap();
         assert!(
-            sentence.contains(name) && sentence.contains("is unknown"),
-            "{sentence}"
+            message.contains(name) && message.contains("is unknown"),
+            "{message}"
         );
-        create_dry(&world.operator(), &world.namespace, &unknown)
+        create_dry(&cluster.operator(), &cluster.namespace, &unknown)
             .await
             .unwrap();
     }
 }
 
-async fn a_gate_without_label_is_refused(world: PolicyCluster) {
+async fn gate_without_label_is_denied(cluster: PolicyCluster) {
     let mut object = pod("pod", json!({}));
     object["spec"]["schedulingGates"] = json!([{"name": GATE}]);
-    let answer = world.would_create(&object).await;
-    must_say("request", answer, "sluice.dev/managed");
+    let result = cluster.create_dry_run(&object).await;
+    assert_denied("request", result, "sluice.dev/managed");
     object["metadata"]["labels"] = json!({"sluice.dev/managed": "yes"});
-    refusal("request", world.would_create(&object).await).unwrap();
+    denial_message("request", cluster.create_dry_run(&object).await).unwrap();
     // With the label, a user may add the request later.
     object["metadata"]["labels"] = json!({"sluice.dev/managed": "true"});
-    world.create(&world.dev(), &object).await.unwrap();
+    cluster.create(&cluster.dev(), &object).await.unwrap();
     let request = annotated("sluice.dev/slots", "gpu");
-    let edited = world.edited(&world.dev(), "pod", &request).await;
+    let edited = cluster.edited(&cluster.dev(), "pod", &request).await;
     assert_eq!(annotation(&edited, "sluice.dev/attempt"), Some("1"));
 }
 
-async fn an_excluded_namespace_is_left_alone(world: PolicyCluster) {
+async fn excluded_namespace_is_ignored(cluster: PolicyCluster) {
     for slots in ["gpu", "NONSENSE"] {
         let object = pod("pod", json!({"annotations": {"sluice.dev/slots": slots}}));
-        let made = create_dry(&world.dev(), "kube-system", &object).await;
-        assert!(!is_gated(&made.unwrap()), "{slots}");
+        let created = create_dry(&cluster.dev(), "kube-system", &object).await;
+        assert!(!is_gated(&created.unwrap()), "{slots}");
     }
 }
 
-/// The controller writes the attempt and the grant of a waiting pod into annotations, so there has to be room for them.
+/// The controller writes a waiting pod's attempt and grant into annotations, so space must be reserved for them.
 #[tokio::test]
-async fn annotations_leave_room_for_the_controllers() {
-    const MOST: usize = 131_072;
-    let world = world("room").await;
+async fn annotation_space_is_reserved_for_the_controller() {
+    const MAX_BYTES: usize = 131_072;
+    let cluster = policy_cluster("room").await;
     let request = json!({"sluice.dev/slots": "gpu"});
-    // Annotations that have this many bytes together, names included.
+    // Builds annotations with this total size in bytes, including the keys.
     let filled = |bytes: usize| {
         let mut annotations = request.clone();
         annotations["pad"] = "x"
@@ -269,22 +279,26 @@ async fn annotations_leave_room_for_the_controllers() {
             .into();
         json!({"annotations": annotations})
     };
-    let answer = world.would_create(&pod("pod", filled(MOST + 1))).await;
-    must_say("request", answer, "leaves too little space");
-    world
-        .create(&world.dev(), &pod("pod", filled(MOST)))
+    let result = cluster
+        .create_dry_run(&pod("pod", filled(MAX_BYTES + 1)))
+        .await;
+    assert_denied("request", result, "leaves too little space");
+    cluster
+        .create(&cluster.dev(), &pod("pod", filled(MAX_BYTES)))
         .await
         .unwrap();
-    let larger = json!({"metadata": filled(MOST + 1)});
-    refusal("guard", world.edit(&world.dev(), "pod", &larger).await).unwrap();
-    refusal(
+    let larger = json!({"metadata": filled(MAX_BYTES + 1)});
+    denial_message("guard", cluster.edit(&cluster.dev(), "pod", &larger).await).unwrap();
+    denial_message(
         "guard",
-        world.edit_status(&world.dev(), "pod", &larger).await,
+        cluster.edit_status(&cluster.dev(), "pod", &larger).await,
     )
     .unwrap();
-    let told = annotated("sluice.dev/attempt", "1");
-    world.edited(&world.controller().await, "pod", &told).await;
-    // A pod that asks for nothing may use all the room.
-    let plain = json!({"annotations": {"pad": "x".repeat(2 * MOST - 3)}});
-    world.would_create(&pod("plain", plain)).await.unwrap();
+    let attempt = annotated("sluice.dev/attempt", "1");
+    cluster
+        .edited(&cluster.controller().await, "pod", &attempt)
+        .await;
+    // A pod without a request can use the full size.
+    let plain = json!({"annotations": {"pad": "x".repeat(2 * MAX_BYTES - 3)}});
+    cluster.create_dry_run(&pod("plain", plain)).await.unwrap();
 }

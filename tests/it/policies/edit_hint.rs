@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::plane::{PolicyCluster, annotated, labelled, must_say, pod, workload};
+use super::cluster::{PolicyCluster, annotated, assert_denied, labelled, pod, workload};
 use crate::chart::helm::eventually;
 
 by_policy_and_webhook! {
@@ -14,23 +14,23 @@ const LATE: &str =
     "annotation sluice.dev/slots cannot make an existing pod wait: set it in the pod template";
 
 /// Annotates an object in a dry run as `user`, and returns kubectl's standard error.
-fn annotate(world: &PolicyCluster, user: &str, object: &str, annotation: &str) -> String {
+fn annotate(cluster: &PolicyCluster, user: &str, object: &str, annotation: &str) -> String {
     let arguments = ["annotate", object, annotation, "--as", user];
-    let mut kubectl = world.plane.kubectl(&arguments).unwrap();
-    kubectl.args(["--overwrite", "--dry-run=server", "-n", &world.namespace]);
+    let mut kubectl = cluster.plane.kubectl(&arguments).unwrap();
+    kubectl.args(["--overwrite", "--dry-run=server", "-n", &cluster.namespace]);
     String::from_utf8(kubectl.output().unwrap().stderr).unwrap()
 }
 
-async fn late_annotations_are_reported(world: PolicyCluster) {
-    let dev = world.dev();
+async fn late_annotations_are_reported(cluster: PolicyCluster) {
+    let dev = cluster.dev();
     let mut owned = pod("plain", json!({}));
     owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",
         "name": "owner", "uid": "1", "controller": true}]);
     for object in [owned, workload("Job", "plain", &json!({}))] {
-        world.create(&dev, &object).await.unwrap();
+        cluster.create(&dev, &object).await.unwrap();
     }
-    world.opened("granted").await;
-    world.waiting("waiting").await;
+    cluster.create_granted_pod("granted").await;
+    cluster.create_waiting_pod("waiting").await;
 
     let unknown = "is unknown and has no effect; supported";
     for (object, annotation, warning) in [
@@ -45,7 +45,7 @@ async fn late_annotations_are_reported(world: PolicyCluster) {
         ("job/plain", "sluice.dev/slots=db", "an existing Job wait"),
     ] {
         eventually(warning, async || {
-            let stderr = annotate(&world, "operator", object, annotation);
+            let stderr = annotate(&cluster, "operator", object, annotation);
             let is_only_warning = stderr.starts_with("Warning:") && stderr.lines().count() == 1;
             let is_expected = is_only_warning && stderr.contains(warning);
             is_expected.then_some(()).ok_or(stderr)
@@ -57,11 +57,11 @@ async fn late_annotations_are_reported(world: PolicyCluster) {
         ("pod/granted", "example.com/note=x"),
         ("job/plain", "example.com/note=x"),
     ] {
-        let stderr = annotate(&world, "operator", object, annotation);
+        let stderr = annotate(&cluster, "operator", object, annotation);
         assert_eq!(stderr, "", "{object} {annotation}");
     }
 
-    let denied = annotate(&world, "dev", "pod/plain", "sluice.dev/slots=db");
+    let denied = annotate(&cluster, "dev", "pod/plain", "sluice.dev/slots=db");
     assert_eq!(denied.matches(LATE).count(), 1, "{denied}");
     assert!(denied.contains("Forbidden"), "{denied}");
     for (edit, cause) in [
@@ -71,6 +71,6 @@ async fn late_annotations_are_reported(world: PolicyCluster) {
         ),
         (labelled("sluice.dev/slots", "db"), "use annotations"),
     ] {
-        must_say("guard", world.edit(&dev, "waiting", &edit).await, cause);
+        assert_denied("guard", cluster.edit(&dev, "waiting", &edit).await, cause);
     }
 }

@@ -3,13 +3,15 @@
 
 use serde_json::{Value, json};
 
-use super::plane::{PolicyCluster, annotated, annotation, create_dry, is_gated, patch, pod, world};
+use super::cluster::{
+    PolicyCluster, annotated, annotation, create_dry, is_gated, patch, pod, policy_cluster,
+};
 use crate::chart::helm::eventually;
 use crate::support::repository;
 
 #[tokio::test]
-async fn the_server_takes_every_manifest() {
-    let world = world("examples").await;
+async fn server_accepts_every_example() {
+    let cluster = policy_cluster("examples").await;
     let mut seen = 0;
     for entry in std::fs::read_dir(repository().join("examples")).unwrap() {
         let path = entry.unwrap().path();
@@ -23,11 +25,11 @@ async fn the_server_takes_every_manifest() {
             "--dry-run=server",
             "--validate=strict",
             "-n",
-            &world.namespace,
+            &cluster.namespace,
             "-f",
             &path,
         ];
-        let output = tokio::process::Command::from(world.plane.kubectl(&arguments).unwrap())
+        let output = tokio::process::Command::from(cluster.plane.kubectl(&arguments).unwrap())
             .output()
             .await
             .unwrap();
@@ -42,8 +44,8 @@ async fn the_server_takes_every_manifest() {
 
 #[tokio::test]
 async fn slots_forced_by_an_admin() {
-    let world = world("forced").await;
-    let dev = world.dev();
+    let cluster = policy_cluster("forced").await;
+    let dev = cluster.dev();
     let example = repository()
         .join("examples/force-slots-on-namespace.yaml")
         .display()
@@ -53,11 +55,11 @@ async fn slots_forced_by_an_admin() {
         &[
             "label",
             "namespace",
-            &world.namespace,
+            &cluster.namespace,
             "example.com/force-slots=batch",
         ],
     ] {
-        let kubectl = world.plane.kubectl(arguments).unwrap();
+        let kubectl = cluster.plane.kubectl(arguments).unwrap();
         assert!(
             tokio::process::Command::from(kubectl)
                 .status()
@@ -67,69 +69,72 @@ async fn slots_forced_by_an_admin() {
             "{arguments:?}"
         );
     }
-    let made = eventually("the policy to work", async || {
-        let made = create_dry(&dev, &world.namespace, &pod("pod", json!({}))).await?;
-        if annotation(&made, "sluice.dev/slots").is_some() {
-            Ok(made)
+    let created = eventually("the policy to be active", async || {
+        let created = create_dry(&dev, &cluster.namespace, &pod("pod", json!({}))).await?;
+        if annotation(&created, "sluice.dev/slots").is_some() {
+            Ok(created)
         } else {
             Err("not forced".to_owned())
         }
     })
     .await;
-    assert_eq!(annotation(&made, "sluice.dev/slots"), Some("batch"));
-    assert!(is_gated(&made), "{made:?}");
-    for (asked, given) in [
+    assert_eq!(annotation(&created, "sluice.dev/slots"), Some("batch"));
+    assert!(is_gated(&created), "{created:?}");
+    for (requested, expected) in [
         ("gpu=2", "gpu=2, batch"),
         ("batch=3", "batch=3"),
         ("a, batch", "a, batch"),
         ("batches", "batches, batch"),
     ] {
-        let object = pod("pod", json!({"annotations": {"sluice.dev/slots": asked}}));
-        let made = create_dry(&dev, &world.namespace, &object).await.unwrap();
-        assert_eq!(annotation(&made, "sluice.dev/slots"), Some(given));
-        assert!(is_gated(&made), "{asked}");
+        let object = pod(
+            "pod",
+            json!({"annotations": {"sluice.dev/slots": requested}}),
+        );
+        let created = create_dry(&dev, &cluster.namespace, &object).await.unwrap();
+        assert_eq!(annotation(&created, "sluice.dev/slots"), Some(expected));
+        assert!(is_gated(&created), "{requested}");
     }
-    its_slot_stays_while_it_waits(&world).await;
+    forced_slot_cannot_be_removed(&cluster).await;
     // No pod can skip the scheduler, not even one that claims to be the mirror of a static pod.
     let mut placed = pod("pod", json!({}));
     placed["spec"]["nodeName"] = "node-1".into();
-    create_dry(&dev, &world.namespace, &placed)
+    create_dry(&dev, &cluster.namespace, &placed)
         .await
         .unwrap_err();
     placed["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "abc"});
-    create_dry(&dev, &world.namespace, &placed)
+    create_dry(&dev, &cluster.namespace, &placed)
         .await
         .unwrap_err();
     // The policy does not apply to other namespaces.
-    let other = world.plane.namespace("free").await.unwrap();
-    let made = create_dry(&dev, &other, &pod("pod", json!({})))
+    let other = cluster.plane.namespace("free").await.unwrap();
+    let created = create_dry(&dev, &other, &pod("pod", json!({})))
         .await
         .unwrap();
-    assert!(annotation(&made, "sluice.dev/slots").is_none());
+    assert!(annotation(&created, "sluice.dev/slots").is_none());
 }
 
 /// The user may change the other slots of the request, but cannot remove the one that the policy adds.
-async fn its_slot_stays_while_it_waits(world: &PolicyCluster) {
-    let dev = world.dev();
-    world.create(&dev, &pod("pod", json!({}))).await.unwrap();
-    let edited = world
+async fn forced_slot_cannot_be_removed(cluster: &PolicyCluster) {
+    let dev = cluster.dev();
+    cluster.create(&dev, &pod("pod", json!({}))).await.unwrap();
+    let edited = cluster
         .edited(&dev, "pod", &annotated("sluice.dev/slots", "db=2, batch"))
         .await;
     assert_eq!(annotation(&edited, "sluice.dev/attempt"), Some("1"));
-    for away in [
+    for removal in [
         annotated("sluice.dev/slots", "db=2"),
         annotated("sluice.dev/slots", Value::Null),
     ] {
-        let refusal = eventually("the second policy to work", async || {
-            match patch(&dev, &world.namespace, "pod", "", &away, true).await {
-                Ok(_) => Err("let through".to_owned()),
-                Err(refusal) => Ok(refusal),
+        let error = eventually("the second policy to be active", async || {
+            match patch(&dev, &cluster.namespace, "pod", "", &removal, true).await {
+                Ok(_) => Err("allowed".to_owned()),
+                Err(error) => Ok(error),
             }
         })
         .await;
         assert!(
-            refusal.contains("pods of this namespace take a slot of the limit batch"),
-            "{refusal}"
+            error.contains("pods of this namespace take a slot of the limit batch"),
+            "{error}"
         );
     }
 }

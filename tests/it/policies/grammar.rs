@@ -4,8 +4,9 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::plane::{
-    PolicyCluster, annotated, annotation, create_dry, must_say, pod, refusal, workload, world,
+use super::cluster::{
+    PolicyCluster, annotated, annotation, assert_denied, create_dry, denial_message, pod,
+    policy_cluster, workload,
 };
 use crate::support::read_repository_file;
 
@@ -19,7 +20,7 @@ pub(super) const WORKLOADS: [&str; 6] = [
     "ReplicaSet",
 ];
 
-/// A row of `tests/cases/annotations.yaml`; that file says what each field means.
+/// A case from `tests/cases/annotations.yaml`, which documents the fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Case {
@@ -46,12 +47,12 @@ fn yes() -> bool {
 }
 
 impl Case {
-    /// The annotation's value.
+    /// Returns the annotation's value.
     pub(super) fn text(&self) -> String {
         format!("{}{}", self.value.repeat(self.times), self.end)
     }
 
-    /// Metadata with the annotation. A harmless request is added if the annotation makes none itself.
+    /// Returns metadata with the annotation. Adds a valid request unless the annotation is itself a request.
     fn metadata(&self) -> Value {
         let mut metadata = json!({"annotations": {"sluice.dev/slots": "gpu"}});
         if self.annotation == "sluice.dev/locks" {
@@ -62,7 +63,7 @@ impl Case {
     }
 }
 
-/// All cases of the table.
+/// Returns all cases.
 pub(super) fn cases() -> Vec<Case> {
     let table = read_repository_file("tests/cases/annotations.yaml");
     let cases: Vec<Case> = serde_yaml::from_str(&table).unwrap();
@@ -75,14 +76,14 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 by_policy_and_webhook! {
-    the_table_of_cases,
+    annotation_cases,
 }
 
-async fn the_table_of_cases(world: PolicyCluster) {
+async fn annotation_cases(cluster: PolicyCluster) {
     let cases = cases();
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (number, case) in cases.iter().filter(|case| case.policy).enumerate() {
-        // Each case is tried on one kind of workload, in turn, because the policy uses the same grammar for all kinds.
+        // The cases rotate through the workload kinds, because the policy uses the same grammar for all kinds.
         let kind = WORKLOADS[number % WORKLOADS.len()];
         let on_pod = ("request", pod("case", case.metadata()));
         let on_template = ("template", workload(kind, "case", &case.metadata()));
@@ -90,35 +91,35 @@ async fn the_table_of_cases(world: PolicyCluster) {
         let is_for_pods = case.annotation == "sluice.dev/only-latest";
         let objects = std::iter::once(on_pod).chain((!is_for_pods).then_some(on_template));
         for (policy, object) in objects {
-            if let Err(reason) = judge(&world, case, policy, &object).await {
-                wrong.push(format!("{case:?} on {}: {reason}", object["kind"]));
+            if let Err(reason) = check_case(&cluster, case, policy, &object).await {
+                failures.push(format!("{case:?} on {}: {reason}", object["kind"]));
             }
         }
     }
     assert!(
-        wrong.is_empty(),
-        "{} wrong:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        failures.is_empty(),
+        "{} cases failed:\n{}",
+        failures.len(),
+        failures.join("\n")
     );
 }
 
-async fn judge(
-    world: &PolicyCluster,
+async fn check_case(
+    cluster: &PolicyCluster,
     case: &Case,
     policy: &str,
     object: &Value,
 ) -> Result<(), String> {
-    let answer = create_dry(&world.dev(), &world.namespace, object).await;
+    let result = create_dry(&cluster.dev(), &cluster.namespace, object).await;
     match (&case.ok, &case.error) {
-        (Some(_), None) => answer.map(|_| ()),
+        (Some(_), None) => result.map(|_| ()),
         (None, Some(_)) => {
-            let sentence = refusal(policy, answer)?;
-            let named = sentence.starts_with(&format!("annotation {}: ", case.annotation));
-            if named && sentence.contains(&case.advice) && sentence.len() < 1000 {
+            let message = denial_message(policy, result)?;
+            let named = message.starts_with(&format!("annotation {}: ", case.annotation));
+            if named && message.contains(&case.advice) && message.len() < 1000 {
                 Ok(())
             } else {
-                Err(format!("says: {sentence}"))
+                Err(format!("unexpected message: {message}"))
             }
         }
         _ => Err("needs either ok or error".to_owned()),
@@ -126,8 +127,8 @@ async fn judge(
 }
 
 #[tokio::test]
-async fn the_bad_entry_is_named() {
-    let world = world("named").await;
+async fn denial_names_the_invalid_entry() {
+    let cluster = policy_cluster("named").await;
     let long = "x".repeat(300) + "_";
     let cut = format!("\"{}...\"", "x".repeat(64));
     for (name, value, entry) in [
@@ -145,21 +146,21 @@ async fn the_bad_entry_is_named() {
         ("sluice.dev/slots", "gpu\u{200b}", "invisible"),
     ] {
         let bad = pod("bad", json!({"annotations": {name: value}}));
-        let answer = world.would_create(&bad).await;
-        must_say("request", answer, entry);
+        let result = cluster.create_dry_run(&bad).await;
+        assert_denied("request", result, entry);
     }
 }
 
 #[tokio::test]
 async fn templates_of_every_workload() {
-    let world = world("templates").await;
-    let dev = world.dev();
+    let cluster = policy_cluster("templates").await;
+    let dev = cluster.dev();
     for kind in WORKLOADS {
         let good = json!({"annotations": {"sluice.dev/slots": "gpu", "sluice.dev/locks": "deploy:shared"}});
-        create_dry(&dev, &world.namespace, &workload(kind, "good", &good))
+        create_dry(&dev, &cluster.namespace, &workload(kind, "good", &good))
             .await
             .unwrap();
-        for (name, says) in [
+        for (name, expected) in [
             (
                 "sluice.dev/granted",
                 "annotation sluice.dev/granted of the pod template",
@@ -174,8 +175,8 @@ async fn templates_of_every_workload() {
             ),
         ] {
             let foreign = workload(kind, "foreign", &json!({"annotations": {name: "gpu"}}));
-            let answer = create_dry(&dev, &world.namespace, &foreign).await;
-            must_say("template", answer, says);
+            let result = create_dry(&dev, &cluster.namespace, &foreign).await;
+            assert_denied("template", result, expected);
         }
         let mut placed = workload(kind, "placed", &good);
         let template = if kind == "CronJob" {
@@ -184,23 +185,27 @@ async fn templates_of_every_workload() {
             "/spec/template"
         };
         placed.pointer_mut(template).unwrap()["spec"]["nodeName"] = "node-1".into();
-        let answer = create_dry(&dev, &world.namespace, &placed).await;
-        must_say("template", answer, "spec.nodeName");
-        // A template without our annotations is not checked.
-        create_dry(&dev, &world.namespace, &workload(kind, "plain", &json!({})))
-            .await
-            .unwrap();
+        let result = create_dry(&dev, &cluster.namespace, &placed).await;
+        assert_denied("template", result, "spec.nodeName");
+        // A template without Sluice annotations is not checked.
+        create_dry(
+            &dev,
+            &cluster.namespace,
+            &workload(kind, "plain", &json!({})),
+        )
+        .await
+        .unwrap();
     }
 }
 
 #[tokio::test]
-async fn edits_of_waiting_pods_are_read_as_strictly() {
-    let world = world("edits").await;
-    world.waiting("pod").await;
+async fn waiting_pod_edits_are_validated() {
+    let cluster = policy_cluster("edits").await;
+    cluster.create_waiting_pod("pod").await;
     let bad = annotated("sluice.dev/slots", "gpu=0");
-    let answer = world.edit(&world.dev(), "pod", &bad).await;
-    must_say("guard", answer, "\"gpu=0\"");
+    let result = cluster.edit(&cluster.dev(), "pod", &bad).await;
+    assert_denied("guard", result, "\"gpu=0\"");
     let good = json!({"metadata": {"annotations": {"sluice.dev/slots": "gpu=2", "sluice.dev/timeout": "5m"}}});
-    let edited = world.edited(&world.dev(), "pod", &good).await;
+    let edited = cluster.edited(&cluster.dev(), "pod", &good).await;
     assert_eq!(annotation(&edited, "sluice.dev/slots"), Some("gpu=2"));
 }

@@ -9,15 +9,15 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
+use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
 use super::grammar::WORKLOADS;
-use super::plane::{PolicyCluster, create, create_dry, pod, workload, world};
 use crate::chart::helm::eventually;
 use crate::support::SLUICE;
 use crate::support::tools::run_to_exit;
 
 impl PolicyCluster {
-    /// Applies an object as an administrator; returns the warnings of kubectl.
-    fn warned(&self, object: &Value) -> String {
+    /// Applies an object as an administrator in a dry run, and returns kubectl's warnings.
+    fn apply_warnings(&self, object: &Value) -> String {
         let arguments = [
             "apply",
             "--dry-run=server",
@@ -40,28 +40,28 @@ impl PolicyCluster {
             .write_all(text.as_bytes())
             .unwrap();
         let output = child.wait_with_output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.success(), "{object}: {said}");
-        said
+        let warnings = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{object}: {warnings}");
+        warnings
     }
 
-    /// A world in which the warnings work: the server applies a policy a moment after it was written.
-    async fn hints(prefix: &str) -> Self {
-        let world = world(prefix).await;
+    /// Creates a namespace and waits until the warning policies are active. The API server loads them shortly after the install.
+    async fn with_warnings(prefix: &str) -> Self {
+        let cluster = policy_cluster(prefix).await;
         let typo = pod("typo", json!({"annotations": {"sluice.dev/slot": "gpu"}}));
-        eventually("warnings", async || match world.warned(&typo) {
-            said if said.contains("Warning:") => Ok(()),
-            said => Err(said),
+        eventually("warnings", async || match cluster.apply_warnings(&typo) {
+            warnings if warnings.contains("Warning:") => Ok(()),
+            warnings => Err(warnings),
         })
         .await;
-        world
+        cluster
     }
 }
 
 #[tokio::test]
-async fn what_has_no_effect_on_a_pod_is_warned_of() {
-    let world = PolicyCluster::hints("hint-pod").await;
-    for (metadata, says) in [
+async fn ineffective_pod_metadata_causes_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-pod").await;
+    for (metadata, expected) in [
         (
             json!({"annotations": {"sluice.dev/slot": "gpu"}}),
             "annotation sluice.dev/slot is unknown and has no effect",
@@ -75,118 +75,130 @@ async fn what_has_no_effect_on_a_pod_is_warned_of() {
             "label sluice.dev/slots has no effect: use annotations to request slots and locks",
         ),
     ] {
-        let said = world.warned(&pod("pod", metadata));
-        assert!(said.contains(says), "{said}");
+        let warnings = cluster.apply_warnings(&pod("pod", metadata));
+        assert!(warnings.contains(expected), "{warnings}");
     }
-    let right =
+    let valid =
         json!({"annotations": {"sluice.dev/slots": "gpu"}, "labels": {"sluice.dev/worker": "w1"}});
-    for metadata in [right, json!({"annotations": {"example.com/slot": "gpu"}})] {
-        assert_eq!(world.warned(&pod("pod", metadata)), "");
+    for metadata in [valid, json!({"annotations": {"example.com/slot": "gpu"}})] {
+        assert_eq!(cluster.apply_warnings(&pod("pod", metadata)), "");
     }
 }
 
 #[tokio::test]
-async fn pods_that_fail_are_left_behind_by_replica_sets() {
-    let world = PolicyCluster::hints("hint-fail").await;
+async fn fail_on_timeout_in_replica_sets_causes_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-fail").await;
     let fail = json!({"annotations": {"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1h",
         "sluice.dev/on-timeout": "Fail"}});
     for (kind, warns) in [("Deployment", true), ("ReplicaSet", true), ("Job", false)] {
-        let said = world.warned(&workload(kind, "work", &fail));
+        let warnings = cluster.apply_warnings(&workload(kind, "work", &fail));
         assert_eq!(
-            said.contains("leaves a failed pod behind"),
+            warnings.contains("leaves a failed pod behind"),
             warns,
-            "{kind}: {said}"
+            "{kind}: {warnings}"
         );
     }
 }
 
 #[tokio::test]
-async fn what_is_outside_the_pod_template_is_warned_of() {
-    let world = PolicyCluster::hints("hint-template").await;
-    let asks = json!({"annotations": {"sluice.dev/slots": "gpu"}});
+async fn metadata_outside_pod_template_causes_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-template").await;
+    let requesting = json!({"annotations": {"sluice.dev/slots": "gpu"}});
     for kind in WORKLOADS {
-        let place = match kind {
+        let location = match kind {
             "CronJob" => "spec.jobTemplate.spec.template.metadata.",
             _ => "spec.template.metadata.",
         };
         let mut outside = workload(kind, "outside", &json!({}));
-        outside["metadata"]["annotations"] = asks["annotations"].clone();
-        let said = world.warned(&outside);
-        let says = format!(
-            "annotation sluice.dev/slots has no effect outside the pod template: move it to {place}annotations of this {kind}"
+        outside["metadata"]["annotations"] = requesting["annotations"].clone();
+        let warnings = cluster.apply_warnings(&outside);
+        let expected = format!(
+            "annotation sluice.dev/slots has no effect outside the pod template: move it to {location}annotations of this {kind}"
         );
-        // A request on a Job itself is valid: it asks for all pods of the Job together.
+        // A request on the Job itself is valid: it covers all of the Job's pods.
         let is_whole = kind == "Job";
-        assert_eq!(said.contains(&says), !is_whole, "{kind}: {said}");
-        assert_eq!(said.is_empty(), is_whole, "{kind}: {said}");
+        assert_eq!(
+            warnings.contains(&expected),
+            !is_whole,
+            "{kind}: {warnings}"
+        );
+        assert_eq!(warnings.is_empty(), is_whole, "{kind}: {warnings}");
 
         let mut label = workload(kind, "label", &json!({}));
         label["metadata"]["labels"] = json!({"sluice.dev/slots": "gpu"});
-        let said = world.warned(&label);
+        let warnings = cluster.apply_warnings(&label);
         assert!(
-            said.contains("label sluice.dev/slots has no effect outside"),
-            "{said}"
+            warnings.contains("label sluice.dev/slots has no effect outside"),
+            "{warnings}"
         );
         let label = workload(
             kind,
             "label",
             &json!({"labels": {"sluice.dev/slots": "gpu"}}),
         );
-        let said = world.warned(&label);
+        let warnings = cluster.apply_warnings(&label);
         assert!(
-            said.contains("label sluice.dev/slots has no effect: "),
-            "{said}"
+            warnings.contains("label sluice.dev/slots has no effect: "),
+            "{warnings}"
         );
 
         // Some tools write the same annotations on the workload and on its pod template.
-        let mut both = workload(kind, "both", &asks);
-        both["metadata"]["annotations"] = asks["annotations"].clone();
-        assert_eq!(world.warned(&both), "", "{kind}");
-        // Another controller made this object from one whose user was warned already.
+        let mut both = workload(kind, "both", &requesting);
+        both["metadata"]["annotations"] = requesting["annotations"].clone();
+        assert_eq!(cluster.apply_warnings(&both), "", "{kind}");
+        // Another controller created this object from one whose author was already warned.
         outside["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",
             "name": "owner", "uid": "1", "controller": true}]);
-        let said = world.warned(&outside);
+        let warnings = cluster.apply_warnings(&outside);
         assert_eq!(
-            said.contains("another controller starts"),
+            warnings.contains("another controller starts"),
             is_whole,
-            "{said}"
+            "{warnings}"
         );
-        assert_eq!(said.is_empty(), !is_whole, "{kind}: {said}");
+        assert_eq!(warnings.is_empty(), !is_whole, "{kind}: {warnings}");
     }
     let mut job = workload("Job", "no-longer-asks", &json!({}));
     job["metadata"]["annotations"] = json!({"sluice.dev/attempt": "1"});
-    assert_eq!(world.warned(&job), "", "the controller wrote this");
+    assert_eq!(
+        cluster.apply_warnings(&job),
+        "",
+        "the controller wrote this"
+    );
     let mut jobs = workload("CronJob", "jobs", &json!({}));
-    jobs["spec"]["jobTemplate"]["metadata"] = asks;
-    assert_eq!(world.warned(&jobs), "", "its Jobs ask as a whole");
+    jobs["spec"]["jobTemplate"]["metadata"] = requesting;
+    assert_eq!(
+        cluster.apply_warnings(&jobs),
+        "",
+        "its Jobs request slots as a whole"
+    );
     jobs["spec"]["jobTemplate"]["metadata"] = json!({"annotations": {"sluice.dev/slot": "gpu"}});
-    let said = world.warned(&jobs);
+    let warnings = cluster.apply_warnings(&jobs);
     assert!(
-        said.contains("annotation sluice.dev/slot has no effect outside"),
-        "{said}"
+        warnings.contains("annotation sluice.dev/slot has no effect outside"),
+        "{warnings}"
     );
 }
 
 #[tokio::test]
-async fn an_overridden_pod_replacement_policy_is_warned_of() {
-    let world = PolicyCluster::hints("hint-replacement").await;
+async fn overridden_pod_replacement_policy_causes_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-replacement").await;
     let mut job = workload("Job", "train", &json!({}));
     job["metadata"]["annotations"] = json!({"sluice.dev/slots": "gpu"});
-    assert_eq!(world.warned(&job), "");
+    assert_eq!(cluster.apply_warnings(&job), "");
     job["spec"]["podReplacementPolicy"] = "TerminatingOrFailed".into();
-    let said = world.warned(&job);
-    assert!(said.contains("Sluice has set that value"), "{said}");
+    let warnings = cluster.apply_warnings(&job);
+    assert!(warnings.contains("Sluice has set that value"), "{warnings}");
 }
 
-/// Group and kind of objects of other tools.
-const TOOLS: [(&str, &str); 3] = [
+/// Group and kind of third-party objects.
+const THIRD_PARTY_KINDS: [(&str, &str); 3] = [
     ("jobset.x-k8s.io", "JobSet"),
     ("argoproj.io", "Workflow"),
     ("argoproj.io", "CronWorkflow"),
 ];
 
-/// An object of such a kind, with the metadata of the object, of its Job if it has one, and of its pods.
-fn of_tool((group, kind): (&str, &str), metadata: [&Value; 3]) -> Value {
+/// Builds a third-party object from three sets of metadata: its own, its Job's (if it has one), and its pods'.
+fn third_party_object((group, kind): (&str, &str), metadata: [&Value; 3]) -> Value {
     let [own, job, pods] = metadata;
     let workflow = json!({"templates": [{"name": "main", "metadata": pods}]});
     let spec = match kind {
@@ -202,14 +214,14 @@ fn of_tool((group, kind): (&str, &str), metadata: [&Value; 3]) -> Value {
 }
 
 #[tokio::test]
-async fn what_other_tools_do_not_pass_to_their_pods_is_warned_of() {
-    let world = PolicyCluster::hints("hint-tool").await;
-    let admin = world.plane.client();
-    let (nothing, asks) = (
+async fn misplaced_third_party_annotations_cause_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-tool").await;
+    let admin = cluster.plane.client();
+    let (nothing, requesting) = (
         json!({}),
         json!({"annotations": {"sluice.dev/slots": "gpu"}}),
     );
-    for tool in TOOLS {
+    for tool in THIRD_PARTY_KINDS {
         let (group, kind) = tool;
         let plural = format!("{}s", kind.to_lowercase());
         let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
@@ -219,25 +231,36 @@ async fn what_other_tools_do_not_pass_to_their_pods_is_warned_of() {
                 "names": {"plural": plural, "kind": kind},
                 "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": free}}]}});
         create(&admin, "", &crd).await.unwrap();
-        eventually("the kind of another tool", async || {
-            let object = of_tool(tool, [&nothing, &nothing, &nothing]);
-            create_dry(&admin, &world.namespace, &object)
+        eventually("the third-party CRD to be served", async || {
+            let object = third_party_object(tool, [&nothing, &nothing, &nothing]);
+            create_dry(&admin, &cluster.namespace, &object)
                 .await
                 .map(drop)
         })
         .await;
 
-        let said = world.warned(&of_tool(tool, [&asks, &nothing, &nothing]));
-        let says =
+        let warnings =
+            cluster.apply_warnings(&third_party_object(tool, [&requesting, &nothing, &nothing]));
+        let expected =
             format!("annotation sluice.dev/slots has no effect on a {kind}: move it to spec.");
-        assert!(said.contains(&says), "{said}");
-        for right in [[&nothing, &nothing, &asks], [&asks, &asks, &asks]] {
-            assert_eq!(world.warned(&of_tool(tool, right)), "", "{kind}");
+        assert!(warnings.contains(&expected), "{warnings}");
+        for valid in [
+            [&nothing, &nothing, &requesting],
+            [&requesting, &requesting, &requesting],
+        ] {
+            assert_eq!(
+                cluster.apply_warnings(&third_party_object(tool, valid)),
+                "",
+                "{kind}"
+            );
         }
     }
-    let said = world.warned(&of_tool(TOOLS[0], [&nothing, &asks, &nothing]));
-    let says = "the sluice.dev annotations on the Job leader have no effect";
-    assert!(said.contains(says), "{said}");
+    let warnings = cluster.apply_warnings(&third_party_object(
+        THIRD_PARTY_KINDS[0],
+        [&nothing, &requesting, &nothing],
+    ));
+    let expected = "the sluice.dev annotations on the Job leader have no effect";
+    assert!(warnings.contains(expected), "{warnings}");
 }
 
 fn limit(spec: &Value) -> Value {
@@ -246,10 +269,10 @@ fn limit(spec: &Value) -> Value {
 
 #[tokio::test]
 async fn slot_names_without_effect_cause_a_warning() {
-    let world = world("hint-names").await;
+    let cluster = policy_cluster("hint-names").await;
     let list = json!(["amber", "birch", "cedar"]);
     eventually("the warning", async || {
-        match world.warned(&limit(&json!({"slotNames": list}))) {
+        match cluster.apply_warnings(&limit(&json!({"slotNames": list}))) {
             text if text.contains("3 names but 1 slot: set spec.slots: 3") => Ok(()),
             text => Err(text),
         }
@@ -269,29 +292,29 @@ async fn slot_names_without_effect_cause_a_warning() {
         (family("9"), "paused name 9 has no effect"),
         (family("01"), "paused name 01 has no effect"),
     ] {
-        let warning = world.warned(&limit(&spec));
+        let warning = cluster.apply_warnings(&limit(&spec));
         assert!(warning.contains(expected), "{spec}: {warning}");
     }
     let paused = json!({"slots": 3, "slotNames": list, "pausedNames": {"birch": "x"}});
     for spec in [json!({"slots": 2}), paused, family("w:8"), family("1")] {
-        assert_eq!(world.warned(&limit(&spec)), "", "{spec}");
+        assert_eq!(cluster.apply_warnings(&limit(&spec)), "", "{spec}");
     }
 }
 
 #[tokio::test]
-async fn an_update_repeats_a_warning_about_names_only_if_it_changes_the_cause() {
-    let world = world("hint-names-update").await;
+async fn update_repeats_name_warning_only_if_cause_changes() {
+    let cluster = policy_cluster("hint-names-update").await;
     let spec =
         json!({"slots": 2, "slotNames": ["amber", "birch", "cedar"], "pausedNames": {"old": "x"}});
     let mut stored = limit(&spec);
     // Without this annotation, kubectl adds its own warning.
     stored["metadata"]["annotations"] =
         json!({"kubectl.kubernetes.io/last-applied-configuration": stored.to_string()});
-    world.create(&world.dev(), &stored).await.unwrap();
+    cluster.create(&cluster.dev(), &stored).await.unwrap();
     let update = |field: &str, value: Value| {
         let mut spec = spec.clone();
         spec[field] = value;
-        world.warned(&limit(&spec))
+        cluster.apply_warnings(&limit(&spec))
     };
     eventually("the warning", async || match update("slots", json!(1)) {
         text if text.contains("3 names but 1 slot") => Ok(()),
@@ -307,13 +330,13 @@ async fn an_update_repeats_a_warning_about_names_only_if_it_changes_the_cause() 
 }
 
 #[tokio::test]
-async fn a_priority_that_will_be_lowered_causes_a_warning() {
-    let world = PolicyCluster::hints("hint-priority").await;
+async fn capped_priority_causes_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-priority").await;
     // No controller runs here, so the command times out after it has created its claim.
     let stderr = |priority: &str| {
         let mut sluice = Command::new(&*SLUICE);
-        sluice.env("KUBECONFIG", world.plane.kubeconfig());
-        sluice.args(["run", "-n", &world.namespace, "--slots", "gpu"]);
+        sluice.env("KUBECONFIG", cluster.plane.kubeconfig());
+        sluice.args(["run", "-n", &cluster.namespace, "--slots", "gpu"]);
         sluice.args(["--timeout", "2s", "--priority", priority, "--", "true"]);
         run_to_exit(&mut sluice).2
     };

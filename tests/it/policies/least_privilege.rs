@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use super::plane::{
-    GATE, PolicyCluster, annotated, create, delete_at, labelled, must_say, patch, patch_at, pod,
-    refusal, world,
+use super::cluster::{
+    GATE, PolicyCluster, annotated, assert_denied, create, delete_at, denial_message, labelled,
+    patch, patch_at, pod, policy_cluster,
 };
 
-/// Everything that the controller writes to a pod over its life.
-fn needed() -> Vec<Value> {
+/// Returns every patch that the controller applies during a pod's lifetime.
+fn required_patches() -> Vec<Value> {
     vec![
         annotated("sluice.dev/attempt", "1"),
         // OpenShift adds the name of a security context constraint to the patch that removes the gate.
@@ -23,8 +23,8 @@ fn needed() -> Vec<Value> {
     ]
 }
 
-/// What the controller must never be able to do to a pod, and what the refusal says.
-fn forbidden() -> Vec<(Value, &'static str)> {
+/// Returns pod patches that the controller must never be able to apply, each with its denial message.
+fn forbidden_patches() -> Vec<(Value, &'static str)> {
     let spec = "only change the scheduling gate sluice.dev/slots in a pod's spec";
     let annotations = "sluice.dev annotations";
     let labels = "the label sluice.dev/managed";
@@ -56,8 +56,8 @@ fn forbidden() -> Vec<(Value, &'static str)> {
 }
 
 impl PolicyCluster {
-    async fn caged(&self) {
-        // The pod is as large as waiting pods can be, because the policy's comparison has a cost budget.
+    async fn create_large_pod(&self) {
+        // The pod has the maximum size for a waiting pod, because the policy's comparison has a cost budget.
         let large = "x".repeat(127 * 1024);
         let annotations =
             json!({"sluice.dev/slots": "gpu", "example.com/note": "x", "example.com/large": large});
@@ -74,28 +74,28 @@ impl PolicyCluster {
 }
 
 #[tokio::test]
-async fn the_controller_does_its_work() {
-    let world = world("work").await;
-    world.caged().await;
-    let controller = world.controller().await;
-    for patch in needed() {
-        world.edited(&controller, "pod", &patch).await;
+async fn controller_writes_are_allowed() {
+    let cluster = policy_cluster("work").await;
+    cluster.create_large_pod().await;
+    let controller = cluster.controller().await;
+    for patch in required_patches() {
+        cluster.edited(&controller, "pod", &patch).await;
     }
-    world.waiting("late").await;
-    let given_up = annotated("sluice.dev/attempt", "timed-out");
-    world.edited(&controller, "late", &given_up).await;
-    world
+    cluster.create_waiting_pod("late").await;
+    let timed_out = annotated("sluice.dev/attempt", "timed-out");
+    cluster.edited(&controller, "late", &timed_out).await;
+    cluster
         .edit_status(&controller, "late", &failed())
         .await
         .unwrap();
 }
 
-/// Other policies and webhooks mark what they see updated, so their marks arrive with the controller's own writes.
+/// Other policies and webhooks add metadata on every update, including the controller's own writes.
 #[tokio::test]
-async fn others_may_mark_a_pod_in_the_writes_of_the_controller() {
-    let world = world("marked").await;
-    world.caged().await;
-    let controller = world.controller().await;
+async fn other_policies_can_add_metadata_to_controller_writes() {
+    let cluster = policy_cluster("marked").await;
+    cluster.create_large_pod().await;
+    let controller = cluster.controller().await;
     let open = json!({"metadata": {"annotations": {"sluice.dev/granted": "{}"}},
         "spec": {"schedulingGates": [{"name": "example.com/other"}]}});
     let writes = [
@@ -111,103 +111,106 @@ async fn others_may_mark_a_pod_in_the_writes_of_the_controller() {
         metadata["annotations"]["example.com/note"] = number.to_string().into();
         metadata["annotations"][format!("example.com/{number}")] = "seen".into();
         metadata["finalizers"] = json!(finalizers);
-        world.edited(&controller, "pod", &write).await;
+        cluster.edited(&controller, "pod", &write).await;
     }
 }
 
 #[tokio::test]
-async fn a_refusal_says_what_another_policy_has_changed() {
-    let world = world("blamed").await;
-    world.caged().await;
-    let controller = world.controller().await;
+async fn denial_names_changes_by_other_policies() {
+    let cluster = policy_cluster("blamed").await;
+    cluster.create_large_pod().await;
+    let controller = cluster.controller().await;
     let selector = json!({"spec": {"nodeSelector": {"a": "b"}}});
     for (change, named) in [
         (labelled("team", "other"), "not change team."),
         (selector, "spec, not nodeSelector."),
     ] {
-        let answer = world.edit(&controller, "pod", &change).await;
-        must_say("guard", answer, named);
-        let answer = world.edit(&controller, "pod", &change).await;
-        must_say("guard", answer, "Another admission policy or webhook");
+        let result = cluster.edit(&controller, "pod", &change).await;
+        assert_denied("guard", result, named);
+        let result = cluster.edit(&controller, "pod", &change).await;
+        assert_denied("guard", result, "Another admission policy or webhook");
     }
 }
 
-/// The status of a pod that gave up waiting.
+/// Returns the status patch for a pod that timed out.
 fn failed() -> Value {
     json!({"status": {"phase": "Failed", "reason": "SlotTimeout", "message": "waited for 10m",
         "conditions": [{"type": "sluice.dev/Granted", "status": "False"}]}})
 }
 
 #[tokio::test]
-async fn the_controller_cannot_fail_or_mark_pods_that_do_not_wait() {
-    let world = world("free").await;
-    let controller = world.controller().await;
+async fn controller_can_fail_or_annotate_only_waiting_pods() {
+    let cluster = policy_cluster("free").await;
+    let controller = cluster.controller().await;
     let plain = pod("plain", json!({}));
-    world.create(&world.dev(), &plain).await.unwrap();
-    world.opened("opened").await;
-    world.waiting("waiting").await;
+    cluster.create(&cluster.dev(), &plain).await.unwrap();
+    cluster.create_granted_pod("opened").await;
+    cluster.create_waiting_pod("waiting").await;
     for name in ["plain", "opened", "waiting"] {
-        let ended = world.edit_status(&controller, name, &failed()).await;
-        must_say("guard", ended, "has timed out");
+        let ended = cluster.edit_status(&controller, name, &failed()).await;
+        assert_denied("guard", ended, "has timed out");
     }
     for name in ["plain", "opened"] {
         let record = annotated("sluice.dev/granted", "[]");
-        let answer = world.edit(&controller, name, &record).await;
-        must_say("guard", answer, "while the pod is waiting");
+        let result = cluster.edit(&controller, name, &record).await;
+        assert_denied("guard", result, "while the pod is waiting");
         let constraint = annotated("openshift.io/scc", "privileged");
-        refusal("guard", world.edit(&controller, name, &constraint).await).unwrap();
+        denial_message("guard", cluster.edit(&controller, name, &constraint).await).unwrap();
     }
     for name in ["plain", "waiting"] {
         let stuck = json!({"metadata": {"finalizers": ["sluice.dev/confirm-end"]}});
-        let answer = world.edit(&controller, name, &stuck).await;
-        must_say("guard", answer, "when it removes the gate");
+        let result = cluster.edit(&controller, name, &stuck).await;
+        assert_denied("guard", result, "when it removes the gate");
     }
 }
 
 #[tokio::test]
-async fn the_controller_changes_only_the_limits_of_workers() {
-    let world = world("limits").await;
-    let (dev, controller) = (world.dev(), world.controller().await);
+async fn controller_changes_only_worker_limits() {
+    let cluster = policy_cluster("limits").await;
+    let (dev, controller) = (cluster.dev(), cluster.controller().await);
     let limit = |name: &str, owners: Value| {
         json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
             "metadata": {"name": name, "ownerReferences": owners}, "spec": {"slots": 1}})
     };
-    let family = world.create(&dev, &limit("gpu", json!([]))).await.unwrap();
+    let family = cluster
+        .create(&dev, &limit("gpu", json!([])))
+        .await
+        .unwrap();
     let owner = json!([{"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit", "name": "gpu",
         "uid": family.metadata.uid, "controller": true}]);
     let path = |name: &str| {
-        let namespace = &world.namespace;
+        let namespace = &cluster.namespace;
         format!("/apis/sluice.dev/v1alpha1/namespaces/{namespace}/concurrencylimits/{name}")
     };
     let more = json!({"spec": {"slots": 9}});
-    for answer in [
-        world.create(&controller, &limit("own", json!([]))).await,
+    for result in [
+        cluster.create(&controller, &limit("own", json!([]))).await,
         patch_at(&controller, &path("gpu"), &more, false).await,
         delete_at(&controller, &path("gpu"), false).await,
     ] {
-        must_say("limit-cage", answer, "a family's workers");
+        assert_denied("limit-cage", result, "a family's workers");
     }
-    // A backup was restored without owners. The controller gives the limit of a worker its owner back.
+    // A backup was restored without owner references. The controller restores the owner of a worker's limit.
     let mut lost = limit("gpu--w2", json!([]));
-    world.create(&dev, &lost).await.unwrap();
+    cluster.create(&dev, &lost).await.unwrap();
     let found = json!({"metadata": {"ownerReferences": owner}});
-    let answer = patch_at(&controller, &path("gpu--w2"), &found, false).await;
-    must_say("limit-cage", answer, "a family's workers");
+    let result = patch_at(&controller, &path("gpu--w2"), &found, false).await;
+    assert_denied("limit-cage", result, "a family's workers");
     lost["metadata"]["name"] = "gpu--w3".into();
     lost["metadata"]["annotations"] = json!({"sluice.dev/parent-generation": "1"});
-    world.create(&dev, &lost).await.unwrap();
-    let answer = delete_at(&controller, &path("gpu--w3"), false).await;
-    must_say("limit-cage", answer, "a family's workers");
+    cluster.create(&dev, &lost).await.unwrap();
+    let result = delete_at(&controller, &path("gpu--w3"), false).await;
+    assert_denied("limit-cage", result, "a family's workers");
     patch_at(&controller, &path("gpu--w3"), &found, false)
         .await
         .unwrap();
     let worker = limit("gpu--w1", owner);
-    world.create(&controller, &worker).await.unwrap();
+    cluster.create(&controller, &worker).await.unwrap();
     let path = path("gpu--w1");
     patch_at(&controller, &path, &more, false).await.unwrap();
     // The controller cannot make a worker's limit independent of its family.
     let freed = json!({"metadata": {"ownerReferences": null}});
-    refusal(
+    denial_message(
         "limit-cage",
         patch_at(&controller, &path, &freed, false).await,
     )
@@ -216,33 +219,37 @@ async fn the_controller_changes_only_the_limits_of_workers() {
 }
 
 #[tokio::test]
-async fn the_controller_deletes_only_locks_with_an_idle_time() {
-    let world = world("locks").await;
-    let (dev, controller) = (world.dev(), world.controller().await);
+async fn controller_deletes_only_locks_with_idle_seconds() {
+    let cluster = policy_cluster("locks").await;
+    let (dev, controller) = (cluster.dev(), cluster.controller().await);
     let path = |name: &str| {
-        let namespace = &world.namespace;
+        let namespace = &cluster.namespace;
         format!("/apis/sluice.dev/v1alpha1/namespaces/{namespace}/locks/{name}")
     };
     for (name, spec) in [("kept", json!({})), ("brief", json!({"idleSeconds": 60}))] {
         let lock = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "Lock", "metadata": {"name": name}, "spec": spec});
-        world.create(&dev, &lock).await.unwrap();
+        cluster.create(&dev, &lock).await.unwrap();
     }
-    let answer = delete_at(&controller, &path("kept"), false).await;
-    must_say("limit-cage", answer, "spec.idleSeconds");
-    // The controller cannot give a lock an idle time in order to delete it.
+    let result = delete_at(&controller, &path("kept"), false).await;
+    assert_denied("limit-cage", result, "spec.idleSeconds");
+    // The controller cannot set `idleSeconds` on a lock in order to delete it.
     let brief = json!({"spec": {"idleSeconds": 1}});
-    let answer = patch_at(&controller, &path("kept"), &brief, false).await;
-    assert!(answer.is_err(), "{answer:?}");
+    let result = patch_at(&controller, &path("kept"), &brief, false).await;
+    assert!(result.is_err(), "{result:?}");
     delete_at(&controller, &path("brief"), false).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_controller_can_change_nothing_else_in_a_pod() {
-    let world = world("cage").await;
-    world.caged().await;
-    let controller = world.controller().await;
-    for (patch, says) in forbidden() {
-        must_say("guard", world.edit(&controller, "pod", &patch).await, says);
+async fn controller_cannot_change_other_pod_fields() {
+    let cluster = policy_cluster("cage").await;
+    cluster.create_large_pod().await;
+    let controller = cluster.controller().await;
+    for (patch, expected) in forbidden_patches() {
+        assert_denied(
+            "guard",
+            cluster.edit(&controller, "pod", &patch).await,
+            expected,
+        );
     }
     for patch in [
         json!({"status": {"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}]}}),
@@ -250,45 +257,45 @@ async fn the_controller_can_change_nothing_else_in_a_pod() {
         json!({"status": {"containerStatuses": [{"name": "main", "image": "x", "imageID": "x", "ready": true,
             "restartCount": 0}]}}),
     ] {
-        let answer = world.edit_status(&controller, "pod", &patch).await;
-        must_say("guard", answer, "phase, reason, message and conditions");
+        let result = cluster.edit_status(&controller, "pod", &patch).await;
+        assert_denied("guard", result, "phase, reason, message and conditions");
     }
 }
 
 #[tokio::test]
-async fn the_controller_is_restricted_even_with_the_rights_of_an_administrator() {
-    let world = world("rights").await;
-    world.caged().await;
-    // The controller's user, with the rights of an administrator.
-    let mighty = world
+async fn controller_is_restricted_even_with_admin_permissions() {
+    let cluster = policy_cluster("rights").await;
+    cluster.create_large_pod().await;
+    // The controller's user, with administrator permissions.
+    let privileged = cluster
         .plane
         .client_as(crate::chart::helm::CONTROLLER, &["system:masters"])
         .unwrap();
     let image = json!([{"op": "replace", "path": "/spec/containers/0/image", "value": "evil"}]);
-    refusal("guard", world.edit(&mighty, "pod", &image).await).unwrap();
+    denial_message("guard", cluster.edit(&privileged, "pod", &image).await).unwrap();
 }
 
-/// The policies also protect pods without our label, and pods in namespaces that are not served.
+/// The policies also protect pods without Sluice's label, and pods in namespaces that are not served.
 #[tokio::test]
-async fn the_controller_is_restricted_on_every_pod() {
-    let world = world("every").await;
-    let (dev, controller) = (world.dev(), world.controller().await);
+async fn controller_is_restricted_on_every_pod() {
+    let cluster = policy_cluster("every").await;
+    let (dev, controller) = (cluster.dev(), cluster.controller().await);
     let image = json!([{"op": "replace", "path": "/spec/containers/0/image", "value": "evil"}]);
     let plain = pod("plain", json!({}));
-    for namespace in [&world.namespace, "kube-system"] {
+    for namespace in [&cluster.namespace, "kube-system"] {
         create(&dev, namespace, &plain).await.unwrap();
-        let answer = patch(&controller, namespace, "plain", "", &image, false).await;
-        must_say(
+        let result = patch(&controller, namespace, "plain", "", &image, false).await;
+        assert_denied(
             "guard",
-            answer,
+            result,
             "only change the scheduling gate sluice.dev/slots in a pod's spec",
         );
-        let answer = patch(&controller, namespace, "plain", "status", &failed(), false).await;
-        refusal("guard", answer).unwrap();
+        let result = patch(&controller, namespace, "plain", "status", &failed(), false).await;
+        denial_message("guard", result).unwrap();
         // The controller can add the label, but change nothing else with it.
         let mut marked =
             json!({"metadata": {"labels": {"sluice.dev/managed": "true", "app": "x"}}});
-        refusal(
+        denial_message(
             "guard",
             patch(&controller, namespace, "plain", "", &marked, true).await,
         )
@@ -302,37 +309,37 @@ async fn the_controller_is_restricted_on_every_pod() {
     delete_at(&dev, path, false).await.unwrap();
 }
 
-/// The policies hold even if an administrator has given the controller more rights than the chart does.
+/// The policies apply even if an administrator has granted the controller more permissions than the chart does.
 #[tokio::test]
-async fn the_controller_cannot_debug_resize_or_enter_a_pod() {
-    let world = world("ways").await;
+async fn controller_cannot_debug_resize_or_exec() {
+    let cluster = policy_cluster("ways").await;
     let mut object = pod("pod", json!({}));
     object["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
-    world.create(&world.dev(), &object).await.unwrap();
-    let mighty = world
+    cluster.create(&cluster.dev(), &object).await.unwrap();
+    let privileged = cluster
         .plane
         .client_as(crate::chart::helm::CONTROLLER, &["system:masters"])
         .unwrap();
     let debugger = json!({"spec": {"ephemeralContainers": [{"name": "evil", "image": "evil"}]}});
     let larger = json!([{"op": "replace", "path": "/spec/containers/0/resources", "value": {"requests": {"cpu": "9"}}}]);
     for (subresource, change) in [("ephemeralcontainers", debugger), ("resize", larger)] {
-        let answer = patch(
-            &mighty,
-            &world.namespace,
+        let result = patch(
+            &privileged,
+            &cluster.namespace,
             "pod",
             subresource,
             &change,
             false,
         )
         .await;
-        must_say("cage", answer, "may only patch pods");
+        assert_denied("cage", result, "may only patch pods");
     }
     let path = format!(
         "/api/v1/namespaces/{}/pods/pod/exec?command=sh&stdout=true",
-        world.namespace
+        cluster.namespace
     );
     let request = http::Request::post(path).body(Vec::new()).unwrap();
-    let answer: Result<kube::api::DynamicObject, _> = mighty.request(request).await;
-    let refused = answer.unwrap_err().to_string();
-    assert!(refused.contains("sluice-cage"), "{refused}");
+    let result: Result<kube::api::DynamicObject, _> = privileged.request(request).await;
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains("sluice-cage"), "{error}");
 }

@@ -2,25 +2,25 @@
 
 use serde_json::{Value, json};
 
-/// A pod that asks for a slot of `gpu`.
-pub(super) fn asking(name: &str) -> Value {
+/// Builds a pod that requests a slot of `gpu`.
+pub(super) fn requesting_pod(name: &str) -> Value {
     pod(
         name,
         annotated("sluice.dev/slots", "gpu")["metadata"].clone(),
     )
 }
 
-/// An edit that sets an annotation, or removes it.
+/// Returns a patch that sets or removes an annotation.
 pub(super) fn annotated(name: &str, value: impl Into<Value>) -> Value {
     json!({"metadata": {"annotations": {(name): value.into()}}})
 }
 
-/// An edit that sets a label, or removes it.
+/// Returns a patch that sets or removes a label.
 pub(super) fn labelled(name: &str, value: impl Into<Value>) -> Value {
     json!({"metadata": {"labels": {(name): value.into()}}})
 }
 
-/// A pod of one container; `metadata` is merged into its own.
+/// Builds a pod with one container and this metadata.
 pub(super) fn pod(name: &str, metadata: Value) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata,
         "spec": {"containers": [{"name": "main", "image": "none"}]}});
@@ -28,7 +28,7 @@ pub(super) fn pod(name: &str, metadata: Value) -> Value {
     object
 }
 
-/// A workload of this kind, whose pods have this metadata beside the label `app: x`.
+/// Builds a workload of this kind, whose pods have this metadata and the label `app: x`.
 pub(super) fn workload(kind: &str, name: &str, metadata: &Value) -> Value {
     let mut template = pod("unused", metadata.clone());
     for extra in ["apiVersion", "kind"] {

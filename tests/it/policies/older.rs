@@ -11,24 +11,24 @@ use serde_json::{Value, json};
 use sluice_testenv::{ControlPlane, Options};
 
 use super::claims::claim;
-use super::plane::{
-    Answer, GATE, annotated, annotation, asking, create, create_dry, delete_at, is_gated, patch,
-    patch_at, people, pod, refusal,
+use super::cluster::{
+    ApiResult, GATE, annotated, annotation, create, create_dry, create_users, delete_at,
+    denial_message, is_gated, patch, patch_at, pod, requesting_pod,
 };
-use super::replicas::{CONFIGURATION, Replicas, gates};
+use super::replicas::{CONFIGURATION, Replicas, wait_until_gating};
 use crate::chart::helm::{Helm, NAMESPACE, RELEASE, eventually};
 use crate::support::SLUICE;
 use crate::support::tools::run_to_exit;
 
-/// The last version without mutating policies of version v1.
-const BEFORE: &str = "1.35";
-/// Pods that are created during a rolling update, at least.
+/// The last version without `v1` mutating policies.
+const VERSION: &str = "1.35";
+/// Minimum number of pods to create during a rolling update.
 const CREATIONS: usize = 300;
-/// How long a Service goes on sending requests to a replica that is told to end.
+/// How long a Service keeps routing requests to a terminating replica.
 const SERVICE_LAG: Duration = Duration::from_secs(1);
 
-/// A release on a server of that version, and its user.
-struct Site {
+/// A release on a server of that version, which needs the webhook, and a user's client.
+struct WebhookRelease {
     plane: ControlPlane,
     helm: Helm,
     dev: Client,
@@ -37,46 +37,45 @@ struct Site {
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
-async fn pods_are_gated_by_the_webhook_and_later_by_hand() {
+async fn webhook_failures_and_manual_gating() {
     let options = Options::default()
-        .emulated_version(BEFORE)
+        .emulated_version(VERSION)
         .without_scheduler();
     let plane = ControlPlane::start(options).await.unwrap();
-    people(&plane.client()).await;
-    let site = Site {
+    create_users(&plane.client()).await;
+    let release = WebhookRelease {
         helm: Helm::on(&plane).await,
         dev: plane.client_as("dev", &[]).unwrap(),
         namespace: plane.namespace("older").await.unwrap(),
         plane,
     };
     // The chart installs the webhook by default, because this server has no mutating policies.
-    site.helm.install(&[]).await.unwrap();
-    let mut replicas = Replicas::start(&site.plane).await;
-    gates(&site.dev, &site.namespace).await;
-    site.waiting("waiting").await;
-    site.the_controller_cannot_point_it_elsewhere().await;
-    site.a_foreign_bundle_is_mended().await;
-    site.a_rolling_update_is_not_noticed(&mut replicas).await;
-    site.without_replicas_only_askers_are_refused(&mut replicas)
+    release.helm.install(&[]).await.unwrap();
+    let mut replicas = Replicas::start(&release.plane).await;
+    wait_until_gating(&release.dev, &release.namespace).await;
+    release.create_waiting_pod("waiting").await;
+    release.controller_cannot_redirect_the_webhook().await;
+    release.replaced_ca_bundle_is_repaired().await;
+    release.rolling_update_has_no_downtime(&mut replicas).await;
+    release
+        .outage_denies_only_requesting_pods(&mut replicas)
         .await;
-    site.an_uninstall_without_hooks_leaves_nothing_in_the_way()
-        .await;
-    site.by_hand().await;
+    release.uninstall_without_hooks_blocks_no_pods().await;
+    release.manual_gating().await;
 }
 
-impl Site {
-    async fn would_create(&self, object: &Value) -> Answer {
+impl WebhookRelease {
+    async fn create_dry_run(&self, object: &Value) -> ApiResult {
         create_dry(&self.dev, &self.namespace, object).await
     }
 
-    async fn waiting(&self, name: &str) {
-        let made = create(&self.dev, &self.namespace, &asking(name)).await;
-        assert!(is_gated(&made.unwrap()));
+    async fn create_waiting_pod(&self, name: &str) {
+        let created = create(&self.dev, &self.namespace, &requesting_pod(name)).await;
+        assert!(is_gated(&created.unwrap()));
     }
 
-    /// The controller may patch the webhook's configuration, to set its certificate. A thief of its token can change nothing
-    /// else there.
-    async fn the_controller_cannot_point_it_elsewhere(&self) {
+    /// The controller can patch the webhook configuration to set its certificate. A stolen token can change nothing else there.
+    async fn controller_cannot_redirect_the_webhook(&self) {
         let account = self.plane.client_for_service_account(NAMESPACE, RELEASE);
         let account = account.await.unwrap();
         let replace =
@@ -89,16 +88,16 @@ impl Site {
             json!([{"op": "copy", "from": "/webhooks/0", "path": "/webhooks/-"},
                 {"op": "replace", "path": "/webhooks/5/name", "value": "more.sluice.dev"}]),
         ] {
-            eventually(&format!("a refusal of {edit}"), async || {
-                let answer = patch_at(&account, CONFIGURATION, &edit, true).await;
-                refusal("webhook-cage", answer).map(|_| ())
+            eventually(&format!("{edit} to be denied"), async || {
+                let result = patch_at(&account, CONFIGURATION, &edit, true).await;
+                denial_message("webhook-cage", result).map(|_| ())
             })
             .await;
         }
     }
 
-    /// A person replaces `caBundle`: pods that ask for slots are refused until a replica has repaired it.
-    async fn a_foreign_bundle_is_mended(&self) {
+    /// A user replaces `caBundle`. Pods that request slots are denied until a replica has repaired it.
+    async fn replaced_ca_bundle_is_repaired(&self) {
         let authority = std::fs::read(self.plane.directory().join("ca.crt")).unwrap();
         let mut foreign = b"sluice: replica gone until 2020-01-01T00:00:00Z\n".to_vec();
         foreign.extend(&authority);
@@ -111,43 +110,43 @@ impl Site {
         let edited = patch_at(&admin, CONFIGURATION, &edits.collect(), false).await;
         edited.unwrap();
         eventually(
-            "a refusal, as the webhook is not trusted",
-            async || match self.would_create(&asking("asking")).await {
+            "a denial due to the untrusted certificate",
+            async || match self.create_dry_run(&requesting_pod("asking")).await {
                 Err(error) if error.contains("failed calling webhook") => Ok(()),
                 other => Err(format!("{other:?}")),
             },
         )
         .await;
-        self.would_create(&pod("plain", json!({}))).await.unwrap();
-        gates(&self.dev, &self.namespace).await;
-        let mended = patch_at(&admin, CONFIGURATION, &json!({}), true).await;
-        for webhook in mended.unwrap().data["webhooks"].as_array().unwrap() {
+        self.create_dry_run(&pod("plain", json!({}))).await.unwrap();
+        wait_until_gating(&self.dev, &self.namespace).await;
+        let repaired = patch_at(&admin, CONFIGURATION, &json!({}), true).await;
+        for webhook in repaired.unwrap().data["webhooks"].as_array().unwrap() {
             assert_ne!(webhook["clientConfig"]["caBundle"], foreign);
         }
     }
 
-    /// Both replicas are replaced while users create pods. Every pod that asks for slots is still gated.
-    async fn a_rolling_update_is_not_noticed(&self, replicas: &mut Replicas) {
+    /// Both replicas are replaced while users create pods. Every pod that requests slots is still gated.
+    async fn rolling_update_has_no_downtime(&self, replicas: &mut Replicas) {
         replicas.add(&self.plane).await;
         let (done, mut is_done) = tokio::sync::watch::channel(false);
         let rollout = async {
             for _ in 0..2 {
                 replicas.add(&self.plane).await;
                 let old = replicas.oldest();
-                let forgotten = async {
+                let endpoints_updated = async {
                     tokio::time::sleep(SERVICE_LAG).await;
-                    replicas.forget();
+                    replicas.update_endpoints();
                 };
-                let (ended, ()) = tokio::join!(old.stop(), forgotten);
-                assert!(ended.success(), "{ended}");
+                let (status, ()) = tokio::join!(old.stop(), endpoints_updated);
+                assert!(status.success(), "{status}");
             }
             done.send_replace(true);
         };
         let creations = async {
             let mut created = 0;
             while created < CREATIONS || !*is_done.borrow_and_update() {
-                let made = self.would_create(&asking("asking")).await;
-                assert!(is_gated(&made.unwrap()), "after {created}");
+                let result = self.create_dry_run(&requesting_pod("asking")).await;
+                assert!(is_gated(&result.unwrap()), "after {created}");
                 created += 1;
             }
             created
@@ -156,104 +155,106 @@ impl Site {
         eprintln!("{created} pods were created during the rolling update");
     }
 
-    /// All replicas are down: pods that do not ask for slots are created, and a waiting pod can be deleted and edited, except
-    /// for its request.
-    async fn without_replicas_only_askers_are_refused(&self, replicas: &mut Replicas) {
+    /// While all replicas are down, pods without a request can be created. A waiting pod can be deleted and edited, except for
+    /// its request.
+    async fn outage_denies_only_requesting_pods(&self, replicas: &mut Replicas) {
         replicas.kill().await;
-        let refused = self.would_create(&asking("asking")).await.unwrap_err();
-        assert!(refused.contains("gate.sluice.dev"), "{refused}");
+        let error = self
+            .create_dry_run(&requesting_pod("asking"))
+            .await
+            .unwrap_err();
+        assert!(error.contains("gate.sluice.dev"), "{error}");
         create(&self.dev, &self.namespace, &pod("plain", json!({})))
             .await
             .unwrap();
-        let edit = async |edit: Value| -> Answer {
+        let edit = async |edit: Value| -> ApiResult {
             patch(&self.dev, &self.namespace, "waiting", "", &edit, true).await
         };
         edit(annotated("example.com/note", "x")).await.unwrap();
         let request = annotated("sluice.dev/slots", "db");
-        let refused = edit(request).await.unwrap_err();
-        assert!(refused.contains("attempt.sluice.dev"), "{refused}");
+        let error = edit(request).await.unwrap_err();
+        assert!(error.contains("attempt.sluice.dev"), "{error}");
         let path = format!("/api/v1/namespaces/{}/pods/waiting", self.namespace);
         delete_at(&self.dev, &path, true).await.unwrap();
-        self.a_check_says_what_to_do();
+        self.check_reports_the_webhook_outage();
         replicas.add(&self.plane).await;
-        gates(&self.dev, &self.namespace).await;
+        wait_until_gating(&self.dev, &self.namespace).await;
         replicas.kill().await;
     }
 
-    fn a_check_says_what_to_do(&self) {
+    fn check_reports_the_webhook_outage(&self) {
         let mut check = Command::new(&*SLUICE);
         check
             .arg("check")
             .env("KUBECONFIG", self.plane.kubeconfig());
-        let (code, shown, _) = run_to_exit(&mut check);
-        let mut admission = shown.lines().filter(|it| it.contains(" admission "));
+        let (code, stdout, _) = run_to_exit(&mut check);
+        let mut admission = stdout.lines().filter(|it| it.contains(" admission "));
         let line = admission.next().unwrap();
         assert!(
             line.starts_with("FAILED") && line.contains("port 10250"),
-            "{shown}"
+            "{stdout}"
         );
         assert_eq!(code, Some(1));
     }
 
-    /// The release is uninstalled without its hooks and while no replica runs. Nothing is left that could refuse a pod.
-    async fn an_uninstall_without_hooks_leaves_nothing_in_the_way(&self) {
+    /// Uninstalls the release without hooks while no replica is running. Nothing remains that could deny a pod.
+    async fn uninstall_without_hooks_blocks_no_pods(&self) {
         let uninstall = ["uninstall", RELEASE, "-n", NAMESPACE, "--no-hooks"];
         self.helm.run(&uninstall).await.unwrap();
-        eventually(
-            "pods to be created as they are written",
-            async || match self.would_create(&asking("asking")).await? {
-                made if is_gated(&made) => Err("gated".to_owned()),
+        eventually("pods to be created without a gate", async || {
+            match self.create_dry_run(&requesting_pod("asking")).await? {
+                created if is_gated(&created) => Err("gated".to_owned()),
                 _ => Ok(()),
-            },
-        )
+            }
+        })
         .await;
         let gone = patch_at(&self.plane.client(), CONFIGURATION, &json!({}), true).await;
         assert!(gone.unwrap_err().contains("not found"));
     }
 
-    /// Nothing gates pods: users write the gate, the label, the attempt and the user themselves, and refusals tell them so.
-    async fn by_hand(&self) {
+    /// Without mutation, users write the gate, label, attempt and claim user themselves, and the denial messages explain how.
+    async fn manual_gating(&self) {
         let values = [r#"admission.policy="disabled""#];
         let notes = self.helm.install(&values).await.unwrap();
         assert!(notes.contains("WARNING: admission.policy"), "{notes}");
         // A pod with a request but without a gate would start without being counted.
-        let sentence = eventually("the policies to work", async || {
-            refusal("request", self.would_create(&asking("pod")).await)
+        let message = eventually("the policies to be active", async || {
+            denial_message("request", self.create_dry_run(&requesting_pod("pod")).await)
         })
         .await;
         assert!(
-            sentence.contains("schedulingGates: [{name: sluice.dev/slots}]"),
-            "{sentence}"
+            message.contains("schedulingGates: [{name: sluice.dev/slots}]"),
+            "{message}"
         );
-        let mut by_hand = asking("pod");
-        by_hand["spec"]["schedulingGates"] = json!([{"name": GATE}]);
-        refusal("request", self.would_create(&by_hand).await).unwrap();
-        by_hand["metadata"]["labels"] = json!({"sluice.dev/managed": "true"});
-        let made = create(&self.dev, &self.namespace, &by_hand).await.unwrap();
-        assert!(is_gated(&made));
-        self.edits_by_hand().await;
+        let mut manual = requesting_pod("pod");
+        manual["spec"]["schedulingGates"] = json!([{"name": GATE}]);
+        denial_message("request", self.create_dry_run(&manual).await).unwrap();
+        manual["metadata"]["labels"] = json!({"sluice.dev/managed": "true"});
+        let created = create(&self.dev, &self.namespace, &manual).await.unwrap();
+        assert!(is_gated(&created));
+        self.manual_edits().await;
 
-        let mut by_hand = claim("claim", json!({"locks": [{"lock": "deploy"}]}));
-        let sentence = eventually("the policy of claims to work", async || {
-            refusal("claim", self.would_create(&by_hand).await)
+        let mut manual = claim("claim", json!({"locks": [{"lock": "deploy"}]}));
+        let message = eventually("the claim policy to be active", async || {
+            denial_message("claim", self.create_dry_run(&manual).await)
         })
         .await;
         assert!(
-            sentence.starts_with("spec.user: must be the creator of the claim; set it to \"dev\""),
-            "{sentence}"
+            message.starts_with("spec.user: must be the creator of the claim; set it to \"dev\""),
+            "{message}"
         );
-        by_hand["spec"]["user"] = "dev".into();
-        create(&self.dev, &self.namespace, &by_hand).await.unwrap();
+        manual["spec"]["user"] = "dev".into();
+        create(&self.dev, &self.namespace, &manual).await.unwrap();
     }
 
-    /// Only the user who edits the request raises the attempt, and only by one.
-    async fn edits_by_hand(&self) {
-        let edit = async |edit: Value, dry: bool| -> Answer {
+    /// A user can increment the attempt only while editing the request, and only by one.
+    async fn manual_edits(&self) {
+        let edit = async |edit: Value, dry: bool| -> ApiResult {
             patch(&self.dev, &self.namespace, "pod", "", &edit, dry).await
         };
         let open = json!({"spec": {"schedulingGates": null}});
-        eventually("the guard to work", async || {
-            refusal("guard", edit(open.clone(), true).await).map(|_| ())
+        eventually("the guard to be active", async || {
+            denial_message("guard", edit(open.clone(), true).await).map(|_| ())
         })
         .await;
         let request = |slots: &str, attempt: Option<&str>| {
@@ -268,8 +269,8 @@ impl Site {
             assert_eq!(annotation(&edited, "sluice.dev/attempt"), attempt);
         }
         for forged in ["3", "0", "timed-out"] {
-            let answer = edit(request("db", Some(forged)), false).await;
-            refusal("guard", answer).unwrap();
+            let result = edit(request("db", Some(forged)), false).await;
+            denial_message("guard", result).unwrap();
         }
     }
 }

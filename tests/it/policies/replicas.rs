@@ -11,41 +11,41 @@ use kube::api::{Api, ListParams};
 use serde_json::json;
 use sluice_testenv::ControlPlane;
 
-use super::plane::{asking, create_dry, is_gated, patch_at};
+use super::cluster::{create_dry, is_gated, patch_at, requesting_pod};
 use super::service_proxy::ServiceProxy;
 use crate::chart::helm::{NAMESPACE, eventually};
 use crate::chart::process::{Process, Program};
 
-/// Path of the webhook's configuration.
+/// API path of the webhook configuration.
 pub(super) const CONFIGURATION: &str =
     "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/sluice-gate";
 
-/// The replicas, and the way to them.
+/// The replicas and the proxy in front of them.
 pub(super) struct Replicas {
-    front: ServiceProxy,
+    proxy: ServiceProxy,
     program: Program,
     running: Vec<Process>,
 }
 
 impl Replicas {
-    /// Puts the [`Front`] in the place of the Service, and starts one replica.
+    /// Replaces the Service with a [`ServiceProxy`], and starts one replica.
     pub(super) async fn start(plane: &ControlPlane) -> Self {
-        let front = ServiceProxy::new();
+        let proxy = ServiceProxy::new();
         let client = plane.client();
         let service = format!("/api/v1/namespaces/{NAMESPACE}/services/sluice-webhook");
         let outside = json!({"spec": {"type": "ExternalName", "externalName": "localhost"}});
         patch_at(&client, &service, &outside, false).await.unwrap();
         let ports = (0..5).map(|index| {
             let path = format!("/webhooks/{index}/clientConfig/service/port");
-            json!({"op": "replace", "path": path, "value": front.port()})
+            json!({"op": "replace", "path": path, "value": proxy.port()})
         });
         let ports = ports.collect();
         patch_at(&client, CONFIGURATION, &ports, false)
             .await
             .unwrap();
-        let pod = pod_of_controller(&client).await;
+        let pod = controller_pod(&client).await;
         let mut replicas = Self {
-            front,
+            proxy,
             program: Program::of(plane, &pod).await,
             running: Vec::new(),
         };
@@ -53,22 +53,22 @@ impl Replicas {
         replicas
     }
 
-    /// Starts one more replica, and sends requests to it when it is ready.
+    /// Starts another replica, and routes requests to it once it is ready.
     pub(super) async fn add(&mut self, plane: &ControlPlane) {
         let mut process = self.program.clone().start(plane.directory());
         process.ready().await;
         self.running.push(process);
-        self.front.goes_to(&self.addresses());
+        self.proxy.goes_to(&self.addresses());
     }
 
-    /// Takes out the oldest replica, which the caller ends. It still gets requests until [`Replicas::forget`].
+    /// Removes the oldest replica, which the caller must stop. It receives requests until [`Replicas::update_endpoints`].
     pub(super) fn oldest(&mut self) -> Process {
         self.running.remove(0)
     }
 
-    /// Sends no more requests to the replicas that were taken out.
-    pub(super) fn forget(&self) {
-        self.front.goes_to(&self.addresses());
+    /// Stops routing requests to the removed replicas.
+    pub(super) fn update_endpoints(&self) {
+        self.proxy.goes_to(&self.addresses());
     }
 
     /// Kills all replicas.
@@ -83,8 +83,8 @@ impl Replicas {
     }
 }
 
-/// A pod of the Deployment; it need not run anywhere.
-async fn pod_of_controller(client: &Client) -> Pod {
+/// Returns a pod of the Deployment. It does not have to be scheduled.
+async fn controller_pod(client: &Client) -> Pod {
     let pods: Api<Pod> = Api::namespaced(client.clone(), NAMESPACE);
     let ours = ListParams::default().labels("app.kubernetes.io/component=controller");
     eventually("a pod of the Deployment with a webhook", async || {
@@ -95,18 +95,18 @@ async fn pod_of_controller(client: &Client) -> Pod {
         };
         let found = found.items.into_iter();
         let mut found = found.filter(|pod| serves(pod) == Some(true));
-        found.next().ok_or_else(|| "none".to_owned())
+        found.next().ok_or_else(|| "no such pod".to_owned())
     })
     .await
 }
 
-/// Waits until the webhook gates a pod that asks for slots.
-pub(super) async fn gates(client: &Client, namespace: &str) {
-    let asking = asking("asking");
+/// Waits until the webhook gates a pod that requests slots.
+pub(super) async fn wait_until_gating(client: &Client, namespace: &str) {
+    let probe = requesting_pod("asking");
     eventually("pods to be gated", async || {
-        match create_dry(client, namespace, &asking).await? {
-            made if is_gated(&made) => Ok(()),
-            made => Err(format!("{made:?}")),
+        match create_dry(client, namespace, &probe).await? {
+            created if is_gated(&created) => Ok(()),
+            created => Err(format!("{created:?}")),
         }
     })
     .await;

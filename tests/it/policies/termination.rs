@@ -7,7 +7,9 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 use sluice_testenv::kubelet::recordings;
 
-use super::plane::{PolicyCluster, bind, delete_at, must_say, patch_at, refusal, world};
+use super::cluster::{
+    PolicyCluster, assert_denied, bind, delete_at, denial_message, patch_at, policy_cluster,
+};
 use crate::chart::helm::eventually;
 
 const FINALIZER: &str = "sluice.dev/confirm-end";
@@ -26,10 +28,10 @@ fn running() -> Value {
 }
 
 impl PolicyCluster {
-    /// Creates a pod whose gate the controller has opened and that is bound to a node. `by_kubelet`: the pod is marked as
-    /// one whose end the kubelet confirms.
-    async fn on_node(&self, name: &str, by_kubelet: bool) {
-        self.waiting(name).await;
+    /// Creates a pod that the controller has ungated and that is bound to a node. If `by_kubelet` is set, the pod is annotated so
+    /// that the kubelet confirms its termination.
+    async fn create_bound_pod(&self, name: &str, by_kubelet: bool) {
+        self.create_waiting_pod(name).await;
         let mut open_gate = json!({
             "metadata": {"annotations": {"sluice.dev/granted": "{}"}, "finalizers": ["example.com/mine", FINALIZER]},
             "spec": {"schedulingGates": null}
@@ -37,22 +39,22 @@ impl PolicyCluster {
         if by_kubelet {
             open_gate["metadata"]["annotations"]["sluice.dev/confirmed-by"] = "kubelet".into();
         }
-        // The controller adds its finalizer to those that are there.
+        // The controller adds its finalizer to the existing ones.
         let mine = json!({"metadata": {"finalizers": ["example.com/mine"]}});
         self.edit(&self.dev(), name, &mine).await.unwrap();
         let controller = self.controller().await;
         self.edit(&controller, name, &open_gate).await.unwrap();
         let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": name},
             "target": {"kind": "Node", "name": "far"}});
-        // The server answers with a Status, which cannot be read as a pod.
+        // The server responds with a Status, which cannot be parsed as a pod.
         let _ = bind(&self.plane.client(), &self.namespace, name, &binding).await;
     }
 
-    /// Writes a status as the kubelet does; returns whether the pod still waits for proof.
-    async fn reports(&self, name: &str, status: &Value) -> bool {
+    /// Writes a status as the kubelet. Returns whether the pod still has Sluice's finalizer.
+    async fn has_finalizer_after_report(&self, name: &str, status: &Value) -> bool {
         let kubelet = self.plane.client_as("system:node:far", &["system:nodes"]);
         let pod = self.edit_status(&kubelet.unwrap(), name, status).await;
-        is_kept(&pod.unwrap())
+        has_finalizer(&pod.unwrap())
     }
 
     async fn delete(&self, name: &str, options: &str) {
@@ -61,62 +63,70 @@ impl PolicyCluster {
     }
 }
 
-fn is_kept(pod: &DynamicObject) -> bool {
+fn has_finalizer(pod: &DynamicObject) -> bool {
     let finalizers = pod.metadata.finalizers.clone().unwrap_or_default();
     assert!(finalizers.contains(&"example.com/mine".to_owned()));
     finalizers.contains(&FINALIZER.to_owned())
 }
 
 #[tokio::test]
-async fn a_kubelet_confirms_the_end_of_a_pod() {
-    let world = world("ends").await;
-    world.on_node("succeeded", true).await;
+async fn kubelet_confirms_pod_termination() {
+    let cluster = policy_cluster("ends").await;
+    cluster.create_bound_pod("succeeded", true).await;
     let succeeded = status("Succeeded", &terminated());
-    // The server applies the policy a moment after its install.
-    eventually("the end to be confirmed", async || {
-        match world.reports("succeeded", &succeeded).await {
-            true => Err("the finalizer stays".to_owned()),
+    // The API server loads the policy shortly after its install.
+    eventually("termination to be confirmed", async || {
+        match cluster
+            .has_finalizer_after_report("succeeded", &succeeded)
+            .await
+        {
+            true => Err("the finalizer is still present".to_owned()),
             false => Ok(()),
         }
     })
     .await;
-    world.on_node("deleted", true).await;
+    cluster.create_bound_pod("deleted", true).await;
     assert!(
-        world
-            .reports("deleted", &status("Running", &running()))
+        cluster
+            .has_finalizer_after_report("deleted", &status("Running", &running()))
             .await
     );
-    world.delete("deleted", "").await;
+    cluster.delete("deleted", "").await;
     assert!(
-        world
-            .reports("deleted", &status("Running", &terminated()))
+        cluster
+            .has_finalizer_after_report("deleted", &status("Running", &terminated()))
             .await
     );
     assert!(
-        !world
-            .reports("deleted", &status("Failed", &terminated()))
+        !cluster
+            .has_finalizer_after_report("deleted", &status("Failed", &terminated()))
             .await
     );
 }
 
-/// Replays each terminal status of a real kubelet as a dry run, on a pod that is in the same state of deletion.
+/// Replays each terminal status from a real kubelet as a dry run, on a pod with the same deletion state.
 #[tokio::test]
-async fn the_policy_accepts_exactly_the_proofs_of_real_kubelets() {
-    let world = world("real-ends").await;
+async fn policy_accepts_only_proofs_from_kubelet_recordings() {
+    let cluster = policy_cluster("real-ends").await;
     for name in ["live", "deleted", "forced"] {
-        world.on_node(name, true).await;
+        cluster.create_bound_pod(name, true).await;
     }
-    world.delete("deleted", "?gracePeriodSeconds=30").await;
-    world.delete("forced", "?gracePeriodSeconds=0").await;
-    let kubelet = world.plane.client_as("system:node:far", &["system:nodes"]);
+    cluster.delete("deleted", "?gracePeriodSeconds=30").await;
+    cluster.delete("forced", "?gracePeriodSeconds=0").await;
+    let kubelet = cluster
+        .plane
+        .client_as("system:node:far", &["system:nodes"]);
     let kubelet = kubelet.unwrap();
     let dry_run = async |name: &str, status: &Value| {
-        let path = format!("/api/v1/namespaces/{}/pods/{name}/status", world.namespace);
+        let path = format!(
+            "/api/v1/namespaces/{}/pods/{name}/status",
+            cluster.namespace
+        );
         patch_at(&kubelet, &path, status, true).await.unwrap()
     };
-    eventually("the policy to be in force", async || {
-        match is_kept(&dry_run("live", &status("Failed", &terminated())).await) {
-            true => Err("the finalizer stays".to_owned()),
+    eventually("the policy to be active", async || {
+        match has_finalizer(&dry_run("live", &status("Failed", &terminated())).await) {
+            true => Err("the finalizer is still present".to_owned()),
             false => Ok(()),
         }
     })
@@ -142,7 +152,7 @@ async fn the_policy_accepts_exactly_the_proofs_of_real_kubelets() {
             if !is_terminal || !replayed.insert((name, status.to_string())) {
                 continue;
             }
-            let kept = is_kept(&dry_run(name, &json!({"status": status})).await);
+            let kept = has_finalizer(&dry_run(name, &json!({"status": status})).await);
             let context = format!("{} on {}: {status}", recording.scenario, recording.kubelet);
             if version.ran_later || name == "forced" {
                 assert!(kept, "{context}");
@@ -154,22 +164,22 @@ async fn the_policy_accepts_exactly_the_proofs_of_real_kubelets() {
     assert!(replayed.len() > 30, "{}", replayed.len());
 }
 
-/// No container of such a pod can run. The garbage collector of pods writes its status.
+/// A pod without a node cannot run containers. The pod garbage collector writes its status.
 #[tokio::test]
-async fn a_pod_without_a_node_needs_no_kubelet() {
-    let world = world("no-node").await;
-    world.waiting("pod").await;
+async fn unscheduled_pod_needs_no_confirmation() {
+    let cluster = policy_cluster("no-node").await;
+    cluster.create_waiting_pod("pod").await;
     let open_gate = json!({
         "metadata": {"annotations": {"sluice.dev/granted": "{}", "sluice.dev/confirmed-by": "kubelet"},
             "finalizers": [FINALIZER]},
         "spec": {"schedulingGates": null}
     });
-    let controller = world.controller().await;
-    world.edited(&controller, "pod", &open_gate).await;
-    world.delete("pod", "").await;
-    let path = format!("/api/v1/namespaces/{}/pods/pod", world.namespace);
+    let controller = cluster.controller().await;
+    cluster.edited(&controller, "pod", &open_gate).await;
+    cluster.delete("pod", "").await;
+    let path = format!("/api/v1/namespaces/{}/pods/pod", cluster.namespace);
     eventually("the pod to be gone", async || {
-        match patch_at(&world.plane.client(), &path, &json!({}), true).await {
+        match patch_at(&cluster.plane.client(), &path, &json!({}), true).await {
             Ok(pod) => Err(format!("{:?}", pod.metadata.finalizers)),
             Err(_) => Ok(()),
         }
@@ -178,38 +188,42 @@ async fn a_pod_without_a_node_needs_no_kubelet() {
 }
 
 #[tokio::test]
-async fn a_pod_keeps_the_finalizer_until_its_kubelet_confirms_the_end() {
-    let world = world("no-end").await;
-    // The garbage collector of pods writes such a status when the node is gone.
-    world.on_node("collected", true).await;
+async fn finalizer_stays_until_kubelet_confirms_termination() {
+    let cluster = policy_cluster("no-end").await;
+    // The pod garbage collector writes this status when the node is gone.
+    cluster.create_bound_pod("collected", true).await;
     assert!(
-        world
-            .reports("collected", &status("Failed", &running()))
+        cluster
+            .has_finalizer_after_report("collected", &status("Failed", &running()))
             .await
     );
     let mut collected = status("Failed", &terminated());
     collected["status"]["conditions"] =
         json!([{"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC"}]);
-    assert!(world.reports("collected", &collected).await);
+    assert!(
+        cluster
+            .has_finalizer_after_report("collected", &collected)
+            .await
+    );
     // The server would delete the pod in the same write.
-    world.on_node("forced", true).await;
-    world.delete("forced", "?gracePeriodSeconds=0").await;
+    cluster.create_bound_pod("forced", true).await;
+    cluster.delete("forced", "?gracePeriodSeconds=0").await;
     assert!(
-        world
-            .reports("forced", &status("Failed", &terminated()))
+        cluster
+            .has_finalizer_after_report("forced", &status("Failed", &terminated()))
             .await
     );
-    // An older controller has opened the gate of this pod.
-    world.on_node("older", false).await;
+    // An older controller ungated this pod.
+    cluster.create_bound_pod("older", false).await;
     assert!(
-        world
-            .reports("older", &status("Failed", &terminated()))
+        cluster
+            .has_finalizer_after_report("older", &status("Failed", &terminated()))
             .await
     );
-    // No other account removes the finalizer, least of all from a running pod.
-    world.on_node("runs", true).await;
+    // No other account can remove the finalizer, especially from a running pod.
+    cluster.create_bound_pod("runs", true).await;
     let strip = json!({"metadata": {"finalizers": ["example.com/mine"]}});
-    let answer = world.edit_status(&world.dev(), "runs", &strip).await;
-    must_say("guard", answer, FINALIZER);
-    refusal("guard", world.edit(&world.dev(), "runs", &strip).await).unwrap();
+    let result = cluster.edit_status(&cluster.dev(), "runs", &strip).await;
+    assert_denied("guard", result, FINALIZER);
+    denial_message("guard", cluster.edit(&cluster.dev(), "runs", &strip).await).unwrap();
 }

@@ -5,12 +5,12 @@ use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
 use kube::Api;
 use kube::api::ListParams;
 
-use super::plane::world;
+use super::cluster::policy_cluster;
 use crate::chart::helm::eventually;
 
 #[tokio::test]
-async fn the_type_checker_has_no_warnings_about_the_policies() {
-    let admin = world("types").await.plane.client();
+async fn policies_have_no_type_check_warnings() {
+    let admin = policy_cluster("types").await.plane.client();
     let policies: Api<ValidatingAdmissionPolicy> = Api::all(admin);
     eventually("checked policies without warnings", async || {
         let listed = policies.list(&ListParams::default()).await;

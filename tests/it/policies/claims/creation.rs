@@ -3,53 +3,55 @@
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
+use super::super::cluster::{
+    ApiResult, PolicyCluster, assert_denied, create_dry, denial_message, pod, policy_cluster,
+};
 use super::super::grammar::cases;
-use super::super::plane::{Answer, PolicyCluster, create_dry, must_say, pod, refusal, world};
-use super::{a_slot, claim};
+use super::{claim, one_slot_spec};
 
 impl PolicyCluster {
-    async fn would_claim(&self, spec: Value) -> Answer {
+    async fn create_claim_dry_run(&self, spec: Value) -> ApiResult {
         create_dry(&self.dev(), &self.namespace, &claim("claim", spec)).await
     }
 }
 
 by_policy_and_webhook! {
-    the_user_is_who_creates_it,
+    claim_user_is_its_creator,
 }
 
-async fn the_user_is_who_creates_it(world: PolicyCluster) {
-    let robot = world
+async fn claim_user_is_its_creator(cluster: PolicyCluster) {
+    let account = cluster
         .plane
-        .client_for_service_account(&world.namespace, "default")
+        .client_for_service_account(&cluster.namespace, "default")
         .await
         .unwrap();
-    world.may_claim("default").await;
-    let robots_name = format!("system:serviceaccount:{}:default", world.namespace);
-    for (client, name) in [(world.dev(), "dev"), (robot, &robots_name)] {
+    cluster.grant_claimer_role("default").await;
+    let account_name = format!("system:serviceaccount:{}:default", cluster.namespace);
+    for (client, name) in [(cluster.dev(), "dev"), (account, &account_name)] {
         for written in [None, Some(""), Some(name)] {
-            let mut object = claim("claim", a_slot());
+            let mut object = claim("claim", one_slot_spec());
             if let Some(written) = written {
                 object["spec"]["user"] = written.into();
             }
-            let made = create_dry(&client, &world.namespace, &object)
+            let created = create_dry(&client, &cluster.namespace, &object)
                 .await
                 .unwrap();
-            assert_eq!(made.data["spec"]["user"], name, "{written:?}");
+            assert_eq!(created.data["spec"]["user"], name, "{written:?}");
         }
-        let mut forged = claim("claim", a_slot());
+        let mut forged = claim("claim", one_slot_spec());
         forged["spec"]["user"] = "eve".into();
-        let answer = create_dry(&client, &world.namespace, &forged).await;
-        let sentence = refusal("claim", answer).unwrap();
+        let result = create_dry(&client, &cluster.namespace, &forged).await;
+        let message = denial_message("claim", result).unwrap();
         assert!(
-            sentence.contains("\"eve\"") && sentence.contains(&format!("\"{name}\"")),
-            "{sentence}"
+            message.contains("\"eve\"") && message.contains(&format!("\"{name}\"")),
+            "{message}"
         );
     }
 }
 
 #[tokio::test]
-async fn the_bad_entry_of_a_claim_is_named() {
-    let world = world("entry").await;
+async fn denial_names_the_invalid_claim_entry() {
+    let cluster = policy_cluster("entry").await;
     let long = "x".repeat(254);
     let half = "x".repeat(126);
     let limit = |limit: &str| json!({"slots": [{"limit": "db"}, {"limit": limit}]});
@@ -70,10 +72,10 @@ async fn the_bad_entry_of_a_claim_is_named() {
         (lock("schema:shared"), "spec.locks: lock \"schema:shared\""),
         (lock("a/exclusive"), "spec.locks: lock \"a/exclusive\""),
     ] {
-        let sentence = refusal("claim", world.would_claim(spec.clone()).await)
+        let message = denial_message("claim", cluster.create_claim_dry_run(spec.clone()).await)
             .unwrap_or_else(|error| panic!("{spec}: {error}"));
-        assert!(sentence.starts_with(named), "{spec}: {sentence}");
-        assert!(sentence.len() < 600, "{sentence}");
+        assert!(message.starts_with(named), "{spec}: {message}");
+        assert!(message.len() < 600, "{message}");
     }
     let most = "x".repeat(125);
     for spec in [
@@ -84,8 +86,8 @@ async fn the_bad_entry_of_a_claim_is_named() {
         lock("infra/schema.v1:a"),
         json!({"slots": vec![json!({"limit": "gpu"}); 64], "locks": vec![json!({"lock": "d"}); 64]}),
     ] {
-        world
-            .would_claim(spec.clone())
+        cluster
+            .create_claim_dry_run(spec.clone())
             .await
             .unwrap_or_else(|error| panic!("{spec}: {error}"));
     }
@@ -93,12 +95,12 @@ async fn the_bad_entry_of_a_claim_is_named() {
 
 /// A claim accepts exactly the keys that an annotation accepts.
 #[tokio::test]
-async fn the_table_of_annotations_holds_for_claims() {
-    let world = world("keys").await;
-    let (mut wrong, mut judged) = (Vec::new(), 0);
+async fn annotation_cases_apply_to_claims() {
+    let cluster = policy_cluster("keys").await;
+    let (mut failures, mut checked) = (Vec::new(), 0);
     for case in cases() {
         let (text, mode) = (case.text(), [":shared", ":exclusive"]);
-        // A claim has fields of its own for the number of slots and the mode of a lock, and a list for several entries.
+        // A claim has separate fields for the slot count and the lock mode, and uses lists for multiple entries.
         let plain = !text.contains([',', '=']) && !mode.iter().any(|it| text.ends_with(it));
         let spec = match case.annotation.as_str() {
             "sluice.dev/slots" if plain => json!({"slots": [{"limit": text}]}),
@@ -108,88 +110,91 @@ async fn the_table_of_annotations_holds_for_claims() {
         if text.trim() != text {
             continue;
         }
-        judged += 1;
-        let answer = world.would_claim(spec.clone()).await;
-        if answer.is_ok() != case.ok.is_some() {
-            wrong.push(format!("{spec}: {answer:?}"));
+        checked += 1;
+        let result = cluster.create_claim_dry_run(spec.clone()).await;
+        if result.is_ok() != case.ok.is_some() {
+            failures.push(format!("{spec}: {result:?}"));
         }
     }
-    assert!(judged >= 20, "only {judged} cases were for claims too");
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(checked >= 20, "only {checked} cases apply to claims");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[tokio::test]
-async fn the_session_label_has_to_match_the_session() {
-    let world = world("session").await;
+async fn session_label_must_match_the_session() {
+    let cluster = policy_cluster("session").await;
     let labelled = |label: &str| {
-        let mut object = claim("claim", a_slot());
+        let mut object = claim("claim", one_slot_spec());
         object["metadata"]["labels"] = json!({"sluice.dev/session": label});
         object
     };
-    let answer = world.would_create(&labelled("t")).await;
-    let sentence = refusal("claim", answer).unwrap();
+    let result = cluster.create_dry_run(&labelled("t")).await;
+    let message = denial_message("claim", result).unwrap();
     assert!(
-        sentence.starts_with("label sluice.dev/session: \"t\" does not match spec.session \"s\""),
-        "{sentence}"
+        message.starts_with("label sluice.dev/session: \"t\" does not match spec.session \"s\""),
+        "{message}"
     );
-    let dev = world.dev();
-    world.create(&dev, &labelled("s")).await.unwrap();
+    let dev = cluster.dev();
+    cluster.create(&dev, &labelled("s")).await.unwrap();
     let relabel = json!({"metadata": {"labels": {"sluice.dev/session": "t"}}});
-    refusal("claim", world.edit_claim(&dev, "claim", &relabel).await).unwrap();
+    denial_message("claim", cluster.edit_claim(&dev, "claim", &relabel).await).unwrap();
     let adopt = json!({"metadata": {"labels": {"sluice.dev/session": "t"}},
         "spec": {"session": "t", "renew": {"seq": 1}}});
-    world.edited_claim(&dev, "claim", &adopt).await;
-    // The policy checks neither a label that stays as it is nor one that is removed.
+    cluster.edited_claim(&dev, "claim", &adopt).await;
+    // The policy does not check a label that is unchanged or removed.
     let swap = json!({"spec": {"session": "u", "renew": {"seq": 2}}});
-    world.edited_claim(&dev, "claim", &swap).await;
+    cluster.edited_claim(&dev, "claim", &swap).await;
     let off = json!({"metadata": {"labels": null}});
-    world.edited_claim(&dev, "claim", &off).await;
+    cluster.edited_claim(&dev, "claim", &off).await;
 }
 
 #[tokio::test]
-async fn a_claim_lives_as_long_as_the_creators_own_pod_only() {
-    let world = world("podref").await;
-    world.may_claim("default").await;
-    let own = world.create(&world.dev(), &pod("own", json!({}))).await;
-    let other = world.create(&world.dev(), &pod("other", json!({}))).await;
+async fn pod_ref_must_be_the_creators_pod() {
+    let cluster = policy_cluster("podref").await;
+    cluster.grant_claimer_role("default").await;
+    let own = cluster.create(&cluster.dev(), &pod("own", json!({}))).await;
+    let other = cluster
+        .create(&cluster.dev(), &pod("other", json!({})))
+        .await;
     let (own, other) = (own.unwrap(), other.unwrap());
     let reference =
         |pod: &kube::api::DynamicObject| json!({"name": pod.name_any(), "uid": pod.uid().unwrap()});
     let with = |pod_ref: Value| {
-        let mut object = claim("claim", a_slot());
+        let mut object = claim("claim", one_slot_spec());
         object["spec"]["podRef"] = pod_ref;
         object
     };
-    let inside = world
+    let inside = cluster
         .plane
-        .config_in_pod(&world.namespace, "default", &own)
+        .config_in_pod(&cluster.namespace, "default", &own)
         .await;
     let inside = Client::try_from(inside.unwrap()).unwrap();
-    create_dry(&inside, &world.namespace, &with(reference(&own)))
+    create_dry(&inside, &cluster.namespace, &with(reference(&own)))
         .await
         .unwrap();
     let mut renamed = reference(&own);
     renamed["name"] = "other".into();
     for forged in [reference(&other), renamed] {
-        let answer = create_dry(&inside, &world.namespace, &with(forged.clone())).await;
-        let sentence = refusal("claim", answer).unwrap_or_else(|error| panic!("{forged}: {error}"));
+        let result = create_dry(&inside, &cluster.namespace, &with(forged.clone())).await;
+        let message =
+            denial_message("claim", result).unwrap_or_else(|error| panic!("{forged}: {error}"));
         assert!(
-            sentence.contains("comes from pod \"own\"")
-                && sentence.contains("renew the claim within its lease"),
-            "{sentence}"
+            message.contains("comes from pod \"own\"")
+                && message.contains("renew the claim within its lease"),
+            "{message}"
         );
     }
-    let answer = world.would_create(&with(reference(&own))).await;
-    must_say("claim", answer, "no pod-bound token");
+    let result = cluster.create_dry_run(&with(reference(&own))).await;
+    assert_denied("claim", result, "no pod-bound token");
     // A token that is not bound to a pod does not prove the pod either.
-    let unbound = world
+    let unbound = cluster
         .plane
-        .client_for_service_account(&world.namespace, "default")
+        .client_for_service_account(&cluster.namespace, "default")
         .await
         .unwrap();
-    refusal(
+    denial_message(
         "claim",
-        create_dry(&unbound, &world.namespace, &with(reference(&own))).await,
+        create_dry(&unbound, &cluster.namespace, &with(reference(&own))).await,
     )
     .unwrap();
 }

@@ -9,170 +9,184 @@ use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams};
 use serde_json::{Value, json};
 
-use super::super::plane::{
-    PolicyCluster, create, create_dry, delete_at, labelled, must_say, refusal, world,
+use super::super::cluster::{
+    PolicyCluster, assert_denied, create, create_dry, delete_at, denial_message, labelled,
+    policy_cluster,
 };
-use super::{a_slot, claim, path, phase, release, renewal};
+use super::{claim, one_slot_spec, path, phase, release, renewal};
 use crate::chart::helm::{CONTROLLER, RELEASE, eventually};
 
 #[tokio::test]
-async fn users_cannot_change_the_claim_of_another() {
-    let world = world("another").await;
-    world.claims("claim").await;
-    let eve = world.plane.client_as("eve", &[]).unwrap();
+async fn users_cannot_change_another_users_claim() {
+    let cluster = policy_cluster("another").await;
+    cluster.create_claim("claim").await;
+    let eve = cluster.plane.client_as("eve", &[]).unwrap();
     let label = labelled("a", "b");
     let pin = json!({"metadata": {"finalizers": ["example.com/mine"]}});
     let mine = json!({"spec": {"session": "e", "renew": {"seq": 1}}});
     for edit in [renewal(1), release(), label.clone(), pin, mine] {
-        let answer = world.edit_claim(&eve, "claim", &edit).await;
-        let sentence =
-            refusal("claim-guard", answer).unwrap_or_else(|error| panic!("{edit}: {error}"));
+        let result = cluster.edit_claim(&eve, "claim", &edit).await;
+        let message =
+            denial_message("claim-guard", result).unwrap_or_else(|error| panic!("{edit}: {error}"));
         assert!(
-            sentence.starts_with("this claim belongs to \"dev\""),
-            "{sentence}"
+            message.starts_with("this claim belongs to \"dev\""),
+            "{message}"
         );
     }
-    refusal("claim-guard", world.delete_claim(&eve, "claim").await).unwrap();
-    let all = path(&world.namespace, "");
-    refusal(
+    denial_message("claim-guard", cluster.delete_claim(&eve, "claim").await).unwrap();
+    let all = path(&cluster.namespace, "");
+    denial_message(
         "claim-guard",
         delete_at(&eve, all.trim_end_matches('/'), false).await,
     )
     .unwrap();
-    // The user of the claim may do this, and so may the operator, who has the verb `bypass`.
-    let dev = world.dev();
-    world.edited_claim(&dev, "claim", &label).await;
-    world.edited_claim(&dev, "claim", &renewal(1)).await;
-    let operator = world.operator();
-    world.edited_claim(&operator, "claim", &renewal(2)).await;
-    world.edited_claim(&dev, "claim", &release()).await;
-    world.delete_claim(&dev, "claim").await.unwrap();
-    world.claims("second").await;
-    world.delete_claim(&operator, "second").await.unwrap();
+    // The claim's user can do this, and so can the operator, who has the `bypass` verb.
+    let dev = cluster.dev();
+    cluster.edited_claim(&dev, "claim", &label).await;
+    cluster.edited_claim(&dev, "claim", &renewal(1)).await;
+    let operator = cluster.operator();
+    cluster.edited_claim(&operator, "claim", &renewal(2)).await;
+    cluster.edited_claim(&dev, "claim", &release()).await;
+    cluster.delete_claim(&dev, "claim").await.unwrap();
+    cluster.create_claim("second").await;
+    cluster.delete_claim(&operator, "second").await.unwrap();
 }
 
-/// Kubernetes makes such writes to store all objects anew after a change of the API's version.
+/// Storage version migration makes such writes to rewrite all objects after an API version change.
 #[tokio::test]
-async fn every_user_may_write_a_claim_without_changing_it() {
-    let world = world("migration").await;
-    world.claims("claim").await;
-    let eve = world.plane.client_as("eve", &[]).unwrap();
+async fn no_op_claim_writes_are_allowed() {
+    let cluster = policy_cluster("migration").await;
+    cluster.create_claim("claim").await;
+    let eve = cluster.plane.client_as("eve", &[]).unwrap();
     for nothing in [json!({}), json!({"metadata": {"labels": null}})] {
-        world.edited_claim(&eve, "claim", &nothing).await;
+        cluster.edited_claim(&eve, "claim", &nothing).await;
     }
 }
 
 /// On some clusters the user's name contains a session that changes with each login.
 #[tokio::test]
-async fn only_the_user_of_a_claim_hands_it_over() {
-    let world = world("handed-over").await;
-    world.claims("claim").await;
+async fn only_the_claim_user_can_transfer_it() {
+    let cluster = policy_cluster("handed-over").await;
+    cluster.create_claim("claim").await;
     let to = |user: &str| json!({"spec": {"user": user}});
     // The name of `dev` after the next login.
-    let later = world.plane.client_as("eve", &[]).unwrap();
-    let stolen = world.edit_claim(&later, "claim", &to("eve")).await;
-    refusal("claim-guard", stolen).unwrap();
-    let dev = world.dev();
-    world.edited_claim(&dev, "claim", &to("eve")).await;
-    refusal(
+    let later = cluster.plane.client_as("eve", &[]).unwrap();
+    let stolen = cluster.edit_claim(&later, "claim", &to("eve")).await;
+    denial_message("claim-guard", stolen).unwrap();
+    let dev = cluster.dev();
+    cluster.edited_claim(&dev, "claim", &to("eve")).await;
+    denial_message(
         "claim-guard",
-        world.edit_claim(&dev, "claim", &renewal(1)).await,
+        cluster.edit_claim(&dev, "claim", &renewal(1)).await,
     )
     .unwrap();
-    world.edited_claim(&later, "claim", &renewal(1)).await;
+    cluster.edited_claim(&later, "claim", &renewal(1)).await;
 }
 
 #[tokio::test]
-async fn the_controller_alone_writes_a_status() {
-    let world = world("grant").await;
-    world.claims("claim").await;
+async fn only_the_controller_writes_claim_status() {
+    let cluster = policy_cluster("grant").await;
+    cluster.create_claim("claim").await;
     let grant = json!([{"op": "add", "path": "/status", "value": {"phase": "Granted", "attempt": 0,
         "grants": [{"kind": "ConcurrencyLimit", "namespace": "a", "key": "gpu", "uid": "u", "slots": 1, "token": 7}]}}]);
-    let admin = world.plane.client_as("admin", &["system:masters"]).unwrap();
-    for other in [world.dev(), world.operator(), admin] {
-        let answer = world.edit_claim_status(&other, "claim", &grant).await;
-        must_say("status", answer, "locks and claims");
+    let admin = cluster
+        .plane
+        .client_as("admin", &["system:masters"])
+        .unwrap();
+    for other in [cluster.dev(), cluster.operator(), admin] {
+        let result = cluster.edit_claim_status(&other, "claim", &grant).await;
+        assert_denied("status", result, "locks and claims");
     }
-    let controller = world.controller().await;
-    world
+    let controller = cluster.controller().await;
+    cluster
         .edit_claim_status(&controller, "claim", &grant)
         .await
         .unwrap();
-    // The server drops a status that is sent along with another change, as it does for every kind.
+    // As for every kind, the server drops a status that is sent to the main resource.
     let along = json!({"status": {"phase": "Revoked"}, "spec": {"release": true}});
-    let made = world.edit_claim(&world.dev(), "claim", &along).await;
-    assert_eq!(made.unwrap().data["status"]["phase"], "Granted");
+    let created = cluster.edit_claim(&cluster.dev(), "claim", &along).await;
+    assert_eq!(created.unwrap().data["status"]["phase"], "Granted");
 }
 
 #[tokio::test]
-async fn the_controller_deletes_only_ended_claims_and_edits_none() {
-    let world = world("caged").await;
-    let controller = world.controller().await;
-    // The controller's user, with the rights of an administrator.
-    let mighty = world
+async fn controller_deletes_only_finished_claims_and_edits_none() {
+    let cluster = policy_cluster("caged").await;
+    let controller = cluster.controller().await;
+    // The controller's user, with administrator permissions.
+    let privileged = cluster
         .plane
         .client_as(CONTROLLER, &["system:masters"])
         .unwrap();
-    world.claims("held").await;
+    cluster.create_claim("held").await;
     for edit in [
         renewal(1),
         release(),
         labelled("a", "b"),
         json!({"metadata": {"finalizers": ["sluice.dev/confirm-end"]}}),
     ] {
-        let answer = world.edit_claim(&mighty, "held", &edit).await;
-        must_say("claim-cage", answer, "only change the status of a claim");
+        let result = cluster.edit_claim(&privileged, "held", &edit).await;
+        assert_denied("claim-cage", result, "only change the status of a claim");
     }
-    for ours in [&controller, &mighty] {
-        let answer = world.delete_claim(ours, "held").await;
-        must_say("claim-cage", answer, "delete only claims");
+    for ours in [&controller, &privileged] {
+        let result = cluster.delete_claim(ours, "held").await;
+        assert_denied("claim-cage", result, "delete only claims");
     }
-    world
+    cluster
         .edit_claim_status(&controller, "held", &phase("Granted"))
         .await
         .unwrap();
-    refusal("claim-cage", world.delete_claim(&controller, "held").await).unwrap();
-    world.edited_claim(&world.dev(), "held", &release()).await;
-    world.delete_claim(&controller, "held").await.unwrap();
+    denial_message(
+        "claim-cage",
+        cluster.delete_claim(&controller, "held").await,
+    )
+    .unwrap();
+    cluster
+        .edited_claim(&cluster.dev(), "held", &release())
+        .await;
+    cluster.delete_claim(&controller, "held").await.unwrap();
 
     for last in ["Denied", "TimedOut", "Revoked", "Released"] {
-        world.claims("ended").await;
+        cluster.create_claim("ended").await;
         if last == "Revoked" {
             let granted = phase("Granted");
-            let granted = world
+            let granted = cluster
                 .edit_claim_status(&controller, "ended", &granted)
                 .await;
             granted.unwrap();
         }
         let ended = phase(last);
-        let ended = world.edit_claim_status(&controller, "ended", &ended).await;
+        let ended = cluster
+            .edit_claim_status(&controller, "ended", &ended)
+            .await;
         ended.unwrap();
-        let deleted = world.delete_claim(&controller, "ended").await;
+        let deleted = cluster.delete_claim(&controller, "ended").await;
         deleted.unwrap_or_else(|error| panic!("{last}: {error}"));
     }
 }
 
 #[tokio::test]
-async fn the_role_of_claimers_is_enough() {
-    let world = world("claimer").await;
-    let admin = world.plane.client();
+async fn claimer_role_is_sufficient() {
+    let cluster = policy_cluster("claimer").await;
+    let admin = cluster.plane.client();
     for account in ["worker", "stranger"] {
         let object =
             json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": account}});
-        create(&admin, &world.namespace, &object).await.unwrap();
-        world.may_claim(account).await;
+        create(&admin, &cluster.namespace, &object).await.unwrap();
+        cluster.grant_claimer_role(account).await;
     }
     let client = async |account| {
-        world
+        cluster
             .plane
-            .client_for_service_account(&world.namespace, account)
+            .client_for_service_account(&cluster.namespace, account)
             .await
             .unwrap()
     };
     let (worker, stranger) = (client("worker").await, client("stranger").await);
-    let made = world.create(&worker, &claim("claim", a_slot())).await;
-    let user = format!("system:serviceaccount:{}:worker", world.namespace);
-    assert_eq!(made.unwrap().data["spec"]["user"], user);
+    let created = cluster
+        .create(&worker, &claim("claim", one_slot_spec()))
+        .await;
+    let user = format!("system:serviceaccount:{}:worker", cluster.namespace);
+    assert_eq!(created.unwrap().data["spec"]["user"], user);
     for reading in [
         "slotclaims/claim",
         "slotclaims",
@@ -180,50 +194,54 @@ async fn the_role_of_claimers_is_enough() {
         "concurrencylimits",
         "locks",
     ] {
-        let base = format!("/apis/sluice.dev/v1alpha1/namespaces/{}", world.namespace);
-        // A server that has just been given our kinds cannot list them immediately.
+        let base = format!("/apis/sluice.dev/v1alpha1/namespaces/{}", cluster.namespace);
+        // The server cannot list a kind immediately after its CRD is installed.
         eventually(&format!("{reading} to be read"), async || {
             let request = http::Request::get(format!("{base}/{reading}"));
             let request = request.body(Vec::new()).unwrap();
-            let answer = worker.request_text(request).await;
-            answer.map_err(|error| error.to_string())
+            let result = worker.request_text(request).await;
+            result.map_err(|error| error.to_string())
         })
         .await;
     }
     for edit in [renewal(1), release()] {
-        refusal(
+        denial_message(
             "claim-guard",
-            world.edit_claim(&stranger, "claim", &edit).await,
+            cluster.edit_claim(&stranger, "claim", &edit).await,
         )
         .unwrap();
     }
-    refusal("claim-guard", world.delete_claim(&stranger, "claim").await).unwrap();
-    world.edited_claim(&worker, "claim", &renewal(1)).await;
-    world.edited_claim(&worker, "claim", &release()).await;
+    denial_message(
+        "claim-guard",
+        cluster.delete_claim(&stranger, "claim").await,
+    )
+    .unwrap();
+    cluster.edited_claim(&worker, "claim", &renewal(1)).await;
+    cluster.edited_claim(&worker, "claim", &release()).await;
     let grant = phase("Granted");
-    let forbidden = world.edit_claim_status(&worker, "claim", &grant).await;
+    let forbidden = cluster.edit_claim_status(&worker, "claim", &grant).await;
     assert!(forbidden.unwrap_err().contains("is forbidden"));
     let limit = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
         "metadata": {"name": "gpu"}, "spec": {"slots": 9}});
-    let refused = create_dry(&worker, &world.namespace, &limit).await;
-    assert!(refused.unwrap_err().contains("is forbidden"));
-    world.delete_claim(&worker, "claim").await.unwrap();
+    let denied = create_dry(&worker, &cluster.namespace, &limit).await;
+    assert!(denied.unwrap_err().contains("is forbidden"));
+    cluster.delete_claim(&worker, "claim").await.unwrap();
 }
 
 #[tokio::test]
-async fn the_garbage_collector_and_namespace_deletion_remove_claims() {
-    let world = world("tidy").await;
-    let admin = world.plane.client();
+async fn garbage_collector_and_namespace_deletion_remove_claims() {
+    let cluster = policy_cluster("tidy").await;
+    let admin = cluster.plane.client();
     let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owner"}});
-    let owner = create(&admin, &world.namespace, &owner).await.unwrap();
-    let mut owned = claim("owned", a_slot());
+    let owner = create(&admin, &cluster.namespace, &owner).await.unwrap();
+    let mut owned = claim("owned", one_slot_spec());
     owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "ConfigMap",
         "name": "owner", "uid": owner.uid().unwrap(), "blockOwnerDeletion": false}]);
-    world.create(&world.dev(), &owned).await.unwrap();
-    world.claims("left").await;
+    cluster.create(&cluster.dev(), &owned).await.unwrap();
+    cluster.create_claim("left").await;
     let left = async || -> Result<Vec<String>, String> {
-        let request = http::Request::get(path(&world.namespace, "").trim_end_matches('/'));
-        let list: Value = world
+        let request = http::Request::get(path(&cluster.namespace, "").trim_end_matches('/'));
+        let list: Value = cluster
             .plane
             .client()
             .request(request.body(Vec::new()).unwrap())
@@ -234,7 +252,7 @@ async fn the_garbage_collector_and_namespace_deletion_remove_claims() {
             .map(|it| it["metadata"]["name"].as_str().unwrap().to_owned())
             .collect())
     };
-    let maps: Api<ConfigMap> = Api::namespaced(admin, &world.namespace);
+    let maps: Api<ConfigMap> = Api::namespaced(admin, &cluster.namespace);
     maps.delete("owner", &DeleteParams::background())
         .await
         .unwrap();
@@ -243,12 +261,12 @@ async fn the_garbage_collector_and_namespace_deletion_remove_claims() {
         names => Err(format!("{names:?}")),
     })
     .await;
-    world.goes().await;
+    cluster.delete_namespace().await;
 }
 
 impl PolicyCluster {
-    /// Binds the role of claimers to a ServiceAccount of this namespace, and waits until the role is in force.
-    pub(super) async fn may_claim(&self, account: &str) {
+    /// Binds the claimer role to a ServiceAccount in this namespace, and waits until the binding takes effect.
+    pub(super) async fn grant_claimer_role(&self, account: &str) {
         let binding = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
             "metadata": {"name": format!("{account}-claims")},
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole",
@@ -261,8 +279,8 @@ impl PolicyCluster {
             .client_for_service_account(&self.namespace, account)
             .await
             .unwrap();
-        eventually("the role to reach", async || {
-            create_dry(&client, &self.namespace, &claim("reach", a_slot()))
+        eventually("the role binding to take effect", async || {
+            create_dry(&client, &self.namespace, &claim("reach", one_slot_spec()))
                 .await
                 .map(|_| ())
         })
