@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use crate::support::{Fixture, read_repository_file};
 
-/// The metric of that page. A CRD of this name makes the API server answer as a metrics adapter does.
+/// The metric in that page. With a CRD of this name, the API server responds like a metrics adapter.
 const METRIC: &str = "warehouse-slots";
 
-/// The manifests of that page, each with its kind.
+/// Returns the manifests in that page, each with its kind.
 fn manifests() -> Vec<(String, Value)> {
     let page = read_repository_file("docs/changing-limits.md");
     let page = page.replace("warehouse_slots", METRIC);
@@ -54,7 +54,7 @@ impl Metric {
         Self(api)
     }
 
-    async fn is(&self, value: u32) {
+    async fn set(&self, value: u32) {
         let object = json!({"apiVersion": "external.metrics.k8s.io/v1beta1", "kind": "ExternalMetricValue",
             "metadata": {"name": METRIC}, "metricName": METRIC, "metricLabels": {},
             "timestamp": "2026-11-21T10:00:00Z", "value": value.to_string()});
@@ -65,46 +65,48 @@ impl Metric {
 }
 
 #[tokio::test]
-async fn an_autoscaler_sets_the_slots_and_ignores_a_small_change() {
+async fn autoscaler_sets_slots_and_ignores_small_changes() {
     let fixture = Fixture::new("autoscaler").await;
     let metric = Metric::serve(&fixture).await;
-    metric.is(50).await;
+    metric.set(50).await;
     for (kind, manifest) in manifests() {
         if ["ConcurrencyLimit", "HorizontalPodAutoscaler"].contains(&kind.as_str()) {
             fixture.apply_json(manifest).await;
         }
     }
     let slots = |count: i64| {
-        fixture.limit_is("warehouse", "its number of slots", move |it| {
+        fixture.limit_is("warehouse", "resized", move |it| {
             it.spec()["slots"] == count && it.status()["slots"] == count
         })
     };
     slots(50).await;
     fixture.holder("busy", "warehouse=46").await;
-    // 49 is within 10 % of both 50 (the slots) and 46 (the slots in use). The autoscaler then keeps the number that it
-    // reads, which has to be 50.
-    metric.is(49).await;
+    // 49 is within 10 % of both 50 (the slots) and 46 (the slots in use). The autoscaler therefore keeps the replica count that
+    // it reads, which must be 50.
+    metric.set(49).await;
     let share = || {
         fixture.kubectl("get hpa/warehouse -o jsonpath={.status.currentMetrics[0].external.current.averageValue}")
     };
     fixture
-        .eventually("the autoscaler to look again", async || share() == "980m")
+        .eventually("the autoscaler to read the new value", async || {
+            share() == "980m"
+        })
         .await;
     slots(50).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_cron_job_may_set_the_slots_and_nothing_else() {
+async fn cron_job_can_set_only_the_slots() {
     let fixture = Fixture::new("evening").await;
-    let mut evening = None;
+    let mut cron_command = None;
     for (kind, mut manifest) in manifests() {
         if kind == "RoleBinding" {
             manifest["subjects"][0]["namespace"] = fixture.namespace().into();
         }
         if kind == "CronJob" {
             let pod = &manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-            evening = Some(pod["containers"][0]["command"].clone());
+            cron_command = Some(pod["containers"][0]["command"].clone());
         }
         if !["ScaledObject", "HorizontalPodAutoscaler"].contains(&kind.as_str()) {
             fixture.apply_json(manifest).await;
@@ -113,8 +115,8 @@ async fn a_cron_job_may_set_the_slots_and_nothing_else() {
     let plane = fixture.plane();
     let account = plane.kubeconfig_for_service_account(fixture.namespace(), "warehouse-scaler");
     let account = account.await.unwrap().display().to_string();
-    let command: Vec<String> = serde_json::from_value(evening.unwrap()).unwrap();
-    let runs = |arguments: &[&str]| {
+    let command: Vec<String> = serde_json::from_value(cron_command.unwrap()).unwrap();
+    let kubectl = |arguments: &[&str]| {
         let cache = plane.directory().join("kubectl").display().to_string();
         let own = [
             "--kubeconfig",
@@ -128,13 +130,13 @@ async fn a_cron_job_may_set_the_slots_and_nothing_else() {
         command.args(own).output().unwrap()
     };
     let arguments: Vec<&str> = command[1..].iter().map(String::as_str).collect();
-    let done = runs(&arguments);
+    let done = kubectl(&arguments);
     assert!(done.status.success(), "{done:?}");
     fixture
         .limit_is("warehouse", "50 slots", |it| it.spec()["slots"] == 50)
         .await;
     let pause = r#"{"spec":{"mode":"Paused"}}"#;
-    let refused = runs(&["patch", "climit/warehouse", "--type=merge", "-p", pause]);
-    assert!(!refused.status.success());
+    let denied = kubectl(&["patch", "climit/warehouse", "--type=merge", "-p", pause]);
+    assert!(!denied.status.success());
     fixture.finish().await;
 }

@@ -21,21 +21,21 @@ use self::table::{Case, Kind, Verdict, cases, merge, status};
 use crate::support::install_crds;
 use crate::support::tools::{self, run_to_exit};
 
-/// Oldest version that is supported.
+/// Oldest supported version.
 const OLDEST: &str = "1.34";
 
 #[tokio::test]
 async fn every_rule_on_the_newest_version() {
-    judge_all(ControlPlane::shared().await).await;
+    check_all_cases(ControlPlane::shared().await).await;
 }
 
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn every_rule_on_the_oldest_version() {
-    judge_all(oldest().await).await;
+    check_all_cases(oldest().await).await;
 }
 
-/// A server of the oldest version, that sends no list as a stream. It ends with this process.
+/// Returns a shared server of the oldest version, with streaming lists disabled. It stops when this process exits.
 pub(crate) async fn oldest() -> &'static ControlPlane {
     static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
     let start = async || {
@@ -53,13 +53,13 @@ fn every_rule_has_both_cases() {
     for kind in Kind::ALL {
         for rule in rules_of(kind) {
             for verdict in [Verdict::Accepted, Verdict::Refused] {
-                let shows = |case: &Case| {
+                let covers = |case: &Case| {
                     case.rule.as_deref() == Some(rule.name)
                         && case.kinds.contains(&kind)
                         && case.verdict == verdict
                 };
                 assert!(
-                    cases.iter().any(shows),
+                    cases.iter().any(covers),
                     "{kind:?}: no case of {} is {verdict:?}",
                     rule.name
                 );
@@ -70,21 +70,21 @@ fn every_rule_has_both_cases() {
         let known = |name: &String| rules::ALL.iter().any(|rule| rule.name == *name);
         assert!(
             case.rule.iter().all(known),
-            "{:?} names no rule",
+            "{:?} names an unknown rule",
             case.story
         );
         let explained = case.rule.is_some() || case.message.is_some();
         assert!(
             case.verdict == Verdict::Accepted || explained,
-            "{:?} is refused by what?",
+            "{:?} is rejected, but has neither a rule nor a message",
             case.story
         );
     }
 }
 
 #[tokio::test]
-async fn the_server_fills_in_the_defaults_of_the_types() {
-    let (_, client, namespace) = prepared("defaults").await;
+async fn server_defaults_match_the_rust_types() {
+    let (_, client, namespace) = set_up("defaults").await;
     let limits = api(&client, &namespace, Kind::Limit);
     let family = json!({"slots": 1, "perWorker": {}});
     let limit = create(&limits, Kind::Limit, "gpu", &family).await.unwrap();
@@ -103,23 +103,23 @@ async fn the_server_fills_in_the_defaults_of_the_types() {
     );
 }
 
-/// An autoscaler sets the slots of a limit, so its manifest leaves them out. A lock has nothing that must be said.
+/// A limit's manifest omits the slots if an autoscaler sets them. A lock has no required fields.
 #[tokio::test]
-async fn an_object_without_a_spec_has_all_defaults() {
-    let (_, client, namespace) = prepared("without").await;
+async fn object_without_spec_gets_defaults() {
+    let (_, client, namespace) = set_up("without").await;
     for (kind, slots) in [(Kind::Limit, json!(1)), (Kind::Lock, Value::Null)] {
         let object = DynamicObject::new("bare", &resource(kind)).data(json!({}));
         let api = api(&client, &namespace, kind);
-        let made = api.create(&PostParams::default(), &object).await.unwrap();
-        assert_eq!(made.data["spec"]["slots"], slots);
-        assert_eq!(made.data["spec"]["mode"], "Active");
+        let created = api.create(&PostParams::default(), &object).await.unwrap();
+        assert_eq!(created.data["spec"]["slots"], slots);
+        assert_eq!(created.data["spec"]["mode"], "Active");
     }
 }
 
-/// Helm, Flux and `kubectl apply --server-side` apply a manifest again after an autoscaler has set the slots.
+/// Helm, Flux and `kubectl apply --server-side` reapply a manifest after an autoscaler has set the slots.
 #[tokio::test]
-async fn a_manifest_without_slots_leaves_them_to_an_autoscaler() {
-    let (plane, client, namespace) = prepared("scaled").await;
+async fn manifest_without_slots_keeps_autoscaled_value() {
+    let (plane, client, namespace) = set_up("scaled").await;
     let api = api(&client, &namespace, Kind::Limit);
     let manifest =
         DynamicObject::new("db", &resource(Kind::Limit)).data(json!({"spec": {"order": "Strict"}}));
@@ -135,9 +135,9 @@ async fn a_manifest_without_slots_leaves_them_to_an_autoscaler() {
     assert_eq!(again.data["spec"]["slots"], 8);
 }
 
-// === playing the table ===
+// === running the cases ===
 
-/// Gives the rules that the CRD of a kind has; each must be one of the named ones.
+/// Returns the validation rules in a kind's CRD. Panics on a rule that is not in `rules::ALL`.
 fn rules_of(kind: Kind) -> Vec<&'static SchemaRule> {
     let crds = sluice::api::all_crds();
     let kind = format!("{}.", resource(kind).plural);
@@ -154,17 +154,17 @@ fn rules_of(kind: Kind) -> Vec<&'static SchemaRule> {
     found
 }
 
-/// Adds the rules of a schema and of everything below it.
+/// Collects the rules of a schema and its nested properties.
 fn collect_rules(schema: &Value, found: &mut Vec<&'static SchemaRule>) {
     for validation in schema["x-kubernetes-validations"]
         .as_array()
         .into_iter()
         .flatten()
     {
-        let is_it = |rule: &&&SchemaRule| {
+        let is_match = |rule: &&&SchemaRule| {
             validation["rule"] == rule.cel && validation["message"] == rule.message
         };
-        let rule = rules::ALL.iter().find(is_it);
+        let rule = rules::ALL.iter().find(is_match);
         found.push(rule.unwrap_or_else(|| panic!("{validation} has no name")));
     }
     for property in schema["properties"].as_object().into_iter().flatten() {
@@ -172,25 +172,25 @@ fn collect_rules(schema: &Value, found: &mut Vec<&'static SchemaRule>) {
     }
 }
 
-async fn judge_all(plane: &ControlPlane) {
+async fn check_all_cases(plane: &ControlPlane) {
     let client = plane.client();
     install_crds(&client).await;
     let namespace = plane.namespace("crds").await.unwrap();
     for (index, case) in cases().iter().enumerate() {
         for kind in &case.kinds {
             let name = case.name.clone().unwrap_or_else(|| format!("case-{index}"));
-            judge(&api(&client, &namespace, *kind), *kind, case, &name).await;
+            check_case(&api(&client, &namespace, *kind), *kind, case, &name).await;
         }
     }
 }
 
-/// Fails unless the case ends as it says, and a refused write left no trace.
-async fn judge(api: &Api<DynamicObject>, kind: Kind, case: &Case, name: &str) {
-    let story = format!("{kind:?}: {}", case.story);
-    let (outcome, before) = play(api, kind, case, name).await;
+/// Asserts that the case has the expected outcome, and that a rejected write changed nothing.
+async fn check_case(api: &Api<DynamicObject>, kind: Kind, case: &Case, name: &str) {
+    let context = format!("{kind:?}: {}", case.story);
+    let (outcome, before) = run_steps(api, kind, case, name).await;
     match (case.verdict, outcome) {
         (Verdict::Accepted, Ok(_)) => {}
-        (Verdict::Refused, Err(kube::Error::Api(answer))) => {
+        (Verdict::Refused, Err(kube::Error::Api(status))) => {
             let by_rule = rules::ALL
                 .iter()
                 .find(|rule| Some(rule.name) == case.rule.as_deref());
@@ -199,21 +199,24 @@ async fn judge(api: &Api<DynamicObject>, kind: Kind, case: &Case, name: &str) {
                 .as_deref()
                 .or(by_rule.map(|rule| rule.message))
                 .unwrap();
-            assert_eq!(answer.code, 422, "{story}: {answer:?}");
+            assert_eq!(status.code, 422, "{context}: {status:?}");
             assert!(
-                answer.message.contains(expected),
-                "{story} says: {}",
-                answer.message
+                status.message.contains(expected),
+                "{context}: unexpected message: {}",
+                status.message
             );
             let now = api.get_opt(name).await.unwrap();
-            assert_eq!(now, before, "{story}: a refused write changed something");
+            assert_eq!(
+                now, before,
+                "{context}: a rejected write changed the object"
+            );
         }
-        (verdict, outcome) => panic!("{story} was to be {verdict:?}: {outcome:?}"),
+        (verdict, outcome) => panic!("{context}: expected {verdict:?}, got {outcome:?}"),
     }
 }
 
-/// Runs the steps of a case; returns the outcome of the last step, and the object as the step before left it.
-async fn play(
+/// Runs the steps of a case. Returns the outcome of the last step, and the object before that step.
+async fn run_steps(
     api: &Api<DynamicObject>,
     kind: Kind,
     case: &Case,
@@ -228,8 +231,12 @@ async fn play(
     let mut outcome = create(api, kind, name, case.spec.as_ref().unwrap_or(&default_spec)).await;
     let mut before = None;
     for step in &case.steps {
-        let mut object =
-            outcome.unwrap_or_else(|error| panic!("{kind:?}: {}: too early: {error}", case.story));
+        let mut object = outcome.unwrap_or_else(|error| {
+            panic!(
+                "{kind:?}: {}: failed before the last step: {error}",
+                case.story
+            )
+        });
         before = Some(object.clone());
         outcome = if let Some(spec) = step.get("spec") {
             match kind {
@@ -244,7 +251,7 @@ async fn play(
             object.data["status"] = step
                 .get("status")
                 .cloned()
-                .unwrap_or_else(|| in_a_batch(status(kind, step), &object.data["status"]));
+                .unwrap_or_else(|| with_batch(status(kind, step), &object.data["status"]));
             let written = object.data["status"].clone();
             let outcome = api.replace_status(name, &pp, &object).await;
             if let Ok(after) = &outcome {
@@ -262,8 +269,8 @@ async fn play(
     (outcome, before)
 }
 
-/// Fills in a missing `batch`: the one of the status before, or a new one if the holders change.
-fn in_a_batch(mut status: Value, before: &Value) -> Value {
+/// Fills in a missing `batch`: the previous status's batch, or a new one if the holders change.
+fn with_batch(mut status: Value, before: &Value) -> Value {
     let holders = |status: &Value| {
         ["leases", "adopted"].map(|list| status[list].as_array().cloned().unwrap_or_default())
     };
@@ -279,9 +286,9 @@ fn in_a_batch(mut status: Value, before: &Value) -> Value {
     status
 }
 
-// === the server ===
+// === API helpers ===
 
-async fn prepared(prefix: &str) -> (&'static ControlPlane, Client, String) {
+async fn set_up(prefix: &str) -> (&'static ControlPlane, Client, String) {
     let plane = ControlPlane::shared().await;
     let client = plane.client();
     install_crds(&client).await;
@@ -311,17 +318,17 @@ async fn create(
     api.create(&PostParams::default(), &object).await
 }
 
-/// Runs kubectl with a discovery cache of its own; an older one may not know our kinds.
+/// Runs kubectl with an empty discovery cache, because an existing cache may lack Sluice's kinds.
 fn kubectl(plane: &ControlPlane, namespace: &str, line: &str) -> String {
     let cache = tempfile::tempdir().unwrap();
     let cache = format!("--cache-dir={}", cache.path().display());
     let all = [&["-n", namespace, &cache], &*tools::words(line)].concat();
-    let (code, printed, said) = run_to_exit(&mut plane.kubectl(&all).unwrap());
-    assert_eq!(code, Some(0), "kubectl {line}: {said}");
+    let (code, printed, stderr) = run_to_exit(&mut plane.kubectl(&all).unwrap());
+    assert_eq!(code, Some(0), "kubectl {line}: {stderr}");
     printed
 }
 
-/// Splits a table of kubectl into words.
+/// Splits kubectl's table output into rows of words.
 fn words(text: &str) -> Vec<Vec<&str>> {
     text.lines()
         .filter(|line| !line.is_empty())

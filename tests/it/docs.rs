@@ -9,22 +9,22 @@ use sluice::ledger::Reason;
 
 use crate::support::{read_repository_file, repository};
 
-/// Finds all files below a folder that have this extension.
-pub(crate) fn files(folder: &Path, ending: &str, found: &mut Vec<PathBuf>) {
+/// Recursively collects the files with this extension in a directory.
+pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            files(&path, ending, found);
+            files(&path, suffix, found);
         } else if path
             .extension()
-            .is_some_and(|extension| extension == ending)
+            .is_some_and(|extension| extension == suffix)
         {
             found.push(path);
         }
     }
 }
 
-/// Names of all functions in the sources of the library, the tests and the test control plane.
+/// Returns the names of all functions in the library, the tests and the test control plane.
 fn functions() -> BTreeSet<String> {
     let mut sources = Vec::new();
     for folder in ["src", "crates", "tests"] {
@@ -43,7 +43,7 @@ fn functions() -> BTreeSet<String> {
 }
 
 #[test]
-fn every_proof_that_is_named_exists() {
+fn tests_cited_in_failures_md_exist() {
     let functions = functions();
     let text = read_repository_file("tests/failures.md");
     let named: Vec<&str> = text
@@ -53,7 +53,7 @@ fn every_proof_that_is_named_exists() {
         .filter(|word| word.contains("::") && !word.contains([' ', '…', '<']))
         .filter(|word| !word.ends_with("::"))
         .collect();
-    assert!(named.len() > 40, "only {} proofs are named", named.len());
+    assert!(named.len() > 40, "only {} tests are cited", named.len());
     let missing: Vec<&str> = named
         .into_iter()
         .filter(|path| !functions.contains(path.rsplit("::").next().unwrap_or_default()))
@@ -64,7 +64,7 @@ fn every_proof_that_is_named_exists() {
     );
 }
 
-/// The tests that a document names by file, as in `crates/core/src/request/termination.rs::the_truth_table`.
+/// Returns the tests that a document cites by file, as in `crates/core/src/request/termination.rs::the_truth_table`.
 fn tests_by_file(text: &str) -> Vec<(&str, &str)> {
     text.split('`')
         .skip(1)
@@ -73,7 +73,7 @@ fn tests_by_file(text: &str) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// The tests that a document names but that are not in the file it names.
+/// Returns the cited tests that do not exist in the cited file.
 fn unknown_tests(text: &str, root: &Path) -> Vec<String> {
     let is_there = |file: &str, test: &str| {
         let text = std::fs::read_to_string(root.join(format!("{file}.rs"))).unwrap_or_default();
@@ -87,7 +87,7 @@ fn unknown_tests(text: &str, root: &Path) -> Vec<String> {
 }
 
 #[test]
-fn every_test_that_stands_for_one_of_prefects_exists() {
+fn tests_cited_in_prefect_mapping_exist() {
     let text =
         read_repository_file("tests/prefect.tsv") + &read_repository_file("tests/prefect.md");
     let named = tests_by_file(&text).len();
@@ -99,7 +99,7 @@ fn every_test_that_stands_for_one_of_prefects_exists() {
     );
 }
 
-/// The names in quotes that follow this mark in a source.
+/// Returns the quoted names that follow `mark` in a source file.
 fn names_after<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
     text.split(mark)
         .skip(1)
@@ -109,7 +109,7 @@ fn names_after<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn every_reason_and_every_metric_is_explained() {
+fn every_reason_and_metric_is_documented() {
     let explained = read_repository_file("docs/reasons.md");
     assert!(Reason::ALL.len() >= 15, "only {:?}", Reason::ALL);
     for reason in Reason::ALL {
@@ -157,7 +157,7 @@ fn every_reason_and_every_metric_is_explained() {
 }
 
 #[test]
-fn a_made_up_test_is_noticed() {
+fn missing_cited_test_is_detected() {
     let text = "| a | `crates/core/src/request/termination.rs::the_truth_table`, `crates/core/src/request/termination.rs::the_truth` and \
                 `crates/core/src/request/terminations.rs::the_truth_table` | `test_of_prefect` |";
     assert_eq!(
@@ -169,7 +169,7 @@ fn a_made_up_test_is_noticed() {
     );
 }
 
-/// The documents for people: all of `docs/`, and those in other folders.
+/// Returns the paths of all documentation: everything in `docs/`, and the files in other directories.
 fn documents() -> Vec<PathBuf> {
     let mut documents = Vec::new();
     files(&repository().join("docs"), "md", &mut documents);
@@ -192,9 +192,9 @@ fn documents() -> Vec<PathBuf> {
     documents
 }
 
-/// Documents name such values as in `admission.policy: disabled`.
+/// Documents cite chart values in the form `admission.policy: disabled`.
 #[test]
-fn every_value_of_the_chart_that_is_named_exists() {
+fn documented_chart_values_exist() {
     let values = read_repository_file("charts/sluice/values.yaml");
     let values: serde_json::Value = serde_yaml::from_str(&values).unwrap();
     let (mut known, mut unknown) = (0, Vec::new());
@@ -217,7 +217,7 @@ fn every_value_of_the_chart_that_is_named_exists() {
     assert!(known > 15, "only {known} values are named");
 }
 
-/// The anchors of a document's headings, as GitHub makes them.
+/// Returns the anchors that GitHub generates for a document's headings.
 fn anchors(text: &str) -> BTreeSet<String> {
     let mut is_code = false;
     let mut anchors = BTreeSet::new();
@@ -234,8 +234,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
     anchors
 }
 
-/// Whether a link from a document in this folder leads to a file and, where it names one, to a heading.
-fn leads_somewhere(link: &str, document: &Path) -> bool {
+/// Returns whether a link in `document` resolves to a file and, if it has an anchor, to a heading.
+fn link_resolves(link: &str, document: &Path) -> bool {
     if link.contains("://") {
         return true;
     }
@@ -249,13 +249,13 @@ fn leads_somewhere(link: &str, document: &Path) -> bool {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_resolves() {
     let mut broken = Vec::new();
     for document in documents() {
         let text = std::fs::read_to_string(&document).unwrap();
         let links = text.split("](").skip(1);
         for link in links.filter_map(|rest| rest.split(')').next()) {
-            if !leads_somewhere(link, &document) {
+            if !link_resolves(link, &document) {
                 broken.push(format!("{} -> {link}", document.display()));
             }
         }
@@ -263,9 +263,9 @@ fn every_link_leads_somewhere() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// The README repeats a few figures. Their commands stand with the benchmarks.
+/// The README repeats a few figures. The benchmarks page has the commands that produce them.
 #[test]
-fn headline_figures_are_those_of_the_benchmarks() {
+fn readme_figures_match_benchmarks() {
     let (readme, benchmarks) = (
         read_repository_file("README.md"),
         read_repository_file("docs/internals/benchmarks.md"),
@@ -282,12 +282,9 @@ fn headline_figures_are_those_of_the_benchmarks() {
 }
 
 #[test]
-fn a_link_to_no_heading_is_noticed() {
+fn broken_link_is_detected() {
     let document = repository().join("docs/reasons.md");
-    assert!(leads_somewhere("../CONTRIBUTING.md#add-a-rule", &document));
-    assert!(!leads_somewhere(
-        "../CONTRIBUTING.md#add-no-rule",
-        &document
-    ));
-    assert!(!leads_somewhere("no-such-page.md", &document));
+    assert!(link_resolves("../CONTRIBUTING.md#add-a-rule", &document));
+    assert!(!link_resolves("../CONTRIBUTING.md#add-no-rule", &document));
+    assert!(!link_resolves("no-such-page.md", &document));
 }

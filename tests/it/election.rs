@@ -14,19 +14,19 @@ use crate::support::{Fixture, PodFacts as _};
 
 /// Default name of the Lease.
 const LEASE: &str = "sluice-controller";
-/// How long the other controllers wait for a renewal of the Lease, in seconds.
+/// How long followers wait for a Lease renewal, in seconds.
 const LEASE_SECONDS: u64 = 3;
-/// How soon after the death of a leader the next grant comes, in seconds.
+/// Maximum time from killing the leader to the next grant, in seconds.
 const TAKEOVER_SECONDS: u64 = 5;
-/// How soon the next grant comes after a leader was told to stop, in seconds.
-const PLANNED_SECONDS: u64 = 3;
-/// Pods that wait while a leader is killed, unless [`CROWD`] is set.
+/// Maximum time from sending SIGTERM to the leader to the next grant, in seconds.
+const HANDOVER_SECONDS: u64 = 3;
+/// Number of waiting pods when the leader is killed, unless [`WAITING_ENV`] is set.
 const WAITING: usize = 50;
-/// The environment variable for another number, as in `SLUICE_CROWD=10000`.
-const CROWD: &str = "SLUICE_CROWD";
+/// Environment variable that overrides [`WAITING`], as in `SLUICE_CROWD=10000`.
+const WAITING_ENV: &str = "SLUICE_CROWD";
 
-/// Two controllers that stand for election, and a limit of one slot that `a` holds and `b` waits for.
-async fn two(name: &str) -> Fixture {
+/// Starts two controllers with leader election, and a one-slot limit that `a` holds and `b` waits for.
+async fn two_controllers(name: &str) -> Fixture {
     let fixture = Fixture::builder(name)
         .leader_election()
         .controllers(2)
@@ -45,7 +45,7 @@ fn epoch(lease: &Lease) -> i64 {
     annotations["sluice.dev/epoch"].parse().unwrap()
 }
 
-/// Term and leader that the limit's status shows.
+/// Returns the epoch and leader from the limit's status.
 async fn term(fixture: &Fixture) -> (i64, String) {
     let limit = fixture.limit_now("gpu").await;
     let leader = limit.status()["leader"].as_str().unwrap().to_owned();
@@ -53,10 +53,10 @@ async fn term(fixture: &Fixture) -> (i64, String) {
 }
 
 #[tokio::test]
-async fn a_killed_leader_is_followed_within_its_lease() {
-    let count: usize = std::env::var(CROWD).map_or(WAITING, |text| text.parse().unwrap());
-    let fixture = two("elect-kill").await;
-    // The pods below are younger than `b`, so `b` is the next one.
+async fn follower_takes_over_from_killed_leader() {
+    let count: usize = std::env::var(WAITING_ENV).map_or(WAITING, |text| text.parse().unwrap());
+    let fixture = two_controllers("elect-kill").await;
+    // The pods below are newer than `b`, so `b` is granted next.
     fixture.a_second_after(&fixture.get("b").await).await;
     stream::iter(0..count)
         .for_each_concurrent(16, async |number| {
@@ -84,7 +84,7 @@ async fn a_killed_leader_is_followed_within_its_lease() {
         "takeover after SIGKILL, {count} waiting: {:.1} s",
         took.as_secs_f64()
     );
-    // A takeover that is faster has not waited for the end of the lease.
+    // A faster takeover would mean that the follower did not wait for the lease to expire.
     assert!(took > Duration::from_secs(LEASE_SECONDS - 1), "{took:?}");
     let after = term(&fixture).await;
     assert!(
@@ -95,8 +95,8 @@ async fn a_killed_leader_is_followed_within_its_lease() {
 }
 
 #[tokio::test]
-async fn a_stopped_leader_releases_its_lease() {
-    let fixture = two("elect-stop").await;
+async fn stopped_leader_releases_its_lease() {
+    let fixture = two_controllers("elect-stop").await;
     fixture.event(LEASE, "LeaderElected").await;
     let before = lease(&fixture).await;
     let leader = fixture.leader().await;
@@ -104,7 +104,7 @@ async fn a_stopped_leader_releases_its_lease() {
     fixture.controllers()[leader].terminate();
     fixture.end("a").await;
     fixture
-        .within(PLANNED_SECONDS, "the next leader to grant", async || {
+        .within(HANDOVER_SECONDS, "the next leader to grant", async || {
             !fixture.get("b").await.is_gated()
         })
         .await;
@@ -113,7 +113,7 @@ async fn a_stopped_leader_releases_its_lease() {
         stopped.elapsed().as_secs_f64()
     );
     fixture
-        .eventually("the end of the first", async || {
+        .eventually("the old leader to exit", async || {
             fixture.exit_codes()[leader].is_some()
         })
         .await;
@@ -125,8 +125,8 @@ async fn a_stopped_leader_releases_its_lease() {
 }
 
 #[tokio::test]
-async fn a_leader_that_stood_still_writes_nothing_more_and_ends() {
-    let fixture = two("elect-pause").await;
+async fn stalled_leader_exits_without_writing() {
+    let fixture = two_controllers("elect-pause").await;
     let before = term(&fixture).await;
     let leader = fixture.leader().await;
     fixture.controllers()[leader].pause();
@@ -136,10 +136,10 @@ async fn a_leader_that_stood_still_writes_nothing_more_and_ends() {
     fixture.waiting("gpu", 1).await;
     let meanwhile = term(&fixture).await;
     assert!(meanwhile.0 > before.0 && meanwhile.1 != before.1);
-    // The former leader wakes up after changes that it would like to write about.
+    // The previous leader resumes, and observes changes that would make it write.
     fixture.controllers()[leader].resume();
     fixture
-        .eventually("the deposed leader to end", async || {
+        .eventually("the deposed leader to exit", async || {
             fixture.exit_codes()[leader].is_some()
         })
         .await;
@@ -151,15 +151,15 @@ async fn a_leader_that_stood_still_writes_nothing_more_and_ends() {
     assert_eq!(
         term(&fixture).await,
         meanwhile,
-        "no other controller wrote, or had to"
+        "the epoch or leader changed again"
     );
     fixture.kill_nth(leader);
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn a_deleted_lease_is_made_anew_by_its_leader() {
-    let fixture = two("elect-deleted").await;
+async fn leader_recreates_deleted_lease() {
+    let fixture = two_controllers("elect-deleted").await;
     let before = lease(&fixture).await;
     let leader = fixture.leader().await;
     fixture
@@ -181,15 +181,15 @@ async fn a_deleted_lease_is_made_anew_by_its_leader() {
     assert_eq!(term(&fixture).await.0, epoch(&before) + 1);
     fixture.event(LEASE, "TermRaised").await;
     let metrics = fixture.controllers()[leader].metrics();
-    let shown = format!("sluice_epoch {}", epoch(&before) + 1);
-    assert!(metrics.contains(&shown), "{metrics}");
+    let expected = format!("sluice_epoch {}", epoch(&before) + 1);
+    assert!(metrics.contains(&expected), "{metrics}");
     fixture.finish().await;
 }
 
 #[tokio::test]
-async fn the_epoch_is_raised_above_the_one_in_a_status() {
-    let fixture = two("elect-ahead").await;
-    // A person or a restored backup may leave such a status. The Lease is still ours, so the leader raises its epoch above
+async fn leader_raises_epoch_above_status_epoch() {
+    let fixture = two_controllers("elect-ahead").await;
+    // A manual edit or a restored backup can leave such a status. The leader still holds the Lease, so it raises its epoch above
     // this one.
     let ahead = json!({"epoch": 70, "leader": "another"});
     fixture.patch_limit_status("gpu", ahead).await;
@@ -201,18 +201,18 @@ async fn the_epoch_is_raised_above_the_one_in_a_status() {
 }
 
 #[tokio::test]
-async fn a_limit_with_an_absurd_epoch_is_quarantined_alone() {
-    let fixture = two("elect-absurd").await;
+async fn unreachable_epoch_quarantines_only_that_limit() {
+    let fixture = two_controllers("elect-absurd").await;
     fixture.limit("db", 1).await;
     fixture.fenced("db").await;
-    let absurd = json!({"epoch": 4_000_000_000_000_000_i64, "leader": "another"});
-    fixture.patch_limit_status("db", absurd).await;
+    let unreachable = json!({"epoch": 4_000_000_000_000_000_i64, "leader": "another"});
+    fixture.patch_limit_status("db", unreachable).await;
     fixture.event("db", "Quarantined").await;
     fixture.pod("stuck").slots("db").create().await;
     fixture.end("a").await;
     fixture.granted("b").await;
     fixture.is_gated("stuck").await;
-    // The event names this way out.
+    // The event recommends this fix.
     fixture.delete_limit("db").await;
     fixture.limit("db", 1).await;
     fixture.granted("stuck").await;
@@ -220,14 +220,14 @@ async fn a_limit_with_an_absurd_epoch_is_quarantined_alone() {
 }
 
 #[tokio::test]
-async fn the_lease_works_like_one_of_client_go() {
-    let fixture = two("elect-fields").await;
+async fn lease_is_compatible_with_client_go() {
+    let fixture = two_controllers("elect-fields").await;
     let found = lease(&fixture).await;
     let spec = found.spec.clone().unwrap();
     let holder = spec.holder_identity.unwrap();
     let (_, leader) = term(&fixture).await;
     assert!(holder.ends_with(&leader), "{holder} {leader}");
-    // The lease is longer if the machine is busy and answers are slow.
+    // The lease duration grows if the machine is busy and responses are slow.
     let duration_seconds = spec.lease_duration_seconds.unwrap();
     assert!(u64::try_from(duration_seconds).unwrap() >= LEASE_SECONDS);
     assert!(spec.renew_time.unwrap() >= spec.acquire_time.unwrap());
@@ -244,17 +244,21 @@ async fn the_lease_works_like_one_of_client_go() {
         .await
         .unwrap();
     fixture
-        .within(LEASE_SECONDS, "the other to take it", async || {
-            let spec = lease(&fixture).await.spec.unwrap();
-            spec.lease_transitions == Some(1)
-        })
+        .within(
+            LEASE_SECONDS,
+            "the follower to acquire the Lease",
+            async || {
+                let spec = lease(&fixture).await.spec.unwrap();
+                spec.lease_transitions == Some(1)
+            },
+        )
         .await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn followers_are_ready_and_write_nothing() {
-    let fixture = two("elect-follow").await;
+    let fixture = two_controllers("elect-follow").await;
     let leader = fixture.leader().await;
     fixture.ready().await;
     let follower = 1 - leader;

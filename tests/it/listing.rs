@@ -16,21 +16,21 @@ use crate::crds;
 
 /// More than two pages.
 const CLAIMS: usize = 120;
-/// Requests that are under way at the same time.
-const AT_ONCE: usize = 16;
+/// Number of concurrent create requests.
+const CONCURRENCY: usize = 16;
 
 #[tokio::test]
-async fn as_a_stream() {
-    shows_all(ControlPlane::shared().await).await;
+async fn streaming_list_returns_all_objects() {
+    assert_lists_all(ControlPlane::shared().await).await;
 }
 
 #[tokio::test]
-async fn page_by_page() {
-    shows_all(crds::oldest().await).await;
+async fn paginated_list_returns_all_objects() {
+    assert_lists_all(crds::oldest().await).await;
 }
 
-/// A list and the beginning of a watch show every object once, and the watch then goes on.
-async fn shows_all(plane: &ControlPlane) {
+/// Checks that a list and a watch's initial list each return every object once, and that the watch then delivers updates.
+async fn assert_lists_all(plane: &ControlPlane) {
     let namespace = plane.namespace("listing").await.unwrap();
     crate::support::install_crds(&plane.client()).await;
     let claims: Api<SlotClaim> = Api::namespaced(plane.client(), &namespace);
@@ -42,7 +42,7 @@ async fn shows_all(plane: &ControlPlane) {
     };
     stream::iter(0..CLAIMS)
         .map(|number| create(format!("c{number}")))
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .try_collect::<Vec<_>>()
         .await
         .unwrap();

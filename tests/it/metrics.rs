@@ -22,7 +22,7 @@ const ADDED: [&str; 3] = ["instance", "job", "pod"];
 /// samples.
 const STEP_SECONDS: u64 = 299;
 
-/// Name and labels of a series as a scrape, a query or a test writes it.
+/// Parses the name and labels of a series from a scrape, a query or a test.
 fn series(text: &str) -> (String, BTreeSet<String>) {
     let text = text.split(" #").next().unwrap_or_default();
     let (name, rest) = text
@@ -34,8 +34,8 @@ fn series(text: &str) -> (String, BTreeSet<String>) {
     (name.to_owned(), labels.collect())
 }
 
-/// A fixture in which the controller has a reason to export every series.
-async fn eventful(name: &str) -> Fixture {
+/// Creates a fixture in which the controller exports every series.
+async fn fixture_with_all_series(name: &str) -> Fixture {
     let fixture = Fixture::new(name).await;
     fixture.limit("gpu", 1).await;
     let all = json!({"slots": 3, "allowedNamespaces": {"from": "All"}});
@@ -56,11 +56,11 @@ async fn eventful(name: &str) -> Fixture {
 }
 
 #[test]
-fn each_alert_fires_when_it_should_and_only_then() {
+fn alerts_fire_only_when_expected() {
     let tests = repository().join("tests/alerts/alerts_test.yaml");
     let mut promtool = Command::new(tool("promtool", PACKAGE));
-    let (code, printed, said) = run_to_exit(promtool.args(["test", "rules"]).arg(&tests));
-    assert_eq!(code, Some(0), "{printed}{said}");
+    let (code, printed, stderr) = run_to_exit(promtool.args(["test", "rules"]).arg(&tests));
+    assert_eq!(code, Some(0), "{printed}{stderr}");
     let rules: Value =
         serde_yaml::from_str(&read_repository_file("charts/sluice/files/alerts.yaml")).unwrap();
     let tests: Value =
@@ -72,11 +72,12 @@ fn each_alert_fires_when_it_should_and_only_then() {
         .collect();
     for rule in rules["groups"][0]["rules"].as_array().unwrap() {
         let alert = rule["alert"].as_str().unwrap();
-        let silent = |it: &&&Value| it["exp_alerts"].as_array().unwrap().is_empty();
-        let of_it = cases.iter().filter(|it| it["alertname"] == alert);
-        let (quiet, loud): (Vec<&&Value>, Vec<&&Value>) = of_it.partition(silent);
+        let expects_no_alert = |it: &&&Value| it["exp_alerts"].as_array().unwrap().is_empty();
+        let alert_cases = cases.iter().filter(|it| it["alertname"] == alert);
+        let (not_firing, firing): (Vec<&&Value>, Vec<&&Value>) =
+            alert_cases.partition(expects_no_alert);
         assert!(
-            !quiet.is_empty() && !loud.is_empty(),
+            !not_firing.is_empty() && !firing.is_empty(),
             "{alert} is not tested both ways"
         );
         let severity = rule["labels"]["severity"].as_str().unwrap();
@@ -95,8 +96,8 @@ fn each_alert_fires_when_it_should_and_only_then() {
 }
 
 #[tokio::test]
-async fn alerts_are_tested_on_series_that_a_controller_exports() {
-    let fixture = eventful("exported").await;
+async fn alert_tests_use_exported_series() {
+    let fixture = fixture_with_all_series("exported").await;
     let tests = read_repository_file("tests/alerts/alerts_test.yaml");
     let tests: Value = serde_yaml::from_str(&tests).unwrap();
     let inputs = tests["tests"].as_array().unwrap().iter();
@@ -105,21 +106,24 @@ async fn alerts_are_tested_on_series_that_a_controller_exports() {
         .map(|it| series(it["series"].as_str().unwrap()))
         .collect();
     fixture
-        .eventually("all series of the alerts' tests", async || {
-            let text = fixture.controllers()[0].metrics();
-            let lines = text.lines().filter(|it| it.starts_with("sluice_"));
-            let exported: BTreeSet<_> = lines.map(series).collect();
-            let missing: Vec<_> = used.difference(&exported).collect();
-            if !missing.is_empty() {
-                eprintln!("not exported: {missing:?}");
-            }
-            missing.is_empty()
-        })
+        .eventually(
+            "every series in the alert tests to be exported",
+            async || {
+                let text = fixture.controllers()[0].metrics();
+                let lines = text.lines().filter(|it| it.starts_with("sluice_"));
+                let exported: BTreeSet<_> = lines.map(series).collect();
+                let missing: Vec<_> = used.difference(&exported).collect();
+                if !missing.is_empty() {
+                    eprintln!("not exported: {missing:?}");
+                }
+                missing.is_empty()
+            },
+        )
         .await;
     fixture.finish().await;
 }
 
-/// Every query of the dashboard, with its variables filled in.
+/// Returns every dashboard query, with its variables substituted.
 fn queries() -> BTreeMap<String, String> {
     let text = read_repository_file("charts/sluice/files/dashboard.json");
     let dashboard: Value = serde_json::from_str(&text).unwrap();
@@ -131,8 +135,8 @@ fn queries() -> BTreeMap<String, String> {
     for panel in panels.chain(inner) {
         for target in panel["targets"].as_array().into_iter().flatten() {
             let title = panel["title"].as_str().unwrap();
-            let asked = target["expr"].as_str().unwrap();
-            let filled = asked.replace("$namespace", ".*").replace("$name", ".*");
+            let query = target["expr"].as_str().unwrap();
+            let filled = query.replace("$namespace", ".*").replace("$name", ".*");
             let filled = filled.replace("$__rate_interval", "1m");
             queries.insert(filled, title.to_owned());
         }
@@ -140,27 +144,28 @@ fn queries() -> BTreeMap<String, String> {
     queries
 }
 
-/// The number of series in the answer of Prometheus, or an error if it does not understand the query.
-fn answered(at: SocketAddr, query: &str, time: u64) -> Result<usize, String> {
+/// Returns the number of series in the Prometheus response, or an error if the query failed.
+fn series_count(at: SocketAddr, query: &str, time: u64) -> Result<usize, String> {
     let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let line = format!("GET /api/v1/query?time={time}&query={encoded}");
     let (_, _, body) =
         http_request(at, &line, &[("Host", "localhost")], "").map_err(|it| it.to_string())?;
-    // The body may come in chunks, with their lengths between them.
+    // The body may use chunked encoding, with chunk lengths around the JSON.
     let json = body
         .find('{')
         .zip(body.rfind('}'))
         .and_then(|(from, to)| body.get(from..=to));
-    let answer: Value = serde_json::from_str(json.unwrap_or_default()).map_err(|_| body.clone())?;
-    match answer["data"]["result"].as_array() {
+    let response: Value =
+        serde_json::from_str(json.unwrap_or_default()).map_err(|_| body.clone())?;
+    match response["data"]["result"].as_array() {
         Some(found) => Ok(found.len()),
         None => Err(body),
     }
 }
 
 #[tokio::test]
-async fn prometheus_answers_every_query_of_the_dashboard() {
-    let fixture = eventful("dashboard").await;
+async fn every_dashboard_query_returns_data() {
+    let fixture = fixture_with_all_series("dashboard").await;
     let folder = tempfile::tempdir().unwrap();
     let scraped = fixture.controllers()[0].metrics_address().to_string();
     let config = json!({
@@ -185,26 +190,26 @@ async fn prometheus_answers_every_query_of_the_dashboard() {
     );
     let queries = queries();
     assert!(queries.len() > 15, "{queries:#?}");
-    let unanswered = || {
+    let empty_queries = || {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap()
             .as_secs();
         let is_empty = |(query, title): (&String, &String)| {
             let times = [now, now + STEP_SECONDS];
-            let answers = times.map(|time| answered(address, query, time));
-            let found = answers
+            let counts = times.map(|time| series_count(address, query, time));
+            let found = counts
                 .iter()
                 .any(|it| it.as_ref().is_ok_and(|count| *count > 0));
-            (!found).then(|| format!("{title}: {query}: {answers:?}"))
+            (!found).then(|| format!("{title}: {query}: {counts:?}"))
         };
         queries.iter().filter_map(is_empty).collect::<Vec<_>>()
     };
     fixture
-        .eventually("Prometheus to answer all of them", async || {
-            let left = unanswered();
+        .eventually("every query to return data", async || {
+            let left = empty_queries();
             if let Some(first) = left.first() {
-                eprintln!("{} are left, such as {first}", left.len());
+                eprintln!("{} queries have no data, such as {first}", left.len());
             }
             left.is_empty()
         })

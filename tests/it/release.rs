@@ -18,13 +18,13 @@ use crate::support::{read_repository_file, repository};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const REGISTRY: &str = "registry.invalid/team";
 const URL: &str = "https://example.invalid/download";
-/// A small file in place of the binary.
+/// A stub for the binary.
 const BINARY: &str = "#!/bin/sh\necho sluice\n";
-/// The platforms for which this test makes archives.
+/// The platforms for which this test creates archives.
 const PLATFORMS: [(&str, &str); 3] = [("darwin", "arm64"), ("linux", "amd64"), ("linux", "arm64")];
 
 #[tokio::test]
-async fn a_release_is_complete_and_fits_together() {
+async fn release_artifacts_are_complete_and_consistent() {
     let dist = tempfile::tempdir().unwrap();
     let dist = dist.path();
     for (os, arch) in PLATFORMS {
@@ -40,16 +40,16 @@ async fn a_release_is_complete_and_fits_together() {
     let helm = Helm::offline().await;
     let mut assemble = Command::new(repository().join("release/assemble"));
     assemble.args([REGISTRY, URL]).env("DIST", dist);
-    // Set as in a workflow, so that no checkout of Git is needed.
+    // Set as in a GitHub workflow, so that no Git checkout is needed.
     assemble.envs([("GITHUB_SHA", "0123"), ("GITHUB_REF", "refs/tags/v0")]);
     run(assemble.env("HELM", helm.program()));
 
     run(Command::new("sha256sum")
         .args(["--check", "--strict", "SHA256SUMS"])
         .current_dir(dist));
-    the_image_has_only_the_binary_and_the_license(dist);
-    the_image_archive_lists_its_directories(dist);
-    the_plugin_is_what_is_downloaded(dist);
+    image_has_only_binary_and_license(dist);
+    image_archive_lists_its_directories(dist);
+    krew_manifest_matches_archives(dist);
     let chart = dist.join(format!("sluice-{VERSION}.tgz"));
     let chart = chart.to_str().unwrap();
     let template = ["template", "sluice", chart, "--kube-version", "1.37.0"];
@@ -63,7 +63,7 @@ async fn a_release_is_complete_and_fits_together() {
         let image = format!("{REGISTRY}/sluice:{VERSION}");
         assert_eq!(pod["containers"][0]["image"], image);
     }
-    the_papers_name_what_is_shipped(dist);
+    sbom_and_provenance_match_artifacts(dist);
 }
 
 /// The published packages, each with its folder.
@@ -75,10 +75,10 @@ const PACKAGES: [(&str, &str); 5] = [
     ("sluice-bridge", "crates/bridge"),
 ];
 
-/// `docker build`, as far as it goes without Docker: Cargo can load the workspace from what is copied into the image, and the
-/// code finds what it includes. The context is copied whole, so that no folder has to be named.
+/// Approximates `docker build` without Docker: Cargo can load the workspace from the build context, and every included file is
+/// present. The Dockerfile copies the whole context, so that it does not have to list directories.
 #[test]
-fn the_image_is_built_from_all_that_the_build_needs() {
+fn docker_context_has_all_build_inputs() {
     let dockerfile = read_repository_file("Dockerfile");
     let copies = dockerfile.lines().filter(|it| it.starts_with("COPY "));
     let first = copies.collect::<Vec<_>>()[0];
@@ -103,14 +103,14 @@ fn the_image_is_built_from_all_that_the_build_needs() {
 
 /// Docker before version 23, or without the buildx plugin, rejects flags of `RUN` such as `--mount`.
 #[test]
-fn the_dockerfile_does_not_need_buildkit() {
+fn dockerfile_does_not_need_buildkit() {
     let dockerfile = read_repository_file("Dockerfile");
     for syntax in ["RUN --", "--link", "--chmod", "<<", "# syntax"] {
         assert!(!dockerfile.contains(syntax), "{syntax} needs BuildKit");
     }
 }
 
-/// Copies a folder as Docker does, but for what these lines of `.dockerignore` name.
+/// Copies a directory as Docker does, skipping the paths that match these `.dockerignore` lines.
 fn copy(root: &Path, from: &Path, to: &Path, ignored: &[&str]) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -120,7 +120,7 @@ fn copy(root: &Path, from: &Path, to: &Path, ignored: &[&str]) {
             None => {
                 assert!(
                     !line.contains(['*', '!', '?', '[']),
-                    "{line:?}: this test cannot read it"
+                    "{line:?}: this test does not support the pattern"
                 );
                 path == root.join(line)
             }
@@ -138,9 +138,9 @@ fn copy(root: &Path, from: &Path, to: &Path, ignored: &[&str]) {
     }
 }
 
-/// `cargo package` compiles for minutes. This finds the files that it would miss.
+/// Finds the files that `cargo package` would omit, without its build, which takes minutes.
 #[test]
-fn the_package_has_every_file_that_its_code_includes() {
+fn packages_contain_all_included_files() {
     let mut found = 0;
     for (package, folder) in PACKAGES {
         let mut list = Command::new(env!("CARGO"));
@@ -151,7 +151,7 @@ fn the_package_has_every_file_that_its_code_includes() {
         let folder = repository().join(folder).canonicalize().unwrap();
         for (source, path) in included(&folder) {
             let path = path.strip_prefix(&folder).unwrap_or(&path);
-            // Programs of earlier versions are compiled by the tests of documents alone.
+            // Only doctests compile the programs from earlier versions.
             if path.starts_with("tests") {
                 continue;
             }
@@ -163,7 +163,7 @@ fn the_package_has_every_file_that_its_code_includes() {
     assert!(found >= 3, "only {found} were found");
 }
 
-/// Files that the code of a package includes, apart from its tests, with the file that does it.
+/// Returns each `include_str!` in a package's non-test code, as the source file and the included file.
 fn included(folder: &Path) -> Vec<(PathBuf, PathBuf)> {
     let mut sources = Vec::new();
     files(&folder.join("src"), "rs", &mut sources);
@@ -180,15 +180,15 @@ fn included(folder: &Path) -> Vec<(PathBuf, PathBuf)> {
     found
 }
 
-/// skopeo tries to give directories that it has to create to root, which fails for every other user.
-fn the_image_archive_lists_its_directories(dist: &Path) {
+/// skopeo tries to chown the directories that it has to create to root, which fails for every other user.
+fn image_archive_lists_its_directories(dist: &Path) {
     let mut tar = Command::new("tar");
     let listing = run(tar.arg("-tf").arg(dist.join("sluice-image.tar")));
     let listing = String::from_utf8(listing).unwrap();
     assert!(listing.starts_with("blobs/\nblobs/sha256/\n"), "{listing}");
 }
 
-fn the_image_has_only_the_binary_and_the_license(dist: &Path) {
+fn image_has_only_binary_and_license(dist: &Path) {
     let layout = unpacked(&dist.join("sluice-image.tar"));
     let layout = layout.path();
     let blob = |descriptor: &Value| -> Vec<u8> {
@@ -222,13 +222,16 @@ fn the_image_has_only_the_binary_and_the_license(dist: &Path) {
         let mut names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
         assert_eq!(names, ["LICENSE", "sluice"]);
-        let said = run(&mut Command::new(files.path().join("sluice")));
-        assert_eq!(said, b"sluice\n", "it cannot be run");
+        let stdout = run(&mut Command::new(files.path().join("sluice")));
+        assert_eq!(
+            stdout, b"sluice\n",
+            "failed to run the binary from the image"
+        );
     }
     assert_eq!(platforms, ["amd64", "arm64"]);
 }
 
-fn the_plugin_is_what_is_downloaded(dist: &Path) {
+fn krew_manifest_matches_archives(dist: &Path) {
     let text = fs::read_to_string(dist.join("krew.yaml")).unwrap();
     let plugin: Value = serde_yaml::from_str(&text).unwrap();
     assert_eq!(plugin["spec"]["version"], format!("v{VERSION}"));
@@ -246,8 +249,8 @@ fn the_plugin_is_what_is_downloaded(dist: &Path) {
     }
 }
 
-/// Checks the list of crates, and the record of where the files come from.
-fn the_papers_name_what_is_shipped(dist: &Path) {
+/// Checks the SBOM and the provenance statement.
+fn sbom_and_provenance_match_artifacts(dist: &Path) {
     let read = |name: &str| -> Value {
         serde_json::from_slice(&fs::read(dist.join(name)).unwrap()).unwrap()
     };
@@ -257,7 +260,7 @@ fn the_papers_name_what_is_shipped(dist: &Path) {
     assert!(has("kube") && has("clap") && has("ring"));
     assert!(
         !has("proptest") && !has("sluice-testenv"),
-        "tests use these"
+        "the SBOM lists test-only dependencies"
     );
     let provenance = read("provenance.json");
     let subjects = provenance["subject"].as_array().unwrap();
@@ -273,13 +276,13 @@ fn the_papers_name_what_is_shipped(dist: &Path) {
 }
 
 #[test]
-fn a_tag_that_is_not_the_version_makes_no_release() {
+fn release_check_rejects_mismatched_tag() {
     let mut check = Command::new(repository().join("release/check"));
     let output = check.args(["v0.0.0", REGISTRY]).output().unwrap();
-    let complaint = String::from_utf8(output.stderr).unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success());
     let expected = format!("the tag is v0.0.0, but Cargo.toml has version {VERSION}");
-    assert!(complaint.contains(&expected), "{complaint}");
+    assert!(stderr.contains(&expected), "{stderr}");
 }
 
 fn unpacked(archive: &Path) -> TempDir {
@@ -293,12 +296,12 @@ fn sha256(content: &[u8]) -> String {
     format!("{:x}", Sha256::digest(content))
 }
 
-/// Runs a program to its end; gives what it printed.
+/// Runs a command, asserts that it succeeds, and returns its stdout.
 fn run(command: &mut Command) -> Vec<u8> {
     let output = command
         .output()
         .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {complaint}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {stderr}");
     output.stdout
 }

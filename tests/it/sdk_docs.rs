@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::docs::files;
 use crate::support::{read_repository_file, repository};
 
-/// The beginnings of lines that declare a type or a trait.
+/// Prefixes of lines that declare a type or a trait.
 const DECLARATIONS: [&str; 4] = ["pub struct ", "pub enum ", "pub trait ", "pub type "];
 const HIDDEN: &str = "#[doc(hidden)]";
 
@@ -16,7 +16,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric())
 }
 
-/// The types and traits that `lib` exports and `source` declares, and whether each has an example.
+/// Returns the types and traits that `lib` exports and `source` declares, and whether each has an example.
 fn examples<'a>(lib: &str, source: &'a str) -> BTreeMap<&'a str, bool> {
     let exports = lib.split(';').filter(|it| it.contains("pub use "));
     let exports = exports.filter(|it| !it.contains(HIDDEN));
@@ -38,7 +38,7 @@ fn examples<'a>(lib: &str, source: &'a str) -> BTreeMap<&'a str, bool> {
 }
 
 #[test]
-fn every_type_and_trait_of_the_sdk_has_an_example() {
+fn every_sdk_type_and_trait_has_an_example() {
     for folder in ["crates/client/src", "crates/bridge/src"] {
         let mut paths = Vec::new();
         files(&repository().join(folder), "rs", &mut paths);
@@ -52,7 +52,7 @@ fn every_type_and_trait_of_the_sdk_has_an_example() {
 }
 
 #[test]
-fn a_type_without_an_example_is_noticed() {
+fn missing_example_is_detected() {
     let lib = "mod a;\n\npub use a::{A, B,\n    C, E};\n#[doc(hidden)]\npub use a::D;\n";
     let source = "/// ```\n/// a();\n/// ```\n#[must_use]\npub struct A;\n\n/// B.\npub enum B {}\n\n\
                   pub trait C {\n    /// ```\n    /// ```\n    fn c();\n}\n\npub struct D;\n\n\

@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use sluice::api::claim::{SlotClaimSpec, SlotClaimStatus};
 
 use super::table::Kind;
-use super::{api, create, kubectl, prepared, words};
+use super::{api, create, kubectl, set_up, words};
 
 #[tokio::test]
-async fn a_claim_is_pending_from_its_creation_on() {
-    let (_, client, namespace) = prepared("pending").await;
+async fn new_claim_is_pending() {
+    let (_, client, namespace) = set_up("pending").await;
     let claims = api(&client, &namespace, Kind::Claim);
     let spec = json!({"slots": [{"limit": "gpu"}], "locks": [{"lock": "deploy"}]});
-    let made = create(&claims, Kind::Claim, "c", &spec).await.unwrap();
+    let created = create(&claims, Kind::Claim, "c", &spec).await.unwrap();
     let pending = json!({"phase": "Pending", "attempt": 0, "grants": []});
-    assert_eq!(made.data["status"], pending, "the answer to the creation");
+    assert_eq!(created.data["status"], pending, "the create response");
     let read = claims.get("c").await.unwrap();
     assert_eq!(read.data["status"], pending);
     let listed = claims.list(&Default::default()).await.unwrap();
@@ -31,14 +31,14 @@ async fn a_claim_is_pending_from_its_creation_on() {
     assert_eq!(status, SlotClaimStatus::default());
 }
 
-/// The controller's first write tests the phase that the server fills in by default, because no status was written before.
+/// The controller's first patch tests the phase, which the server defaults because no status has been written yet.
 #[tokio::test]
-async fn a_fresh_claim_has_a_phase_to_test() {
-    let (_, client, namespace) = prepared("tested").await;
+async fn json_patch_can_test_the_default_phase() {
+    let (_, client, namespace) = set_up("tested").await;
     let claims = api(&client, &namespace, Kind::Claim);
     let spec = json!({"slots": [{"limit": "gpu"}]});
-    let made = create(&claims, Kind::Claim, "c", &spec).await.unwrap();
-    let uid = made.metadata.uid.unwrap();
+    let created = create(&claims, Kind::Claim, "c", &spec).await.unwrap();
+    let uid = created.metadata.uid.unwrap();
     let grant = |uid: &str, phase: &str, attempt: i64| {
         json!([
             {"op": "test", "path": "/metadata/uid", "value": uid},
@@ -52,11 +52,11 @@ async fn a_fresh_claim_has_a_phase_to_test() {
         grant(&uid, "Granted", 0),
         grant(&uid, "Pending", 1),
     ] {
-        let refused = json_patch(&claims, "c", true, wrong).await.unwrap_err();
-        let kube::Error::Api(answer) = refused else {
-            panic!("{refused}")
+        let error = json_patch(&claims, "c", true, wrong).await.unwrap_err();
+        let kube::Error::Api(status) = error else {
+            panic!("{error}")
         };
-        assert_eq!(answer.code, 422, "{answer:?}");
+        assert_eq!(status.code, 422, "{status:?}");
     }
     let granted = json_patch(&claims, "c", true, grant(&uid, "Pending", 0))
         .await
@@ -68,24 +68,24 @@ async fn a_fresh_claim_has_a_phase_to_test() {
         .unwrap_err();
 }
 
-/// The server drops a status that is sent along with a creation.
+/// The server drops a status that is sent in a create request.
 #[tokio::test]
 async fn users_cannot_create_a_grant() {
-    let (_, client, namespace) = prepared("forged").await;
+    let (_, client, namespace) = set_up("forged").await;
     let claims = api(&client, &namespace, Kind::Claim);
     let forged = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim", "metadata": {"name": "c"},
         "spec": {"slots": [{"limit": "gpu"}]}, "status": {"phase": "Granted", "attempt": 7}});
     let forged: DynamicObject = serde_json::from_value(forged).unwrap();
-    let made = claims.create(&Default::default(), &forged).await.unwrap();
+    let created = claims.create(&Default::default(), &forged).await.unwrap();
     assert_eq!(
-        made.data["status"],
+        created.data["status"],
         json!({"phase": "Pending", "attempt": 0, "grants": []})
     );
 }
 
 #[tokio::test]
-async fn the_largest_claim_is_within_the_budget_of_the_rules() {
-    let (_, client, namespace) = prepared("largest").await;
+async fn largest_claim_is_within_the_cost_budget() {
+    let (_, client, namespace) = set_up("largest").await;
     let claims = api(&client, &namespace, Kind::Claim);
     let key = |index: usize| format!("{}/{}-{index:03}", "n".repeat(63), "k".repeat(249));
     let spec = json!({
@@ -117,7 +117,7 @@ async fn the_largest_claim_is_within_the_budget_of_the_rules() {
 
 #[tokio::test]
 async fn kubectl_get_shows_phase_reason_and_holder() {
-    let (plane, client, namespace) = prepared("sclaim").await;
+    let (plane, client, namespace) = set_up("sclaim").await;
     let claims = api(&client, &namespace, Kind::Claim);
     let spec = json!({"slots": [{"limit": "gpu"}], "holder": "nightly", "user": "dev"});
     create(&claims, Kind::Claim, "a", &spec).await.unwrap();

@@ -6,7 +6,7 @@ use serde_json::json;
 use sluice::api::{ConcurrencyLimitSpec, Key, slot_names};
 
 use super::table::{Kind, Verdict, name_cases};
-use super::{api, create, kubectl, prepared, words};
+use super::{api, create, kubectl, set_up, words};
 
 #[test]
 fn clients_reject_the_same_specs_as_the_api_server() {
@@ -23,8 +23,8 @@ fn clients_reject_the_same_specs_as_the_api_server() {
 }
 
 #[tokio::test]
-async fn a_limit_cannot_be_scaled_beyond_its_names() {
-    let (_, client, namespace) = prepared("scale-names").await;
+async fn limit_cannot_scale_beyond_its_names() {
+    let (_, client, namespace) = set_up("scale-names").await;
     let limits = api(&client, &namespace, Kind::Limit);
     let spec = json!({"slotNames": ["0..3"]});
     create(&limits, Kind::Limit, "gpu", &spec).await.unwrap();
@@ -45,7 +45,7 @@ async fn a_limit_cannot_be_scaled_beyond_its_names() {
 
 #[tokio::test]
 async fn wide_output_displays_names_paused_names_and_reasons() {
-    let (plane, client, namespace) = prepared("get-names").await;
+    let (plane, client, namespace) = set_up("get-names").await;
     let limits = api(&client, &namespace, Kind::Limit);
     let spec = json!({"slots": 2, "slotNames": ["amber", "birch"], "pausedNames": {"birch": "disk\u{1b}full"}});
     create(&limits, Kind::Limit, "staging", &spec)

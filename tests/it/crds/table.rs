@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// A row of the table; the file says what each field means.
+/// A test case. The YAML files document the fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Case {
@@ -41,7 +41,7 @@ pub(super) enum Verdict {
 
 pub(super) fn cases() -> Vec<Case> {
     let read =
-        |text| -> Vec<Case> { serde_yaml::from_str(text).expect("the table has the form it says") };
+        |text| -> Vec<Case> { serde_yaml::from_str(text).expect("failed to parse the case table") };
     let mut cases = read(include_str!("../../cases/crd_rules.yaml"));
     for mut case in read(include_str!("../../cases/claim_rules.yaml")) {
         case.kinds = vec![Kind::Claim];
@@ -90,7 +90,7 @@ fn largest_name_cases() -> Value {
     ])
 }
 
-/// Changes a value as a JSON merge patch does, which is how the table of claims writes a step.
+/// Applies a JSON merge patch, which is the step format of the claim table.
 pub(super) fn merge(value: &mut Value, patch: &Value) {
     let Some(fields) = patch.as_object() else {
         *value = patch.clone();
@@ -108,7 +108,7 @@ pub(super) fn merge(value: &mut Value, patch: &Value) {
     }
 }
 
-/// Writes out the short form that the table has for a status.
+/// Expands the table's shorthand for a status.
 pub(super) fn status(kind: Kind, step: &Value) -> Value {
     let mut status = step.clone();
     status["schema"] = step.get("schema").cloned().unwrap_or(json!(1));
