@@ -5,8 +5,6 @@
 //! denied without affecting any other. Its valid fields still apply, so it can be renewed, released
 //! and revoked as usual.
 
-use std::sync::Arc;
-
 use kube::api::DynamicObject;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -20,8 +18,8 @@ use crate::api::claim::{
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, claim_grant, claim_view, claim_wants};
 use crate::ledger::{
-    Amount, Ask, Attempt, ClaimAction, ClaimView, Gates, Granted, GrantedLease, Name, Progress,
-    RequestAction, RequestView, Span,
+    Amount, Ask, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, Name, RequestAction,
+    RequestView, Span,
 };
 
 /// Maximum length of a status message, in characters. The API rejects longer ones.
@@ -63,40 +61,23 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
             Err(why) => Ask::Bad(why.into()),
         },
     };
-    let pending = status.phase == ApiPhase::Pending;
     let non_empty = |text: &str| (!text.is_empty()).then(|| Name::from(text));
     let claim = ClaimView {
         description: non_empty(&spec.holder),
         user: non_empty(&spec.user),
         ..claim_view(&spec, &status, &namespace)
     };
+    let uid = meta.uid.unwrap_or_default().into();
+    let name = meta.name.unwrap_or_default().into();
+    let view = RequestView::for_claim(uid, namespace, name, ask, claim);
     RequestView {
-        uid: meta.uid.clone().unwrap_or_default().into(),
-        namespace,
-        name: meta.name.clone().unwrap_or_default().into(),
         version: version(meta.resource_version.as_deref().unwrap_or_default()),
         arrival: arrival(meta.creation_timestamp.as_ref()),
         priority: effective_priority(0, spec.priority, priority_max),
-        ask,
-        text: Arc::default(),
-        labels: Arc::default(),
-        managed: true,
         attempt: attempt_of(status.attempt).ok(),
-        gates: Gates {
-            ours: pending.then_some(0),
-            others: false,
-        },
         granted: granted(&status, spec.copies_in(&status)),
-        // Treat a claim that is released while pending like a deleted object, so that its attempt
-        // is aborted first.
-        deleting: meta.deletion_timestamp.is_some() || (pending && spec.release),
-        finalizers: Arc::default(),
-        finalizer: false,
-        node: None,
-        progress: Progress::default(),
-        claim: Some(claim),
-        job: None,
-        unknown_annotation: None,
+        deleting: view.deleting || meta.deletion_timestamp.is_some(),
+        ..view
     }
 }
 

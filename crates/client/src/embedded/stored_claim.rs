@@ -1,7 +1,6 @@
 //! The embedded server's representation of a claim.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -10,8 +9,8 @@ use crate::convert::{claim_grant, claim_view};
 use crate::store::{ClaimVersion, Holder};
 use sluice_api::claim::{ClaimPhase as ApiPhase, LAST_ATTEMPT, SlotClaimSpec, SlotClaimStatus};
 use sluice_core::{
-    Ask, Attempt, ClaimAction, ClaimPhase, ClaimView, Gates, GrantedLease, Micros, Name,
-    ParsedRequest, Progress, RequestText, RequestView, Span, Uid, Version, server,
+    Ask, Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, Micros, Name, ParsedRequest,
+    RequestView, Span, Uid, server,
 };
 
 /// A claim, with the state that an API server would store.
@@ -30,11 +29,6 @@ pub(super) struct StoredClaim {
     pub(super) holder: Option<Arc<dyn Holder>>,
 }
 
-/// Empty values that all claims share.
-static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Default::default);
-static LABELS: LazyLock<Arc<BTreeMap<Name, Name>>> = LazyLock::new(Default::default);
-static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(|| Arc::new([]));
-
 impl StoredClaim {
     /// Creates a pending claim.
     pub(super) fn new(
@@ -51,30 +45,9 @@ impl StoredClaim {
             ..claim_view(&spec, &SlotClaimStatus::default(), &namespace)
         };
         let view = RequestView {
-            uid,
-            namespace,
-            name,
-            version: Version(0),
             arrival,
             priority: spec.priority.unwrap_or(0),
-            ask: Ask::Wants(wants),
-            text: Arc::clone(&TEXT),
-            labels: Arc::clone(&LABELS),
-            managed: true,
-            attempt: Some(Attempt::Number(0)),
-            gates: Gates {
-                ours: Some(0),
-                others: false,
-            },
-            granted: None,
-            deleting: false,
-            finalizers: Arc::clone(&FINALIZERS),
-            finalizer: false,
-            node: None,
-            progress: Progress::default(),
-            claim: Some(claim),
-            job: None,
-            unknown_annotation: None,
+            ..RequestView::for_claim(uid, namespace, name, Ask::Wants(wants), claim)
         };
         Self {
             view,
@@ -100,8 +73,7 @@ impl StoredClaim {
         };
         claim.seq = u64::try_from(self.spec.renew.seq).unwrap_or(0);
         claim.release = self.spec.release;
-        // A claim that is released while pending counts as being deleted.
-        self.view.deleting = claim.phase == ClaimPhase::Pending && claim.release;
+        self.view.deleting = claim.counts_as_deleting();
     }
 
     /// Applies a status write. Returns `false` if its preconditions fail.

@@ -114,6 +114,12 @@ pub struct ClaimView {
 }
 
 impl ClaimView {
+    /// Returns `true` if the claim was released while pending. The ledger treats such a claim like
+    /// an object that is being deleted, so that its attempt is aborted first.
+    pub fn counts_as_deleting(&self) -> bool {
+        self.phase == ClaimPhase::Pending && self.release
+    }
+
     /// Returns the end time of a granted hold, for display. Returns `None` if the lease would
     /// expire first.
     pub fn hold_end(&self, now: Micros) -> Option<Micros> {

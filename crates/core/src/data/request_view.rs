@@ -4,10 +4,10 @@
 //! opens the gate tests their exact values.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::bounds::{REQUEST_KB, REQUEST_NAMES_MAX};
-use super::claim_view::{ClaimView, Reuse};
+use super::claim_view::{ClaimPhase, ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
 use super::limit_key::LimitKey;
@@ -223,6 +223,43 @@ pub struct Progress {
 }
 
 impl RequestView {
+    /// Creates the view of a claim in its first attempt, without a grant record.
+    ///
+    /// The gate and `deleting` are derived from `claim`. The version, arrival time and priority are
+    /// zero. The fields that only pods and Jobs use are empty and shared, so a call does not
+    /// allocate once they are initialized.
+    pub fn for_claim(uid: Uid, namespace: Name, name: Name, ask: Ask, claim: ClaimView) -> Self {
+        static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Arc::default);
+        static LABELS: LazyLock<Arc<BTreeMap<Name, Name>>> = LazyLock::new(Arc::default);
+        static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(Arc::default);
+        Self {
+            uid,
+            namespace,
+            name,
+            version: Version(0),
+            arrival: Micros(0),
+            priority: 0,
+            ask,
+            text: Arc::clone(&TEXT),
+            labels: Arc::clone(&LABELS),
+            managed: true,
+            attempt: Some(Attempt::Number(0)),
+            gates: Gates {
+                ours: (claim.phase == ClaimPhase::Pending).then_some(0),
+                others: false,
+            },
+            granted: None,
+            deleting: claim.counts_as_deleting(),
+            finalizers: Arc::clone(&FINALIZERS),
+            finalizer: false,
+            node: None,
+            progress: Progress::default(),
+            claim: Some(claim),
+            job: None,
+            unknown_annotation: None,
+        }
+    }
+
     /// Returns the estimated memory needed to track the request, in kilobytes.
     pub(crate) fn weight(&self) -> usize {
         let mentions = match &self.ask {
@@ -282,5 +319,42 @@ impl RequestView {
             (None, Some(_)) => HolderKind::Job,
             (None, None) => HolderKind::Pod,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn view(phase: ClaimPhase, release: bool) -> RequestView {
+        let claim = ClaimView {
+            phase,
+            release,
+            ..ClaimView::default()
+        };
+        let ask = Ask::Wants(ParsedRequest::default());
+        RequestView::for_claim("uid".into(), "ns".into(), "c".into(), ask, claim)
+    }
+
+    #[test]
+    fn only_a_released_pending_claim_counts_as_deleting() {
+        use ClaimPhase::{Denied, Granted, Pending, Released, Revoked, TimedOut};
+        assert!(view(Pending, true).deleting);
+        assert!(!view(Pending, false).deleting);
+        for release in [false, true] {
+            assert!(!view(Pending, release).is_gate_open());
+            for phase in [Granted, Denied, TimedOut, Revoked, Released] {
+                let view = view(phase, release);
+                assert!(!view.deleting && view.is_gate_open(), "{view:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn claims_share_their_empty_fields() {
+        let [one, other] = [false, true].map(|release| view(ClaimPhase::Pending, release));
+        assert!(Arc::ptr_eq(&one.text, &other.text));
+        assert!(Arc::ptr_eq(&one.labels, &other.labels));
+        assert!(Arc::ptr_eq(&one.finalizers, &other.finalizers));
     }
 }

@@ -90,13 +90,15 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
 
 /// Returns a newly created claim for `slots`, with a twenty-second lease.
 pub(crate) fn claim(name: &str, slots: &str) -> RequestView {
+    let pod = pod(name, slots);
+    let claim = ClaimView {
+        lease: Some(Span::seconds(20)),
+        ..ClaimView::default()
+    };
     RequestView {
-        text: Arc::new(RequestText::default()),
-        claim: Some(ClaimView {
-            lease: Some(Span::seconds(20)),
-            ..ClaimView::default()
-        }),
-        ..pod(name, slots)
+        version: pod.version,
+        arrival: pod.arrival,
+        ..RequestView::for_claim(pod.uid, pod.namespace, pod.name, pod.ask, claim)
     }
 }
 

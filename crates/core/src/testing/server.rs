@@ -376,7 +376,7 @@ impl Server {
         };
         if let Some(claim) = &mut view.claim {
             write(claim);
-            view.deleting = claim.phase == ClaimPhase::Pending && claim.release;
+            view.deleting = claim.counts_as_deleting();
             self.put_pod(view);
         }
     }
