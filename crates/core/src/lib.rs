@@ -97,13 +97,13 @@ pub use data::{
     About, Admits, Amount, Ask, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction,
     ClaimDeletion, ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay,
     Effect, End, Epoch, Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted,
-    GrantedLease, Guard, HolderKind, JobView, LOCK_UNITS, Lease, LeaseTerms, Level,
-    LimitConditions, LimitKey, LimitKind, LimitObject, LimitPlace, LimitSpec, LimitState,
+    GrantedLease, Guard, HolderKind, JobView, LOCK_UNITS, Lease, LeaseSlotNames, LeaseTerms, Level,
+    LimitConditions, LimitKey, LimitKeyParts, LimitKind, LimitObject, LimitSpec, LimitState,
     MemoryBounds, Mention, Micros, Mode, NAMES_SCHEMA, Name, NamedSlot, NamedSlots, Now, OpenGate,
     Operator, Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase,
     Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement,
-    Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, SlotNames, Span, Stats,
-    StatusWrite, Tick, Token, Uid, Units, Version, WriteOutcome, bounds, is_misspelt, later_format,
+    Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick,
+    Token, Uid, Units, Version, WriteOutcome, bounds, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
 pub use ledger::{BlockedRequests, Ledger, LimitSummary, RequestState, Wait, Waiter, audit};
@@ -144,3 +144,11 @@ pub type Outside = ExternalUsage;
 /// The previous name of [`LeaseTerms`].
 #[deprecated(note = "renamed to `LeaseTerms`")]
 pub type Terms = LeaseTerms;
+
+/// The previous name of [`LimitKeyParts`].
+#[deprecated(note = "renamed to `LimitKeyParts`")]
+pub type LimitPlace = LimitKeyParts;
+
+/// The previous name of [`LeaseSlotNames`].
+#[deprecated(note = "renamed to `LeaseSlotNames`")]
+pub type SlotNames = LeaseSlotNames;

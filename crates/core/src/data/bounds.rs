@@ -47,7 +47,7 @@ pub const LIST_PAUSE_MAX: Span = Span::seconds(10);
 /// Sustained rate at which the recounts of one limit raise attempts.
 pub const RAISES_PER_SECOND: u64 = 100;
 /// How long a recount waits for a request whose attempt cannot be raised.
-pub const RECOUNT_PATIENCE: Span = Span::seconds(5);
+pub const RECOUNT_RAISE_TIMEOUT: Span = Span::seconds(5);
 /// Maximum number of limits tracked as changed since the last list of all requests. Above this, the
 /// next new limit requires a fresh list.
 pub const CHANGED_LIMITS_MAX: usize = 10_000;
@@ -147,7 +147,7 @@ pub const SETTLING_LAG_MAX: Span = Span::seconds(60);
 /// Polling interval for a node while a limit waits for proof that a pod has terminated.
 pub const NODE_CHECK_EVERY: Span = Span::seconds(15);
 /// How long a blocked request reserves slots in one limit while another limit also blocks it.
-pub const RESERVE_IN_VAIN_MAX: Span = Span::seconds(600);
+pub const BLOCKED_RESERVATION_MAX: Span = Span::seconds(600);
 /// How long after a pod terminates its replacement may bypass reservations.
 pub const REPLACED_WITHIN: Span = Span::seconds(300);
 /// How long a blocked request waits before it reserves a lock with `Backfill`. An exclusive request
@@ -189,7 +189,7 @@ pub const USES_MIN: u32 = 100;
 pub const RECALL_TURN: Span = Span(100);
 /// How long a client has to release a recalled slot before slots are also recalled from other
 /// clients.
-pub const RECALL_PATIENCE: Span = Span::seconds(1);
+pub const RECALL_TIMEOUT: Span = Span::seconds(1);
 /// How long the ledger remembers that it recalled a client's claim because the limit had stopped
 /// granting.
 pub const RECALL_FORGOTTEN_AFTER: Span = Span::seconds(10);
@@ -198,10 +198,10 @@ pub const RATE_PATIENCE: Span = Span::seconds(2);
 /// Minimum interval between two transfers of a limit's slots from one client to another.
 pub const RECALLS_PAUSE: Span = Span(100);
 /// Maximum number of shapes, and of requests per shape, for which one pass recalls slots.
-pub const RECALLS_AT_ONCE: usize = 32;
+pub const RECALLS_PER_PASS_MAX: usize = 32;
 /// How long a try-once claim waits for a pooled slot to be recalled. The client then has
-/// [`RECALL_PATIENCE`] to release the slot.
-pub const TRY_PATIENCE: Span = Span(250);
+/// [`RECALL_TIMEOUT`] to release the slot.
+pub const TRY_ONCE_RECALL_TIMEOUT: Span = Span(250);
 /// Number of rejected revocations after which an operator can free a claim's slots without its
 /// holder being notified.
 pub const REVOKES_REFUSED_MAX: u32 = 3;
@@ -211,3 +211,19 @@ pub const LEVEL_PARTS_MAX: u64 = 1 << 52;
 /// Latest status schema version that this code supports. A limit with a later version is
 /// quarantined.
 pub const STATUS_SCHEMA: i64 = 3;
+
+/// The previous name of [`RECALL_TIMEOUT`].
+#[deprecated(note = "renamed to `RECALL_TIMEOUT`")]
+pub const RECALL_PATIENCE: Span = RECALL_TIMEOUT;
+/// The previous name of [`TRY_ONCE_RECALL_TIMEOUT`].
+#[deprecated(note = "renamed to `TRY_ONCE_RECALL_TIMEOUT`")]
+pub const TRY_PATIENCE: Span = TRY_ONCE_RECALL_TIMEOUT;
+/// The previous name of [`RECOUNT_RAISE_TIMEOUT`].
+#[deprecated(note = "renamed to `RECOUNT_RAISE_TIMEOUT`")]
+pub const RECOUNT_PATIENCE: Span = RECOUNT_RAISE_TIMEOUT;
+/// The previous name of [`RECALLS_PER_PASS_MAX`].
+#[deprecated(note = "renamed to `RECALLS_PER_PASS_MAX`")]
+pub const RECALLS_AT_ONCE: usize = RECALLS_PER_PASS_MAX;
+/// The previous name of [`BLOCKED_RESERVATION_MAX`].
+#[deprecated(note = "renamed to `BLOCKED_RESERVATION_MAX`")]
+pub const RESERVE_IN_VAIN_MAX: Span = BLOCKED_RESERVATION_MAX;

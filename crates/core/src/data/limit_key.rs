@@ -32,11 +32,11 @@ impl LimitKind {
 ///
 /// Reference-counted, because keys are cloned and compared more often than any other value.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct LimitKey(Arc<LimitPlace>);
+pub struct LimitKey(Arc<LimitKeyParts>);
 
 /// The fields of a [`LimitKey`].
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LimitPlace {
+pub struct LimitKeyParts {
     /// Whether the object is a limit or a lock.
     pub kind: LimitKind,
     /// The namespace of the object.
@@ -46,9 +46,9 @@ pub struct LimitPlace {
 }
 
 impl Deref for LimitKey {
-    type Target = LimitPlace;
+    type Target = LimitKeyParts;
 
-    fn deref(&self) -> &LimitPlace {
+    fn deref(&self) -> &LimitKeyParts {
         &self.0
     }
 }
@@ -75,7 +75,7 @@ pub const SEGMENT_SEPARATOR: &str = "--";
 impl LimitKey {
     /// Creates a key.
     pub fn new(kind: LimitKind, namespace: Name, name: Name) -> Self {
-        Self(Arc::new(LimitPlace {
+        Self(Arc::new(LimitKeyParts {
             kind,
             namespace,
             name,

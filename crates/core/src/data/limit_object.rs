@@ -11,7 +11,7 @@ use super::ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, Name, Token, Uid, Units, Version, sum,
 };
 use super::limit_key::{LimitKey, LimitKind};
-use super::named_slots::{NamedSlots, SlotNames};
+use super::named_slots::{LeaseSlotNames, NamedSlots};
 use super::selector::Admits;
 use super::time::{Micros, Span};
 
@@ -325,7 +325,7 @@ pub struct Lease {
     /// already gone, the remaining time.
     pub linger: Option<Span>,
     /// The names of the slots, if a named limit granted them.
-    pub slot_names: Option<SlotNames>,
+    pub slot_names: Option<LeaseSlotNames>,
     /// Unknown fields.
     pub extra: Extra,
 }

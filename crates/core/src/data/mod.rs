@@ -33,13 +33,13 @@ pub use ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, LOCK_UNITS, Name, Token, Uid, Units, Version,
 };
 pub use job_view::JobView;
-pub use limit_key::{LimitKey, LimitKind, LimitPlace, SEGMENT_SEPARATOR};
+pub use limit_key::{LimitKey, LimitKeyParts, LimitKind, SEGMENT_SEPARATOR};
 pub use limit_object::{
     Condition, Decay, ExternalUsage, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec,
     LimitState, Mode, Order, Owner, Parsed, ReleasePolicy, Sharing,
 };
 pub use misspelt::is_misspelt;
-pub use named_slots::{NamedSlot, NamedSlots, SlotNames};
+pub use named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub use request_view::{
     Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,

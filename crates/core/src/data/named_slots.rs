@@ -10,7 +10,7 @@ use super::ids::{Name, Uid, Units};
 use super::limit_object::{LimitSpec, LimitState};
 
 /// The names of the slots in one lease, in the order of the limit's list at grant time.
-pub type SlotNames = Arc<[Name]>;
+pub type LeaseSlotNames = Arc<[Name]>;
 
 /// The separator in a family's key for one worker's paused name, as in `worker-1:2`.
 const WORKER_SEPARATOR: char = ':';

@@ -11,7 +11,7 @@ use super::claim_view::{ClaimPhase, ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
 use super::limit_key::LimitKey;
-use super::named_slots::SlotNames;
+use super::named_slots::LeaseSlotNames;
 use super::time::{Micros, Span};
 
 /// One version of a request.
@@ -143,13 +143,13 @@ pub struct GrantedLease {
     /// The fencing token.
     pub token: Token,
     /// The names of the slots, if a named limit granted them.
-    pub slot_names: Option<SlotNames>,
+    pub slot_names: Option<LeaseSlotNames>,
 }
 
 impl GrantedLease {
     /// Returns the names if there is a distinct one for each slot. A holder with any other record
     /// counts as unnamed.
-    pub(crate) fn valid_names(&self) -> Option<&SlotNames> {
+    pub(crate) fn valid_names(&self) -> Option<&LeaseSlotNames> {
         self.slot_names.as_ref().filter(|names| {
             let units = self.amount.units();
             units <= REQUEST_NAMES_MAX

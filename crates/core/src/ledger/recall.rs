@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::bounds::{RATE_PATIENCE, RECALL_PATIENCE, RECALLS_AT_ONCE};
+use crate::data::bounds::{RATE_PATIENCE, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX};
 use crate::data::{ClaimPhase, LimitKey, Name, Uid, Units};
 use crate::limit::Limit;
 use crate::queue::{Blocked, PooledClaim, RecallChoice, RecallRequester, Shortfall};
@@ -127,7 +127,7 @@ impl Ledger {
             }
         }
         let mut highest = BTreeMap::new();
-        for head in blocked.iter().take(RECALLS_AT_ONCE) {
+        for head in blocked.iter().take(RECALLS_PER_PASS_MAX) {
             self.recall_for(head, &mut needed, &mut highest);
         }
     }
@@ -163,7 +163,7 @@ impl Ledger {
         // evenly.
         let count = match shape.client {
             Some(_) => 1,
-            None => queues.length(head.shape).min(RECALLS_AT_ONCE),
+            None => queues.length(head.shape).min(RECALLS_PER_PASS_MAX),
         };
         let count = Units::try_from(count).unwrap_or(1);
         let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
@@ -230,7 +230,7 @@ impl Ledger {
                         self.context.pooled.recall(key, &uid, requester, now);
                     }
                     self.work_queue.request(&uid);
-                    let deadline = now.after(RECALL_PATIENCE);
+                    let deadline = now.after(RECALL_TIMEOUT);
                     self.work_queue.wake(deadline, Timer::Level(key.clone()));
                 }
             }

@@ -236,7 +236,7 @@ impl Ledger {
     /// Raises the attempts that block a recount, with bounded concurrency per namespace. Returns
     /// `true` if the recount can proceed.
     ///
-    /// An attempt that cannot be raised delays the recount by at most `RECOUNT_PATIENCE`, because
+    /// An attempt that cannot be raised delays the recount by at most `RECOUNT_RAISE_TIMEOUT`, because
     /// one tenant's object must not block a limit. The controller keeps retrying, and does not
     /// grant the request until the raise succeeds.
     fn raise_attempts(&mut self, key: &LimitKey) -> bool {

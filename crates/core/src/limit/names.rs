@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Limit;
 use crate::data::{
-    Amount, Lease, LimitObject, LimitSpec, LimitState, NAMES_SCHEMA, Name, NamedSlots, SlotNames,
-    Uid, Units,
+    Amount, Lease, LeaseSlotNames, LimitObject, LimitSpec, LimitState, NAMES_SCHEMA, Name,
+    NamedSlots, Uid, Units,
 };
 use crate::messages::{Cause, NameConflict};
 
@@ -33,7 +33,7 @@ impl FreeNames<'_> {
 
     /// Takes the next names for `amount`, and advances the cursor in `next`. Returns them in list
     /// order.
-    pub(super) fn take(&mut self, amount: Amount, next: &mut LimitState) -> SlotNames {
+    pub(super) fn take(&mut self, amount: Amount, next: &mut LimitState) -> LeaseSlotNames {
         let count = usize::try_from(amount.units()).unwrap_or(usize::MAX);
         let mut taken: Vec<usize> = self.free.drain(..count.min(self.free.len())).collect();
         let after = taken.last().map(|last| last.saturating_add(1));
@@ -130,7 +130,7 @@ impl Limit {
     ///
     /// A limit without names in its spec records none. It would otherwise switch to format 3, and
     /// older CRDs would prune them anyway.
-    pub(super) fn adopted_names(&self, lease: &Lease) -> Option<SlotNames> {
+    pub(super) fn adopted_names(&self, lease: &Lease) -> Option<LeaseSlotNames> {
         lease.slot_names.clone().filter(|_| self.is_named())
     }
 

@@ -40,8 +40,14 @@ impl RequestStatus {
     }
 
     /// Returns the status of a new request that has not been evaluated yet.
-    pub fn just_come() -> Self {
+    pub fn unevaluated() -> Self {
         Self::waiting(&Cause::Unsettled, Cause::Unsettled.sentence().into())
+    }
+
+    /// Alias of [`Self::unevaluated`].
+    #[deprecated(note = "renamed to `unevaluated`")]
+    pub fn just_come() -> Self {
+        Self::unevaluated()
     }
 
     /// Returns the status of a request that is not waiting and needs no user action.

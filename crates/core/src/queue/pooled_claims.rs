@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{PooledClaim, RecallRequester};
-use crate::data::bounds::{RECALL_FORGOTTEN_AFTER, RECALL_PATIENCE, RECALL_TURN, RECALLS_PAUSE};
+use crate::data::bounds::{RECALL_FORGOTTEN_AFTER, RECALL_TIMEOUT, RECALL_TURN, RECALLS_PAUSE};
 use crate::data::{LimitKey, Name, Tick, Uid, Units, sum};
 
 /// The pooled claims of all limits.
@@ -52,7 +52,7 @@ impl PooledClaims {
         if let Some(known) = known {
             // A recall stays in effect until the claim reflects it or the client's time to respond
             // runs out.
-            if claim.recalled_at < known.recalled_at.after(RECALL_PATIENCE) {
+            if claim.recalled_at < known.recalled_at.after(RECALL_TIMEOUT) {
                 claim.allowed = claim.allowed.min(known.allowed);
             }
             if claim.allowed >= known.allowed {
@@ -100,7 +100,7 @@ impl PooledClaims {
     ) -> Units {
         let claims = self.claims(key).filter(|claim| requester.can_use(claim));
         sum(claims.map(|claim| {
-            let is_late = now >= claim.recalled_at.after(RECALL_PATIENCE);
+            let is_late = now >= claim.recalled_at.after(RECALL_TIMEOUT);
             match is_late && !claim.is_releasing {
                 true => 0,
                 false => claim.units(claim.copies.saturating_sub(claim.usable())),
@@ -181,7 +181,7 @@ impl PooledClaims {
             // The entry is left over from an earlier period in which the limit granted nothing.
             *first = (uid.clone(), now);
         }
-        let others_at = first.1.after(RECALL_PATIENCE);
+        let others_at = first.1.after(RECALL_TIMEOUT);
         (first.0 != *uid && now < others_at).then_some(others_at)
     }
 

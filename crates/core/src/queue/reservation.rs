@@ -4,7 +4,7 @@
 //! `ledger/tests/priority.rs` and `tests/scenarios`.
 
 use super::Shortfall;
-use crate::data::bounds::{LOCK_RESERVE_AFTER, RESERVE_IN_VAIN_MAX};
+use crate::data::bounds::{BLOCKED_RESERVATION_MAX, LOCK_RESERVE_AFTER};
 use crate::data::{Amount, LimitKey, LimitKind, LimitSpec, Order, Span};
 
 /// The terms on which a blocked request reserves capacity in one of its limits.
@@ -62,7 +62,7 @@ impl Reservation {
             && shortfalls.iter().any(|shortfall| shortfall.limit != *key);
         Self {
             delay,
-            expires_after: expires.then(|| delay.plus(RESERVE_IN_VAIN_MAX)),
+            expires_after: expires.then(|| delay.plus(BLOCKED_RESERVATION_MAX)),
             takes_all,
         }
     }
@@ -70,7 +70,7 @@ impl Reservation {
     /// Returns the state of the reservation once the request has waited for `waited`.
     ///
     /// Priority does not bring forward a reservation that may sit idle. Otherwise any request could
-    /// idle a shared limit from its arrival, and for longer than [`RESERVE_IN_VAIN_MAX`].
+    /// idle a shared limit from its arrival, and for longer than [`BLOCKED_RESERVATION_MAX`].
     pub(super) fn state(self, waited: Span) -> ReservationState {
         match self.expires_after {
             Some(expiry) if waited >= expiry => ReservationState::Expired,

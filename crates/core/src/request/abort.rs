@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::patch_retry::{PatchRetry, PatchState};
 use super::{Action, Actions, Phase, Request};
-use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_PATIENCE};
+use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_RAISE_TIMEOUT};
 use crate::data::{Attempt, ClaimAction, ClaimPhase, LimitKey, RequestAction, Tick};
 use crate::messages::Cause;
 use crate::queue::{Context, QueueState};
@@ -170,7 +170,7 @@ impl Request {
         if let Some(id) = self.queue_state.shape()
             && abort
                 .retry
-                .has_failed_for(RECOUNT_PATIENCE, context.now.tick)
+                .has_failed_for(RECOUNT_RAISE_TIMEOUT, context.now.tick)
         {
             let message = abort.retry.message.clone().unwrap_or_default();
             let cause = Cause::RevealRefused(message);
@@ -245,7 +245,7 @@ impl Request {
     /// `None` if no abort is in progress.
     pub(crate) fn is_abort_stuck(&self, now: Tick) -> Option<bool> {
         match &self.phase {
-            Phase::Aborting(abort) => Some(abort.retry.has_failed_for(RECOUNT_PATIENCE, now)),
+            Phase::Aborting(abort) => Some(abort.retry.has_failed_for(RECOUNT_RAISE_TIMEOUT, now)),
             Phase::Waiting | Phase::Acquiring(_) | Phase::OpeningGate(..) | Phase::Held => None,
         }
     }

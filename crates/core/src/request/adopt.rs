@@ -14,7 +14,7 @@ use super::linger::Linger;
 use super::resolve::{resolve, worker_of};
 use super::{Action, Actions, Request};
 use crate::data::{
-    Amount, Ask, Attempt, End, GrantedLease, Lease, LimitKey, Mode, SlotNames, Token,
+    Amount, Ask, Attempt, End, GrantedLease, Lease, LeaseSlotNames, LimitKey, Mode, Token,
 };
 use crate::limit::{Limit, NewLease};
 use crate::queue::Context;
@@ -62,7 +62,7 @@ impl Request {
         amount: Amount,
         attempt: Attempt,
         token: Token,
-        names: Option<&SlotNames>,
+        names: Option<&LeaseSlotNames>,
     ) -> Option<NewLease> {
         // Slots consumed for a rate are not held.
         if amount.is_rate() {
@@ -204,7 +204,7 @@ impl Request {
         limit: &Limit,
         attempt: Attempt,
         amount: Amount,
-        names: Option<&SlotNames>,
+        names: Option<&LeaseSlotNames>,
     ) -> bool {
         // A limit whose names were pruned cannot store any, so it must not keep rewriting leases.
         let compares_names = limit.is_named() && self.view.granted.is_some();

@@ -8,8 +8,8 @@
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECALL_PATIENCE,
-    TRY_PATIENCE,
+    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECALL_TIMEOUT,
+    TRY_ONCE_RECALL_TIMEOUT,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
 use crate::messages::{Cause, EventMessage, WaitMessage, timed_out};
@@ -58,8 +58,9 @@ impl Request {
                 .pooled
                 .pending_units(key, requester, context.now.tick)
                 > 0;
-            is_recalled && waited < TRY_PATIENCE.plus(RECALL_PATIENCE)
-                || waited < TRY_PATIENCE && context.pooled.recallable_units(key, requester) > 0
+            is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(RECALL_TIMEOUT)
+                || waited < TRY_ONCE_RECALL_TIMEOUT
+                    && context.pooled.recallable_units(key, requester) > 0
         };
         let is_transient = || match context.wait_cause(&self.queue_state) {
             None | Some(Cause::Unsettled | Cause::NotCounted(_) | Cause::ChildPending(_)) => true,

@@ -1,6 +1,8 @@
 //! Formats limits and locks for the log of a failed history.
 
-use super::super::{Decay, Lease, Level, LimitObject, LimitSpec, NAMES_SCHEMA, Name, SlotNames};
+use super::super::{
+    Decay, Lease, LeaseSlotNames, Level, LimitObject, LimitSpec, NAMES_SCHEMA, Name,
+};
 
 /// Formats one version of a limit or lock on a single line.
 pub fn limit_line(object: &LimitObject) -> String {
@@ -46,7 +48,7 @@ pub fn names(leases: &[Lease]) -> String {
 }
 
 /// Formats the names of a lease's slots with a leading space, or returns an empty string.
-pub fn slot_names(names: Option<&SlotNames>) -> String {
+pub fn slot_names(names: Option<&LeaseSlotNames>) -> String {
     names.map_or_else(String::new, |names| {
         let names: Vec<&str> = names.iter().map(Name::as_str).collect();
         format!(" [{}]", names.join(","))

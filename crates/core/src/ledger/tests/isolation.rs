@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use std::collections::BTreeSet;
 
-use crate::data::bounds::{RAISES_PER_SECOND, RESERVE_IN_VAIN_MAX};
+use crate::data::bounds::{BLOCKED_RESERVATION_MAX, RAISES_PER_SECOND};
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{harness, holders, is_gate_open, state, submit, terminate, world_of};
 use crate::testing::random::family;
@@ -197,7 +197,7 @@ fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
     let next = submit(&mut harness, "ns", "next", "gpu=1");
     harness.settle(2);
     assert!(!is_gate_open(&harness, &next), "the slots are reserved");
-    harness.settle(RESERVE_IN_VAIN_MAX.0 / 1000);
+    harness.settle(BLOCKED_RESERVATION_MAX.0 / 1000);
     assert!(is_gate_open(&harness, &next));
     assert!(!is_gate_open(&harness, &both));
 }
