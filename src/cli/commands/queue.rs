@@ -165,7 +165,7 @@ pub(in crate::cli) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<Queu
 }
 
 fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
-    let status = request_status(snapshot, &waiter.uid).unwrap_or_else(RequestStatus::just_come);
+    let status = request_status(snapshot, &waiter.uid).unwrap_or_else(RequestStatus::unevaluated);
     let (slots, mode) = waiter.amount.map(format::parts).unwrap_or_default();
     let read = snapshot.requests.get(&waiter.uid);
     QueueRow {

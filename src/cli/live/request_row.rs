@@ -164,8 +164,8 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         if groups.len() >= ROWS_MAX {
             break;
         }
-        let status =
-            request_status(&snapshot.cluster, &waiter.uid).unwrap_or_else(RequestStatus::just_come);
+        let status = request_status(&snapshot.cluster, &waiter.uid)
+            .unwrap_or_else(RequestStatus::unevaluated);
         let overtakable = Overtakable::of(&snapshot.cluster, &waiter.uid, status.reason());
         let has_other_cause =
             status.phase() == RequestPhase::Waiting && !status.reason().is_capacity();
@@ -218,7 +218,7 @@ fn can_merge(left: &Waiter, right: &Waiter) -> bool {
 /// Returns the row of a search result, including its state.
 pub(super) fn found(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestRow {
     let waits = || {
-        request_status(&snapshot.cluster, &read.view.uid).unwrap_or_else(RequestStatus::just_come)
+        request_status(&snapshot.cluster, &read.view.uid).unwrap_or_else(RequestStatus::unevaluated)
     };
     RequestRow {
         state: Some(match read.view.is_gate_open() {

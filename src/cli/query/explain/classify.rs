@@ -63,7 +63,7 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
 
 fn waiting(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let mut status =
-        request_status(snapshot, &pod.view.uid).unwrap_or_else(RequestStatus::just_come);
+        request_status(snapshot, &pod.view.uid).unwrap_or_else(RequestStatus::unevaluated);
     if status.reason() == Reason::OtherGates && !pod.other_gates.is_empty() {
         status.message = format!(
             "{}. Other gates: {}",

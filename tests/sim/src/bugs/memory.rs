@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sluice::controller::transport::{Address, Kind, Object, Watched};
 use sluice::ledger::{
-    HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name, RequestView, SlotNames,
+    HolderKind, LeaseSlotNames, LimitKey, LimitKind, LimitObject, Micros, Name, RequestView,
     StatusWrite, Uid,
 };
 
@@ -37,7 +37,7 @@ pub(super) struct Memory {
     /// Limits and locks whose status this controller has written.
     written: BTreeSet<LimitKey>,
     /// The names in the first write of each lease, whether or not that write was applied.
-    first_sent_names: BTreeMap<(LimitKey, Uid), SlotNames>,
+    first_sent_names: BTreeMap<(LimitKey, Uid), LeaseSlotNames>,
 }
 
 /// Where a limit or lock is.
@@ -132,7 +132,7 @@ impl Memory {
     }
 
     /// Returns the names in the first write of this holder's lease.
-    pub(super) fn first_sent_names(&self, key: &LimitKey, uid: &Uid) -> Option<&SlotNames> {
+    pub(super) fn first_sent_names(&self, key: &LimitKey, uid: &Uid) -> Option<&LeaseSlotNames> {
         self.first_sent_names.get(&(key.clone(), uid.clone()))
     }
 
