@@ -17,7 +17,7 @@ mod busy;
 mod etcd;
 mod floor;
 mod handoff;
-mod often;
+mod pooled;
 #[path = "../report/mod.rs"]
 mod report;
 mod sdk;
@@ -49,7 +49,7 @@ const PARTS: [&str; 6] = ["r", "b", "t", "a", "w", "h"];
 #[tokio::main]
 async fn main() -> ExitCode {
     parts::run("cycles", &PARTS, async |part, stage, report| match part {
-        "r" => often::run(stage, report).await,
+        "r" => pooled::run(stage, report).await,
         "b" => busy::run(stage, report).await,
         "t" => taking::run(stage, report).await,
         "a" => sdk::run(stage, report).await,
