@@ -14,7 +14,7 @@ from ._limits import Limit, Spec, per_minute, spec
 from ._lock import Lock
 from ._lock_manager import Locks, forget_locks
 from ._options import Holding, Names, Options, Taking, Time, for_rate, whole
-from ._pools import World
+from ._pools import EmbeddedState
 from ._sluice import Request, Slots, _warn
 from ._taken import TAKEN
 
@@ -43,9 +43,9 @@ class Client(_sluice.Client):
         _set_default(self._previous.pop())
 
     @property
-    def _world(self) -> World:
+    def _world(self) -> EmbeddedState:
         """The limits of an embedded client, for test suites that copy them between clients."""
-        return World(self)
+        return EmbeddedState(self)
 
     @cached_property
     def locks(self) -> Locks:

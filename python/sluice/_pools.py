@@ -26,7 +26,7 @@ class Pools:
         self._client.define({key: what})
 
 
-class World:
+class EmbeddedState:
     """The state of an embedded client."""
 
     def __init__(self, client: Client) -> None:
