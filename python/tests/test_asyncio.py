@@ -33,7 +33,7 @@ def gpu() -> Iterator[sluice.Client]:
         until(client, "gpu", 0, 0)
 
 
-def test_tasks_take_turns(gpu: sluice.Client, run: Run) -> None:
+def test_tasks_are_mutually_exclusive(gpu: sluice.Client, run: Run) -> None:
     request, inside = sluice.concurrency("gpu"), 0
 
     @request
@@ -50,7 +50,7 @@ def test_tasks_take_turns(gpu: sluice.Client, run: Run) -> None:
     run(main())
 
 
-def test_time_limits_of_asyncio(gpu: sluice.Client, run: Run) -> None:
+def test_asyncio_timeout_cancels_a_wait(gpu: sluice.Client, run: Run) -> None:
     async def main() -> None:
         async with sluice.concurrency("gpu"):
             with pytest.raises(TimeoutError):
@@ -61,7 +61,7 @@ def test_time_limits_of_asyncio(gpu: sluice.Client, run: Run) -> None:
     run(main())
 
 
-def test_a_cancellation_in_the_moment_of_the_grant(gpu: sluice.Client, run: Run) -> None:
+def test_cancellation_racing_a_grant_leaks_nothing(gpu: sluice.Client, run: Run) -> None:
     async def enter() -> None:
         async with sluice.concurrency("gpu"):
             pass
@@ -82,7 +82,7 @@ def test_a_cancellation_in_the_moment_of_the_grant(gpu: sluice.Client, run: Run)
     run(main())
 
 
-def test_a_closed_loop_gives_back(gpu: sluice.Client) -> None:
+def test_closed_loop_cancels_its_waits(gpu: sluice.Client) -> None:
     for make in (asyncio.new_event_loop, uvloop.new_event_loop):
         loop = make()
         held = loop.run_until_complete(sluice.concurrency("gpu").aacquire())
@@ -97,7 +97,7 @@ def test_a_closed_loop_gives_back(gpu: sluice.Client) -> None:
         held.release()
 
 
-def test_a_task_that_only_waits_is_not_collected(gpu: sluice.Client, run: Run) -> None:
+def test_waiting_task_is_not_collected(gpu: sluice.Client, run: Run) -> None:
     async def main() -> None:
         held = await sluice.concurrency("gpu").aacquire()
         done = asyncio.Event()
@@ -136,7 +136,7 @@ def test_generators_have_their_own_blocks(run: Run) -> None:
         run(main())
 
 
-def test_who_waits_for_oneself_is_told(run: Run) -> None:
+def test_async_self_deadlock_warns(run: Run) -> None:
     request = sluice.concurrency("gpu", timeout=0.2)
 
     async def main() -> None:
@@ -155,7 +155,7 @@ def test_who_waits_for_oneself_is_told(run: Run) -> None:
             request.acquire()
 
 
-def test_an_outer_cancellation_stays_one(run: Run) -> None:
+def test_outer_cancellation_propagates(run: Run) -> None:
     async def hold() -> None:
         async with sluice.concurrency("gpu", max_hold=1):
             await asyncio.sleep(SOON)

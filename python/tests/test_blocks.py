@@ -58,7 +58,7 @@ def test_another_task_closes_an_exit_stack(block: Any) -> None:
     asyncio.run(main())
 
 
-def test_a_direct_exit_prefers_the_entry_of_its_thread(block: Any) -> None:
+def test_direct_exit_prefers_the_entry_of_its_thread(block: Any) -> None:
     with ThreadPoolExecutor(1) as one, ThreadPoolExecutor(1) as two:
         slots = [thread.submit(block.__enter__).result(SOON) for thread in (one, two)]
         two.submit(block.__exit__, None, None, None).result(SOON)
@@ -69,7 +69,7 @@ def test_a_direct_exit_prefers_the_entry_of_its_thread(block: Any) -> None:
         block.__exit__(None, None, None)
 
 
-def test_a_direct_exit_leaves_other_blocks_alone(local: sluice.Client) -> None:
+def test_direct_exit_does_not_affect_other_blocks(local: sluice.Client) -> None:
     request = sluice.concurrency("db")
     slots = [request.__enter__()]
     with ExitStack() as stack, request as own:
@@ -79,7 +79,7 @@ def test_a_direct_exit_leaves_other_blocks_alone(local: sluice.Client) -> None:
     assert states(slots) == "rrr"
 
 
-def test_a_block_can_be_left_and_entered_again(local: sluice.Client, key: str, block: Any) -> None:
+def test_block_can_be_exited_and_reentered(local: sluice.Client, key: str, block: Any) -> None:
     def step_out() -> None:
         block.__exit__(None, None, None)
         until(local, key, 0, 0)
@@ -93,7 +93,7 @@ def test_a_block_can_be_left_and_entered_again(local: sluice.Client, key: str, b
     until(local, key, 0, 0)
 
 
-def test_an_exit_that_was_looked_up_earlier_is_not_paired(local: sluice.Client) -> None:
+def test_earlier_exit_lookup_is_not_paired(local: sluice.Client) -> None:
     request = sluice.concurrency("db")
     earlier = request.__exit__
     slots = request.__enter__()
@@ -104,7 +104,7 @@ def test_an_exit_that_was_looked_up_earlier_is_not_paired(local: sluice.Client) 
 
 @pytest.mark.usefixtures("interrupts")
 @pytest.mark.parametrize("level", [logging.WARNING, logging.INFO])
-def test_a_signal_at_the_end_of_a_block(
+def test_signal_at_block_exit_still_releases(
     local: sluice.Client, key: str, block: Any, caplog: pytest.LogCaptureFixture, level: int
 ) -> None:
     caplog.set_level(level, "sluice")
@@ -125,7 +125,7 @@ def test_a_signal_at_the_end_of_a_block(
 
 
 @pytest.mark.usefixtures("interrupts")
-def test_a_signal_just_before_a_release(local: sluice.Client) -> None:
+def test_signal_before_release_still_releases(local: sluice.Client) -> None:
     lock = sluice.lock("schema")
 
     async def in_a_task() -> None:

@@ -16,7 +16,7 @@ from conftest import SOON, Cluster, Stage, until
 from sluice._options import Names
 
 
-def test_it_holds_until_it_gives_back(stage: Stage, client: sluice.Client) -> None:
+def test_slots_are_held_until_released(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 3, "db": 1}, ("deploy",))
     with sluice.concurrency({"gpu": 2, "db": 1}, lock="deploy", timeout=SOON) as slots:
         slots.check()
@@ -32,7 +32,7 @@ def test_it_holds_until_it_gives_back(stage: Stage, client: sluice.Client) -> No
         slots.check()
 
 
-def test_nothing_is_asked_for_nothing(client: sluice.Client) -> None:
+def test_empty_request_creates_no_claim(client: sluice.Client) -> None:
     none: list[Names] = [None, "", [], {}]
     for nothing in none:
         with sluice.concurrency(nothing, 3) as slots:
@@ -40,7 +40,7 @@ def test_nothing_is_asked_for_nothing(client: sluice.Client) -> None:
             assert (slots.grants, slots.claim) == ((), None)
 
 
-def test_tokens_rise(stage: Stage, client: sluice.Client) -> None:
+def test_tokens_increase(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     last = 0
     for _ in range(4):
@@ -51,7 +51,7 @@ def test_tokens_rise(stage: Stage, client: sluice.Client) -> None:
             last = token
 
 
-def test_the_first_to_wait_is_the_first_to_get(stage: Stage, client: sluice.Client) -> None:
+def test_waiters_are_granted_in_order(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     order = []
 
@@ -68,7 +68,7 @@ def test_the_first_to_wait_is_the_first_to_get(stage: Stage, client: sluice.Clie
     assert order == [0, 1]
 
 
-def test_a_timeout_names_who_holds(stage: Stage, client: sluice.Client) -> None:
+def test_timeout_names_the_holders(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     with client.concurrency("gpu", holder="run 7 of it"):
         for late in (client.concurrency("gpu", timeout=0.3), client.concurrency("gpu", wait=False)):
@@ -85,7 +85,7 @@ def test_a_timeout_names_who_holds(stage: Stage, client: sluice.Client) -> None:
         assert seen.holders == ("run 7 of it",)
 
 
-def test_a_timeout_names_the_place_in_the_queue(stage: Stage, client: sluice.Client) -> None:
+def test_timeout_reports_the_queue_position(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     with ThreadPoolExecutor() as threads, client.concurrency("gpu", own_claim=True):
         first = threads.submit(client.concurrency("gpu", own_claim=True, timeout=SOON).acquire)
@@ -98,7 +98,7 @@ def test_a_timeout_names_the_place_in_the_queue(stage: Stage, client: sluice.Cli
     first.result(SOON).release()
 
 
-def test_only_the_newest_of_a_name_waits(stage: Stage, client: sluice.Client) -> None:
+def test_only_latest_supersedes_older_requests(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     with ThreadPoolExecutor() as threads:
         with client.concurrency("gpu", own_claim=True):
@@ -112,7 +112,7 @@ def test_only_the_newest_of_a_name_waits(stage: Stage, client: sluice.Client) ->
         newer.result(SOON).release()
 
 
-def test_what_is_missing_is_said_ignored_or_created(stage: Stage, client: sluice.Client) -> None:
+def test_missing_limit_is_reported_ignored_or_created(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     with pytest.raises(LookupError, match=r"none does not exist.*if_missing") as raised:
         sluice.concurrency("none").acquire()
@@ -129,7 +129,7 @@ def test_what_is_missing_is_said_ignored_or_created(stage: Stage, client: sluice
     assert client.look("other") is None
 
 
-def test_what_can_never_fit_is_denied(stage: Stage, client: sluice.Client) -> None:
+def test_unsatisfiable_request_is_denied(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 2})
     for never in (sluice.concurrency("gpu", 3), sluice.concurrency("gpu", 0), sluice.concurrency("DB_writes")):
         with pytest.raises(ValueError, match=r"gpu|use db-writes"):
@@ -140,7 +140,7 @@ def test_what_can_never_fit_is_denied(stage: Stage, client: sluice.Client) -> No
         client.look("DB_writes")
 
 
-def test_what_was_given_back_protects_no_block(stage: Stage, client: sluice.Client) -> None:
+def test_released_slots_cannot_be_reentered(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     slots = client.concurrency("gpu", timeout=SOON).acquire()
     with slots:
@@ -156,7 +156,7 @@ def test_what_was_given_back_protects_no_block(stage: Stage, client: sluice.Clie
     asyncio.run(main())
 
 
-def test_shared_locks_go_together(stage: Stage, client: sluice.Client) -> None:
+def test_shared_locks_are_compatible(stage: Stage, client: sluice.Client) -> None:
     stage.create({}, ("schema",))
     with sluice.lock("schema", shared=True), sluice.lock("schema", shared=True):
         assert not sluice.lock("schema").acquire(blocking=False)
@@ -164,7 +164,7 @@ def test_shared_locks_go_together(stage: Stage, client: sluice.Client) -> None:
         assert not sluice.lock("schema", shared=True).acquire(blocking=False)
 
 
-def test_workers_have_their_own(stage: Stage, client: sluice.Client) -> None:
+def test_workers_have_separate_limits(stage: Stage, client: sluice.Client) -> None:
     stage.create({"disk:*": 1})
     one, two = client.worker("w1"), client.worker("w2")
     with pytest.raises(sluice.Denied, match=r"worker\(\)"):
@@ -175,7 +175,7 @@ def test_workers_have_their_own(stage: Stage, client: sluice.Client) -> None:
             client.concurrency("disk:w1", wait=False).acquire()
 
 
-def test_one_id_acquires_once(stage: Stage, client: sluice.Client) -> None:
+def test_same_id_takes_over_the_claim(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 2})
     request = client.concurrency("gpu", id="task-7", timeout=SOON)
     first = request.acquire()
@@ -195,7 +195,7 @@ def test_one_id_acquires_once(stage: Stage, client: sluice.Client) -> None:
     second.release()
 
 
-def test_a_cancelled_task_gives_up(stage: Stage, client: sluice.Client) -> None:
+def test_cancelled_task_leaves_the_queue(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
 
     async def main() -> None:
@@ -212,7 +212,7 @@ def test_a_cancelled_task_gives_up(stage: Stage, client: sluice.Client) -> None:
         assert slots.state == "held"
 
 
-def test_a_block_ends_when_its_slots_are_lost(stage: Stage, client: sluice.Client) -> None:
+def test_block_raises_when_its_slots_are_lost(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 1})
     request = client.concurrency("gpu", max_hold=1, timeout=SOON)
 
@@ -239,7 +239,7 @@ def test_a_block_ends_when_its_slots_are_lost(stage: Stage, client: sluice.Clien
         1 / 0  # noqa: B018
 
 
-def test_what_is_sent_to_another_process_asks_for_the_same(stage: Stage, client: sluice.Client) -> None:
+def test_requests_and_locks_can_be_pickled(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 2}, ("deploy",))
     request = pickle.loads(pickle.dumps(sluice.concurrency("gpu", 2, timeout=SOON)))
     lock = pickle.loads(pickle.dumps(sluice.lock("deploy")))
@@ -248,7 +248,7 @@ def test_what_is_sent_to_another_process_asks_for_the_same(stage: Stage, client:
         assert sluice.lock("deploy").locked()
 
 
-def test_what_is_detached_is_resumed_once(stage: Stage) -> None:
+def test_detached_slots_are_resumed_once(stage: Stage) -> None:
     stage.create({"gpu": 1})
     here, there = stage.client(), stage.client()
     with here.concurrency("gpu") as shared, pytest.raises(ValueError, match="own_claim"):
@@ -263,7 +263,7 @@ def test_what_is_detached_is_resumed_once(stage: Stage) -> None:
         here.resume("anything")
 
 
-def test_closing_ends_what_waits(stage: Stage) -> None:
+def test_close_fails_waiting_requests(stage: Stage) -> None:
     stage.create({"gpu": 1})
     client, other = stage.client(), stage.client()
     with ThreadPoolExecutor() as threads, other.concurrency("gpu"):
@@ -276,7 +276,7 @@ def test_closing_ends_what_waits(stage: Stage) -> None:
             client.concurrency("gpu").acquire()
 
 
-def test_a_close_says_what_is_held(stage: Stage) -> None:
+def test_close_returns_the_held_claims(stage: Stage) -> None:
     stage.create({"gpu": 1})
     client = stage.client()
     kept = client.concurrency("gpu").acquire()
@@ -284,7 +284,7 @@ def test_a_close_says_what_is_held(stage: Stage) -> None:
     assert kept.state == "lost"
 
 
-def test_a_rate_is_taken_and_comes_back(stage: Stage, client: sluice.Client) -> None:
+def test_rate_limit_refills(stage: Stage, client: sluice.Client) -> None:
     stage.create({"api": {"slots": 2, "decay": {"slots": 1, "perSeconds": 1}}, "day": "100/d"})
     seen = client.look("api")
     assert seen
@@ -296,7 +296,7 @@ def test_a_rate_is_taken_and_comes_back(stage: Stage, client: sluice.Client) -> 
     assert time.monotonic() - begun >= 0.9
 
 
-def test_a_rate_that_is_used_up_is_not_free(stage: Stage, client: sluice.Client) -> None:
+def test_exhausted_rate_limit_is_not_free(stage: Stage, client: sluice.Client) -> None:
     stage.create({"api": "2/h", "gpu": 1})
 
     async def take() -> None:
@@ -314,7 +314,7 @@ def test_a_rate_that_is_used_up_is_not_free(stage: Stage, client: sluice.Client)
     sluice.rate_limit("none", if_missing="ignore")
 
 
-def test_threads_never_hold_more_than_there_is(stage: Stage, client: sluice.Client) -> None:
+def test_threads_never_exceed_the_limit(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 3})
     gpu, guard = sluice.concurrency("gpu", timeout=SOON), threading.Lock()
     now, most = 0, 0
@@ -336,7 +336,7 @@ def test_threads_never_hold_more_than_there_is(stage: Stage, client: sluice.Clie
     assert 1 <= most <= 3
 
 
-def test_a_lock_has_the_manners_of_threading(stage: Stage, client: sluice.Client) -> None:
+def test_lock_behaves_like_threading_lock(stage: Stage, client: sluice.Client) -> None:
     stage.create({}, ("deploy",))
     lock, other = sluice.lock("deploy"), sluice.lock("deploy")
     assert lock.acquire()
@@ -377,7 +377,7 @@ def test_locks_by_key_and_holder(stage: Stage) -> None:
         assert here.wait_for(key, 0)
 
 
-def test_a_hold_time_ends_a_lock(stage: Stage, client: sluice.Client) -> None:
+def test_lock_expires_after_its_hold_time(stage: Stage, client: sluice.Client) -> None:
     stage.create({}, ("report",))
 
     async def main() -> None:

@@ -42,7 +42,7 @@ def quiet(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
     return loop
 
 
-def test_an_acquired_lock_outlives_its_object_and_client(stage: Stage) -> None:
+def test_acquired_lock_outlives_its_object_and_client(stage: Stage) -> None:
     stage.create({}, ("sync", "async"))
     assert stage.client().lock("sync").acquire(timeout=SOON)
     assert asyncio.run(stage.client().lock("async").aacquire(timeout=SOON))
@@ -52,7 +52,7 @@ def test_an_acquired_lock_outlives_its_object_and_client(stage: Stage) -> None:
     assert not other.lock("async").acquire(blocking=False)
 
 
-def test_a_released_lock_is_collected(local: sluice.Client) -> None:
+def test_released_lock_is_collected(local: sluice.Client) -> None:
     lock = sluice.lock("deploy")
     assert lock.acquire()
     lock.release()
@@ -61,7 +61,7 @@ def test_a_released_lock_is_collected(local: sluice.Client) -> None:
     assert reference() is None
 
 
-def test_a_lock_of_the_manager_outlives_its_client(stage: Stage) -> None:
+def test_managed_lock_outlives_its_client(stage: Stage) -> None:
     if not isinstance(stage, Cluster):
         pytest.skip("an unreachable embedded client has no contenders")
     stage.create({}, ("report",))
@@ -123,12 +123,12 @@ def test_dropped_slots_warn_at_the_line_that_acquired(local: sluice.Client, drop
     until(local, "disk:one" if drop is by_worker else "gpu", 0, 0)
 
 
-def test_the_warning_preserves_a_propagating_exception(local: sluice.Client) -> None:
+def test_warning_preserves_a_propagating_exception(local: sluice.Client) -> None:
     with pytest.warns(RuntimeWarning, match="garbage-collected"), pytest.raises(ZeroDivisionError):
         print(sluice.concurrency("gpu").acquire(), 1 / 0)
 
 
-def test_the_warning_is_displayed_by_default_once_and_not_at_exit() -> None:
+def test_warning_is_displayed_by_default_once_and_not_at_exit() -> None:
     program = """import sluice
 sluice.use(sluice.embedded({"gpu": 1}))
 for _ in range(3):
@@ -140,7 +140,7 @@ held_until_exit = sluice.concurrency("gpu").acquire()
     assert ended.stderr.count("Warning") == 1
 
 
-def test_a_discarded_exit_stack_releases_nothing(local: sluice.Client, target: tuple[str, Any]) -> None:
+def test_discarded_exit_stack_releases_nothing(local: sluice.Client, target: tuple[str, Any]) -> None:
     key, block = target
     with ExitStack() as stack:
         stack.enter_context(block)
@@ -151,7 +151,7 @@ def test_a_discarded_exit_stack_releases_nothing(local: sluice.Client, target: t
     until(local, key, 0, 0)
 
 
-def test_a_collected_task_holds_nothing(local: sluice.Client, target: tuple[str, Any]) -> None:
+def test_collected_task_holds_nothing(local: sluice.Client, target: tuple[str, Any]) -> None:
     key, block = target
 
     async def hold() -> None:
@@ -171,7 +171,7 @@ def test_a_collected_task_holds_nothing(local: sluice.Client, target: tuple[str,
 
 @each_loop
 @pytest.mark.parametrize("rounds", [1, 3])
-def test_a_task_of_a_closed_loop_holds_nothing(
+def test_task_of_a_closed_loop_holds_nothing(
     local: sluice.Client, target: tuple[str, Any], new_loop: NewLoop, rounds: int
 ) -> None:
     (key, block), loop = target, quiet(new_loop())
@@ -193,7 +193,7 @@ def test_a_task_of_a_closed_loop_holds_nothing(
 
 
 @each_loop
-def test_a_waiting_task_of_a_closed_loop_is_granted_nothing(local: sluice.Client, new_loop: NewLoop) -> None:
+def test_waiting_task_of_a_closed_loop_is_granted_nothing(local: sluice.Client, new_loop: NewLoop) -> None:
     loop = quiet(new_loop())
     with sluice.concurrency("gpu"):
         task = loop.create_task(sluice.concurrency("gpu").aacquire())
@@ -204,7 +204,7 @@ def test_a_waiting_task_of_a_closed_loop_is_granted_nothing(local: sluice.Client
     assert not task.done()
 
 
-def test_a_block_that_was_handed_over_outlives_its_loop(local: sluice.Client) -> None:
+def test_handed_over_block_outlives_its_loop(local: sluice.Client) -> None:
     stack = AsyncExitStack()
     slots = asyncio.run(stack.enter_async_context(sluice.concurrency("gpu")))
     gc.collect()
@@ -214,7 +214,7 @@ def test_a_block_that_was_handed_over_outlives_its_loop(local: sluice.Client) ->
 
 
 @pytest.mark.parametrize("how", ["statement", "stack", "slots"])
-def test_a_destroyed_async_generator_holds_nothing(local: sluice.Client, how: str) -> None:
+def test_destroyed_async_generator_holds_nothing(local: sluice.Client, how: str) -> None:
     request = sluice.concurrency("gpu")
 
     async def stream() -> AsyncIterator[None]:
@@ -239,7 +239,7 @@ def test_a_destroyed_async_generator_holds_nothing(local: sluice.Client, how: st
     until(local, "gpu", 0, 0)
 
 
-def test_a_stopped_loop_does_not_hide_a_loss_in_the_next_loop(local: sluice.Client) -> None:
+def test_stopped_loop_does_not_hide_a_loss_in_the_next_loop(local: sluice.Client) -> None:
     stopped = asyncio.new_event_loop()
 
     async def stop() -> None:

@@ -27,7 +27,7 @@ def kubeconfig(stage: Stage) -> dict[str, Any]:
     return found
 
 
-def test_a_process_in_a_pod_uses_a_lease_unless_it_opts_in(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_process_in_a_pod_uses_a_lease_unless_it_opts_in(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits have no pods")
     stage.create({"gpu": 1})
@@ -45,7 +45,7 @@ def test_a_process_in_a_pod_uses_a_lease_unless_it_opts_in(stage: Stage, monkeyp
         assert {"name": "app", "uid": "app"} in pod_references()
 
 
-def test_a_credential_plugin_is_asked(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+def test_credential_plugin_is_used(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
     stage.create({"gpu": 1})
     user = kubeconfig["users"][0]["user"]
     answer = {
@@ -68,7 +68,7 @@ def test_a_credential_plugin_is_asked(stage: Stage, kubeconfig: dict[str, Any], 
         slots.check()
 
 
-def test_wrong_credentials_and_contexts_are_said(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+def test_invalid_credentials_and_contexts_are_reported(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
     kubeconfig["users"][0]["user"] = {"token": "of yesterday"}
     path = tmp_path / "kubeconfig"
     path.write_text(json.dumps(kubeconfig))

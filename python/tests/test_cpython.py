@@ -44,7 +44,7 @@ NAMES = [
 
 
 @pytest.mark.parametrize("name", [name for name in NAMES if name not in INAPPLICABLE])
-def test_a_lock_passes(name: str) -> None:
+def test_lock_passes_the_cpython_suite(name: str) -> None:
     client, numbers = sluice.embedded(), itertools.count()
 
     def new_lock() -> Any:

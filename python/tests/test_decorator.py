@@ -86,7 +86,7 @@ def test_generators_and_other_objects_are_rejected_when_decorated(limit: Any) ->
             limit(function)
 
 
-def test_work_that_would_run_later_is_rejected_when_called(limit: Any) -> None:
+def test_deferred_work_is_rejected_when_called(limit: Any) -> None:
     async def returns_a_coroutine() -> Any:
         return is_held_later()
 
@@ -103,7 +103,7 @@ def test_work_that_would_run_later_is_rejected_when_called(limit: Any) -> None:
         asyncio.run(limit(returns_a_coroutine)())
 
 
-def test_a_result_that_may_be_unfinished_is_returned_with_a_warning(limit: Any) -> None:
+def test_possibly_unfinished_result_warns(limit: Any) -> None:
     result: object
     for result in (Future(), (row for row in "ab"), map(str, "ab")):
         with pytest.warns(RuntimeWarning, match="may not cover") as warned:

@@ -16,7 +16,7 @@ from conftest import SOON, Stage, until
 from sluice._options import Options
 
 
-def test_the_tour(capsys: pytest.CaptureFixture[str]) -> None:
+def test_tour_example_runs(capsys: pytest.CaptureFixture[str]) -> None:
     runpy.run_path(str(Path(__file__).parents[2] / "examples/python/tour.py"))
     lines = capsys.readouterr().out.splitlines()
     assert [line.split(" with ")[0] for line in lines[:3]] == ["epoch 0", "epoch 1", "epoch 2"]
@@ -30,7 +30,7 @@ def run_recipe(heading: str, **names: object) -> None:
     exec(section.split("```python\n")[1].split("```")[0], names)
 
 
-def test_the_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, capsys: pytest.CaptureFixture[str]) -> None:
+def test_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, capsys: pytest.CaptureFixture[str]) -> None:
     heading = "Skip a run while the previous one is running"
     stage.create({}, ("sync",))
     previous = stage.client().lock("sync", timeout=SOON)
@@ -51,7 +51,7 @@ def test_the_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, caps
         pass
 
 
-def test_the_recipe_for_a_lock_per_partition(stage: Stage, client: sluice.Client) -> None:
+def test_recipe_for_a_lock_per_partition(stage: Stage, client: sluice.Client) -> None:
     stage.create({})
     other = stage.client()
     loaded = []
@@ -66,7 +66,7 @@ def test_the_recipe_for_a_lock_per_partition(stage: Stage, client: sluice.Client
     assert loaded == ["2026-03-01"]
 
 
-def test_the_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     held = []
 
@@ -81,7 +81,7 @@ def test_the_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("function", [sluice.concurrency, sluice.Client.concurrency])
-def test_all_options_are_shown(function: Callable[..., Any]) -> None:
+def test_signature_lists_all_options(function: Callable[..., Any]) -> None:
     shown = inspect.signature(function).parameters
     assert shown.keys() - {"self", "names", "occupy"} == Options.__annotations__.keys()
     # The displayed defaults must be the real defaults.
@@ -91,17 +91,17 @@ def test_all_options_are_shown(function: Callable[..., Any]) -> None:
     assert all(name in str(sluice.concurrency.__doc__) for name in shown if name != "self")
 
 
-def test_a_keyword_that_does_not_exist() -> None:
+def test_unknown_keyword_suggests_a_fix() -> None:
     with pytest.raises(TypeError, match=r"argument 'timeout_seconds'. Did you mean 'timeout'\?"):
         sluice.concurrency("gpu", timeout_seconds=3)  # type: ignore[call-arg]
 
 
-def test_no_time_is_no_wait() -> None:
+def test_zero_timeout_does_not_wait() -> None:
     late = pytest.raises(sluice.AcquireTimeout, match=r"^gpu=1 is not free: limit gpu: 1 of 1 slots are held")
     with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu"), late:
         sluice.concurrency("gpu", timeout=0).acquire()
 
 
-def test_the_version_is_that_of_the_package() -> None:
+def test_version_matches_the_package() -> None:
     manifest = tomllib.loads((Path(__file__).parents[2] / "Cargo.toml").read_text())
     assert sluice.__version__ == manifest["workspace"]["package"]["version"]

@@ -31,7 +31,7 @@ def in_a_child(body: Callable[[], None]) -> None:
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
 
 
-def test_a_child_of_embedded_limits_is_told(stage: Stage) -> None:
+def test_forked_child_cannot_use_inherited_embedded_limits(stage: Stage) -> None:
     with sluice.embedded({"gpu": 2}) as client, sluice.concurrency("gpu") as slots:
         request = sluice.concurrency("gpu")
 
@@ -74,7 +74,7 @@ if __name__ == "__main__":
 """
 
 
-def test_a_child_that_is_not_forked_does_not_go_to_the_cluster(tmp_path: Path) -> None:
+def test_spawned_child_does_not_fall_back_to_the_cluster(tmp_path: Path) -> None:
     program = tmp_path / "spawns.py"
     program.write_text(SPAWNS)
     # There is no cluster, which raises a different error.
@@ -83,7 +83,7 @@ def test_a_child_that_is_not_forked_does_not_go_to_the_cluster(tmp_path: Path) -
     assert ended.stdout.splitlines() == ["ClientClosed held Unavailable", "Unavailable"], ended.stderr
 
 
-def test_a_child_connects_anew(stage: Stage, client: sluice.Client) -> None:
+def test_forked_child_reconnects(stage: Stage, client: sluice.Client) -> None:
     if client.is_embedded:
         pytest.skip("embedded limits are one process's")
     stage.create({"gpu": 2})
@@ -102,7 +102,7 @@ def test_a_child_connects_anew(stage: Stage, client: sluice.Client) -> None:
         parents.check()
 
 
-def test_forks_while_threads_acquire() -> None:
+def test_fork_is_safe_while_threads_acquire() -> None:
     stop = threading.Event()
     with sluice.embedded({"gpu": 2}):
         request = sluice.concurrency("gpu")
@@ -150,7 +150,7 @@ else:
 
 
 @pytest.mark.parametrize("process", ["child", "main"])
-def test_the_end_of_a_process_gives_everything_back(stage: Stage, client: sluice.Client, process: str) -> None:
+def test_process_exit_releases_everything(stage: Stage, client: sluice.Client, process: str) -> None:
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits end with their process")
     stage.create({"gpu": 1})
@@ -205,7 +205,7 @@ def test_threads_of_a_child_hold_until_they_finish(stage: Stage, tmp_path: Path,
         pass
 
 
-def test_an_interpreter_that_is_kept_for_longer_than_a_lease(stage: Stage, client: sluice.Client) -> None:
+def test_lease_is_renewed_while_the_gil_is_held(stage: Stage, client: sluice.Client) -> None:
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits need no renewals")
     stage.create({"gpu": 1})

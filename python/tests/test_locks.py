@@ -12,7 +12,7 @@ import sluice
 from conftest import SOON, Stage, until
 
 
-def test_a_thread_that_lost_its_lock_does_not_free_the_next_ones(stage: Stage, client: sluice.Client) -> None:
+def test_thread_that_lost_its_lock_cannot_release_the_next_holder(stage: Stage, client: sluice.Client) -> None:
     stage.create({}, ("deploy",))
     lock = client.lock("deploy", max_hold=1, lease=15)
     with ThreadPoolExecutor(1) as first, ThreadPoolExecutor(1) as second:
@@ -28,7 +28,7 @@ def test_a_thread_that_lost_its_lock_does_not_free_the_next_ones(stage: Stage, c
         pass
 
 
-def test_a_task_that_lost_its_lock_does_not_free_the_next_ones() -> None:
+def test_task_that_lost_its_lock_cannot_release_the_next_holder() -> None:
     async def main() -> None:
         lock, other = sluice.lock("deploy", max_hold=1, lease=15), sluice.lock("deploy")
         was_lost = asyncio.Event()
@@ -54,7 +54,7 @@ def test_a_task_that_lost_its_lock_does_not_free_the_next_ones() -> None:
         asyncio.run(main())
 
 
-def test_a_thread_without_a_lock_frees_the_oldest(stage: Stage, client: sluice.Client) -> None:
+def test_non_owner_thread_releases_the_oldest_acquisition(stage: Stage, client: sluice.Client) -> None:
     stage.create({}, ("schema",))
     lock = client.lock("schema", shared=True, timeout=SOON)
     entered, freed = threading.Barrier(3), threading.Event()
@@ -78,7 +78,7 @@ def test_a_thread_without_a_lock_frees_the_oldest(stage: Stage, client: sluice.C
             held.result(SOON)
 
 
-def test_a_lock_is_found_by_its_name(stage: Stage, client: sluice.Client) -> None:
+def test_lock_is_found_by_its_name(stage: Stage, client: sluice.Client) -> None:
     stage.create({"both": 2}, ("deploy", "both"))
     with client.lock("deploy", holder="run 7", timeout=SOON):
         for name in ("deploy", "lock/deploy"):
@@ -114,7 +114,7 @@ def test_with_and_acquire_share_one_record(stage: Stage, client: sluice.Client) 
     asyncio.run(main())
 
 
-def test_a_condition_reacquires_despite_the_options_of_its_lock() -> None:
+def test_condition_reacquires_despite_lock_options() -> None:
     with sluice.embedded(locks=["deploy"]) as client, ThreadPoolExecutor() as threads:
         changed = threading.Condition(sluice.lock("deploy", wait=False))  # type: ignore[arg-type]
 
@@ -134,7 +134,7 @@ def test_a_condition_reacquires_despite_the_options_of_its_lock() -> None:
             changed.notify()
 
 
-def test_a_lock_per_branch_takes_one_step(stage: Stage, client: sluice.Client) -> None:
+def test_locks_are_created_on_demand(stage: Stage, client: sluice.Client) -> None:
     stage.create({"runners": 2})
     other = stage.client()
     for branch in ("main", "feature/login", "feature/ABC_12"):

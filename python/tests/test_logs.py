@@ -26,7 +26,7 @@ def wait_for(caplog: pytest.LogCaptureFixture, pattern: str) -> logging.LogRecor
         time.sleep(0.01)
 
 
-def test_acquired_and_released(caplog: pytest.LogCaptureFixture) -> None:
+def test_acquire_and_release_are_logged(caplog: pytest.LogCaptureFixture) -> None:
     with sluice.embedded({"gpu": 2}):
         with sluice.concurrency("gpu"):
             pass
@@ -46,7 +46,7 @@ def test_acquired_and_released(caplog: pytest.LogCaptureFixture) -> None:
         assert caplog.messages == []
 
 
-def test_a_long_wait_says_what_for(stage: Stage, client: sluice.Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_long_wait_logs_its_reason(stage: Stage, client: sluice.Client, caplog: pytest.LogCaptureFixture) -> None:
     stage.create({"gpu": 1})
     caplog.set_level(logging.INFO, "sluice")
     with client.concurrency("gpu", holder="run 7", own_claim=True), pytest.raises(TimeoutError):
@@ -55,12 +55,12 @@ def test_a_long_wait_says_what_for(stage: Stage, client: sluice.Client, caplog: 
     wait_for(caplog, "^timed out gpu=1")
 
 
-def test_a_loss_is_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+def test_loss_is_logged_as_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     with sluice.embedded({"gpu": 1}), pytest.raises(sluice.SlotsLost), sluice.concurrency("gpu", max_hold=1):
         assert wait_for(caplog, "^lost gpu=1").levelname == "WARNING"
 
 
-def test_a_forked_child_logs_too() -> None:
+def test_forked_child_logs_too() -> None:
     program = """
 import logging, os, sluice
 logging.basicConfig(level=logging.INFO, format="%(message)s")

@@ -55,14 +55,14 @@ async def await_blocking_call() -> None:
         (lambda: enter(api.concurrency("closed", max_retries=0, timeout=SOON)), "raise max_retries="),
     ],
 )
-def test_a_mistake_names_its_fix(call: Callable[[], object], advice: str) -> None:
+def test_mistake_names_its_fix(call: Callable[[], object], advice: str) -> None:
     limits = sluice.embedded({"db": 4, "closed": 0, "api": "100/s", "calls:*": "100/s"}, ["nightly"])
     with limits, pytest.raises((TypeError, ValueError, sluice.AcquireError)) as raised:
         call()
     assert advice in str(raised.value)
 
 
-def test_an_integration_can_replace_the_advice() -> None:
+def test_integration_can_replace_the_advice() -> None:
     with sluice.embedded({"closed": 0}), pytest.raises(sluice.AcquireTimeout) as raised:
         enter(sluice.concurrency("closed", timeout=0.01))
     error = pickle.loads(pickle.dumps(raised.value))
@@ -71,21 +71,21 @@ def test_an_integration_can_replace_the_advice() -> None:
     assert "timeout=" not in error.problem
 
 
-def test_a_broken_kubeconfig_does_not_suggest_embedded_limits(tmp_path: Path) -> None:
+def test_broken_kubeconfig_does_not_suggest_embedded_limits(tmp_path: Path) -> None:
     (tmp_path / "config").write_text("[")
     with pytest.raises(sluice.Unavailable, match="is invalid") as raised:
         sluice.Client(kubeconfig=tmp_path / "config").look("db")
     assert "embedded" not in str(raised.value)
 
 
-def test_an_existing_limit_of_another_size_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+def test_existing_limit_of_another_size_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     with sluice.embedded({"db": 4}) as client:
         enter(sluice.concurrency("db", create=8))
         client.close()
     assert "limit db already exists with 4 slots" in caplog.text
 
 
-def test_a_wait_is_reported_in_the_context_of_its_caller(stage: Stage, client: sluice.Client) -> None:
+def test_wait_is_reported_in_the_context_of_its_caller(stage: Stage, client: sluice.Client) -> None:
     stage.create({"db": 1})
     run, reports = contextvars.ContextVar[str]("run"), queue.Queue[tuple[str, str]]()
 

@@ -23,7 +23,7 @@ def test_each_holder_gets_a_different_name(stage: Stage, client: sluice.Client) 
             lookup("staging")
 
 
-def test_a_worker_finds_its_names_by_the_first_segment(stage: Stage, client: sluice.Client) -> None:
+def test_worker_finds_its_names_by_the_first_segment(stage: Stage, client: sluice.Client) -> None:
     stage.create({})
 
     async def main() -> None:
@@ -35,7 +35,7 @@ def test_a_worker_finds_its_names_by_the_first_segment(stage: Stage, client: slu
     asyncio.run(main())
 
 
-def test_a_missing_name_is_an_error() -> None:
+def test_missing_name_is_an_error() -> None:
     client = sluice.embedded({"gpu": ["0", "1"], "db": 1})
     with client.concurrency(["gpu", "db", "absent"], if_missing="ignore") as slots:
         assert slots.name("gpu") == "0"
@@ -63,7 +63,7 @@ def test_slots_default_to_the_number_of_names(spec: Any, slots: int) -> None:
         assert [limit and limit.slots for limit in map(client.look, ["env", "gpu:a"])] == [slots, slots]
 
 
-def test_a_paused_name_is_skipped_and_reported() -> None:
+def test_paused_name_is_skipped_and_reported() -> None:
     client = sluice.embedded({"env": {"slotNames": ["amber", "birch"], "pausedNames": {"amber": "disk full"}}})
     with client.concurrency("env") as slots:
         assert slots.name("env") == "birch"

@@ -17,7 +17,7 @@ def told(match: str) -> pytest.WarningsRecorder:
     return pytest.warns(RuntimeWarning, match=match)
 
 
-def test_a_block_inside_a_block() -> None:
+def test_nested_block_warns() -> None:
     request = sluice.concurrency("gpu", timeout=0.1)
     with sluice.embedded({"gpu": 1}), request:
         with told("gpu, but an enclosing block holds 1 of 1 slots") as warned, pytest.raises(TimeoutError), request:
@@ -25,7 +25,7 @@ def test_a_block_inside_a_block() -> None:
         assert warned[0].filename == __file__
 
 
-def test_a_lock_inside_itself() -> None:
+def test_nested_lock_warns() -> None:
     expected, lock = r"lock deploy, but an enclosing block holds it; exit", sluice.lock("deploy", timeout=0.1)
     with sluice.embedded(locks=["deploy"]), lock:
         with told(expected) as first, pytest.raises(TimeoutError), lock:
@@ -35,14 +35,14 @@ def test_a_lock_inside_itself() -> None:
         assert {it.filename for it in (*first, *second)} == {__file__}
 
 
-def test_a_try_is_no_wait() -> None:
+def test_zero_timeout_does_not_warn() -> None:
     with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu"), warnings.catch_warnings():
         warnings.simplefilter("error")
         with pytest.raises(TimeoutError):
             sluice.concurrency("gpu", timeout=0).acquire()
 
 
-def test_a_lock_that_is_shared_is_no_wait_for_oneself() -> None:
+def test_nested_shared_lock_does_not_warn() -> None:
     with sluice.embedded(locks=["deploy"]), sluice.lock("deploy", shared=True), warnings.catch_warnings():
         warnings.simplefilter("error")
         with sluice.lock("deploy", shared=True):
@@ -66,7 +66,7 @@ ends.set()
 
 
 @pytest.mark.parametrize("beside", ["daemon", "thread"])
-def test_acquiring_twice(beside: str) -> None:
+def test_acquiring_twice_warns(beside: str) -> None:
     ended = subprocess.run([sys.executable, "-c", TWICE, beside], capture_output=True, text=True, timeout=SOON)
     assert ended.returncode == 0, ended.stderr
     told = [line.partition("RuntimeWarning: ")[2] for line in ended.stderr.splitlines()]
@@ -78,7 +78,7 @@ def test_acquiring_twice(beside: str) -> None:
     assert list(filter(None, told)) == (own if beside == "daemon" else [])
 
 
-def test_another_thread_may_give_back() -> None:
+def test_no_warning_if_another_thread_may_release() -> None:
     with sluice.embedded({"gpu": 1}):
         slots = sluice.concurrency("gpu").acquire()
         timer = threading.Timer(0.1, slots.release)

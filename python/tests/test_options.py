@@ -46,7 +46,7 @@ def local() -> Iterator[sluice.Client]:
         ({"allowedNamespaces": {"selector": {"labels": {}}}}, 'unknown field "allowedNamespaces.selector.labels"'),
     ],
 )
-def test_an_invalid_limit_is_rejected(local: sluice.Client, spec: Any, message: str) -> None:
+def test_invalid_limit_is_rejected(local: sluice.Client, spec: Any, message: str) -> None:
     calls: list[Callable[[], object]] = [
         lambda: local.define({"new": spec}),
         lambda: local.define({"new:*": spec}),
@@ -68,7 +68,7 @@ def test_an_invalid_limit_is_rejected(local: sluice.Client, spec: Any, message: 
         (sluice.Rate(1, per=0.1), 1, (10, 1)),
     ],
 )
-def test_a_valid_limit_is_exact(local: sluice.Client, spec: Any, slots: int, decay: tuple[int, int] | None) -> None:
+def test_valid_limit_is_exact(local: sluice.Client, spec: Any, slots: int, decay: tuple[int, int] | None) -> None:
     local.define({"new": spec})
     limit = local.look("new")
     assert limit
@@ -99,7 +99,7 @@ def test_a_valid_limit_is_exact(local: sluice.Client, spec: Any, slots: int, dec
         (lambda: api.worker("a").rate_limit("calls", id="a"), "id is ignored"),
     ],
 )
-def test_an_option_without_its_exact_effect_warns(call: Callable[[], object], message: str) -> None:
+def test_option_without_its_exact_effect_warns(call: Callable[[], object], message: str) -> None:
     with pytest.warns(RuntimeWarning, match=message) as warned:
         call()
     assert [it.filename for it in warned] == [__file__]
@@ -120,13 +120,13 @@ def test_an_option_without_its_exact_effect_warns(call: Callable[[], object], me
         (lambda: api.lock("deploy").acquire(timeout=1e100), OverflowError, "too large"),
     ],
 )
-def test_an_invalid_option_is_rejected(call: Callable[[], object], error: type[Exception], message: str) -> None:
+def test_invalid_option_is_rejected(call: Callable[[], object], error: type[Exception], message: str) -> None:
     with pytest.raises(error, match=message):
         call()
 
 
 @pytest.mark.parametrize("forever", [math.inf, threading.TIMEOUT_MAX, timedelta.max], ids=["inf", "max", "timedelta"])
-def test_an_unbounded_timeout_overrides_that_of_the_client(stage: Stage, forever: Any) -> None:
+def test_unbounded_timeout_overrides_the_client_default(stage: Stage, forever: Any) -> None:
     stage.create({"gpu": 1, "api": "1/s"}, ("deploy", "report"))
     hasty, holder = stage.client(timeout=0), stage.client(timeout=forever)
     lock = hasty.lock("deploy", wait=False)
@@ -154,12 +154,12 @@ def test_close_waits_for_an_unbounded_timeout(local: sluice.Client) -> None:
     releasing.join()
 
 
-def test_the_arguments_of_acquire_override_the_options_of_a_lock() -> None:
+def test_acquire_arguments_override_lock_options() -> None:
     with sluice.lock("deploy"):
         assert not sluice.lock("deploy", timeout=SOON, max_retries=3).acquire(blocking=False)
 
 
-def test_a_worker_creates_a_family(stage: Stage, client: sluice.Client) -> None:
+def test_worker_creates_a_family(stage: Stage, client: sluice.Client) -> None:
     stage.create({})
     with (
         client.worker("a").concurrency("disk", create=1, timeout=SOON) as first,

@@ -14,7 +14,7 @@ from conftest import SOON
 from sluice.pytest_plugin import SetLimits
 
 
-def test_a_test_has_limits_of_its_own(sluice_limits: SetLimits) -> None:
+def test_fixture_provides_isolated_limits(sluice_limits: SetLimits) -> None:
     with pytest.raises(sluice.LimitMissing):
         sluice.concurrency("gpu").acquire()
     client = sluice_limits({"gpu": 1, "api": "5/s"}, locks=["deploy"])
@@ -55,7 +55,7 @@ def test_with_a_child():
 
 
 @pytest.mark.parametrize("allowed", [True, False])
-def test_a_test_without_the_fixture_fails_if_the_suite_says_so(tmp_path: Path, allowed: bool) -> None:
+def test_suite_can_require_the_fixture(tmp_path: Path, allowed: bool) -> None:
     (tmp_path / "test_suite.py").write_text(SUITE)
     (tmp_path / "pytest.ini").write_text("" if allowed else "[pytest]\nsluice_cluster = false\n")
     command = [sys.executable, "-m", "pytest", "-p", "sluice.pytest_plugin", "-p", "no:cacheprovider", "-q", "-rA"]
@@ -72,7 +72,7 @@ def test_a_test_without_the_fixture_fails_if_the_suite_says_so(tmp_path: Path, a
     assert ("PASSED test_suite.py::test_with_a_client_of_its_own" in told) == allowed
 
 
-def test_a_limit_can_be_handed_to_another_client() -> None:
+def test_limit_can_be_copied_to_another_client() -> None:
     here, there = sluice.embedded({"api": sluice.Rate(1, per=10.0), "gpu": 2}), sluice.embedded({})
     for key in ("api", "gpu"):
         there._world.pools[key] = here._world.pools[key]

@@ -39,7 +39,7 @@ def environment(cluster: Cluster, path: Path) -> dict[str, str]:
 
 @pytest.mark.parametrize("before", ["look", "hold"])
 @pytest.mark.parametrize("how", ["forks", "executor", "pool"])
-def test_children_take_turns(cluster: Cluster, tmp_path: Path, how: str, before: str) -> None:
+def test_forked_children_respect_the_limits(cluster: Cluster, tmp_path: Path, how: str, before: str) -> None:
     program = [sys.executable, str(TESTS / "programs/children.py"), cluster.namespace, how, before]
     ended = subprocess.run(
         program, env=environment(cluster, tmp_path / "marks"), timeout=2 * SOON, capture_output=True, text=True
@@ -64,7 +64,7 @@ def server(cluster: Cluster, path: Path, *command: str) -> Iterator[subprocess.P
                 running.kill()
 
 
-def test_workers_of_gunicorn_take_turns(cluster: Cluster, tmp_path: Path) -> None:
+def test_gunicorn_workers_respect_the_limit(cluster: Cluster, tmp_path: Path) -> None:
     path = tmp_path / "socket"
 
     def get(_: int) -> bytes:
@@ -85,7 +85,7 @@ def test_workers_of_gunicorn_take_turns(cluster: Cluster, tmp_path: Path) -> Non
     assert marks.judge(tmp_path / "marks", {"gpu": 1}) == {"gpu": ANSWERS}
 
 
-def test_children_of_celery_take_turns(cluster: Cluster, tmp_path: Path) -> None:
+def test_celery_children_respect_the_limit(cluster: Cluster, tmp_path: Path) -> None:
     celery = ("celery", "-A", "tasks", "worker", "-P", "prefork", "-c", "3", "-l", "WARNING")
     with server(cluster, tmp_path, *celery) as running:
         end = time.monotonic() + 2 * SOON

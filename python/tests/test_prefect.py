@@ -56,7 +56,7 @@ def events(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, dict[str, str]]]:
 
 
 @pytest.mark.parametrize("module", ["sync", "asyncio", "v1.sync", "v1.asyncio"])
-def test_the_same_signatures(module: str) -> None:
+def test_signatures_match_prefect(module: str) -> None:
     theirs = importlib.import_module(f"prefect.concurrency.{module}")
     ours = importlib.import_module(f"sluice.prefect.{module}")
     for name in {"concurrency", "rate_limit"} & vars(theirs).keys():
@@ -133,7 +133,7 @@ def test_advice_names_prefects_parameters(sluice_limits: SetLimits) -> None:
 
 
 @pytest.mark.parametrize("kind", ["sync", "asyncio", "rate"])
-def test_the_run_log_has_the_wait_and_the_grant(
+def test_run_log_records_the_wait_and_the_grant(
     sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture, kind: str
 ) -> None:
     sluice_limits({"gpu": 1, "api": "1/4s"})
@@ -172,7 +172,7 @@ def test_the_run_log_has_the_wait_and_the_grant(
     assert re.fullmatch(rf"Acquired concurrency slots on \['{name}'\] after \d+ s.", granted)
 
 
-def test_a_strict_block_ends_when_its_slots_are_lost() -> None:
+def test_strict_block_raises_when_its_slots_are_lost() -> None:
     async def hold(strict: bool) -> None:
         async with theirs_async.concurrency("gpu", strict=strict):
             await asyncio.to_thread(sluice.client().close, 0)
@@ -183,7 +183,7 @@ def test_a_strict_block_ends_when_its_slots_are_lost() -> None:
             asyncio.run(hold(strict))
 
 
-def test_a_task_run_holds_a_slot_of_each_tag(sluice_limits: SetLimits) -> None:
+def test_task_run_holds_a_slot_of_each_tag(sluice_limits: SetLimits) -> None:
     client, run = sluice_limits({"tag:etl": 1}), uuid.uuid4()
 
     async def hold() -> None:
@@ -198,7 +198,7 @@ def test_a_task_run_holds_a_slot_of_each_tag(sluice_limits: SetLimits) -> None:
 
 
 @pytest.mark.usefixtures("interrupts")
-def test_a_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> None:
+def test_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> None:
     client = sluice_limits({"gpu": 1, "tag:etl": 1})
     for key, block in (("gpu", sync.concurrency("gpu")), ("tag:etl", v1_sync.concurrency("etl", uuid.uuid4()))):
         # Prefect retains the exception, and therefore the frames in its traceback.
@@ -208,7 +208,7 @@ def test_a_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> No
         assert retained.tb
 
 
-def test_a_collected_block_warns(sluice_limits: SetLimits) -> None:
+def test_collected_block_warns(sluice_limits: SetLimits) -> None:
     client = sluice_limits({"gpu": 1})
 
     def rows() -> Generator[None, None, None]:
@@ -239,7 +239,7 @@ def test_another_thread_closes_an_exit_stack(sluice_limits: SetLimits) -> None:
             until(client, "gpu", 2 - closed, 0)
 
 
-def test_the_decorator_covers_the_work_or_raises(sluice_limits: SetLimits) -> None:
+def test_decorator_covers_the_work_or_raises(sluice_limits: SetLimits) -> None:
     client = sluice_limits({"gpu": 1})
 
     def held() -> int | None:
@@ -258,7 +258,7 @@ def test_the_decorator_covers_the_work_or_raises(sluice_limits: SetLimits) -> No
         asyncio.run(sync.concurrency("gpu")(lambda: held_async())())
 
 
-def test_a_lock_manager_is_a_value() -> None:
+def test_lock_manager_has_value_semantics() -> None:
     manager = SluiceLockManager()
     assert isinstance(manager, LockManager)
     assert copy.deepcopy(manager) == manager == pickle.loads(pickle.dumps(manager))
@@ -266,7 +266,7 @@ def test_a_lock_manager_is_a_value() -> None:
     assert (once.configure(key_storage="keys") + TASK_SOURCE).lock_manager == manager
 
 
-def test_transactions_with_the_same_key_take_turns(sluice_limits: SetLimits) -> None:
+def test_transactions_with_the_same_key_are_serialized(sluice_limits: SetLimits) -> None:
     sluice_limits()
     inside, most = 0, 0
 
@@ -284,7 +284,7 @@ def test_transactions_with_the_same_key_take_turns(sluice_limits: SetLimits) -> 
     assert not SluiceLockManager().is_locked("report")
 
 
-def test_a_cached_task_runs_once(sluice_limits: SetLimits) -> None:
+def test_cached_task_runs_once(sluice_limits: SetLimits) -> None:
     sluice_limits()
     policy = (INPUTS + TASK_SOURCE).configure(
         lock_manager=SluiceLockManager(), isolation_level=IsolationLevel.SERIALIZABLE

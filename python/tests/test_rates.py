@@ -25,7 +25,7 @@ NEVER = {"slots": 1, "perSeconds": 3600}
 """A rate so slow that at most one slot refills during a test."""
 
 
-def test_the_next_request_settles_what_was_spent(stage: Stage, client: sluice.Client) -> None:
+def test_next_request_settles_reported_usage(stage: Stage, client: sluice.Client) -> None:
     stage.create({"llm": {"slots": 10, "decay": NEVER}, "calls": {"slots": 10, "decay": NEVER}})
     # This also works before the client has connected.
     sluice.spent("llm", 1)
@@ -49,7 +49,7 @@ def test_the_next_request_settles_what_was_spent(stage: Stage, client: sluice.Cl
         sluice.rate_limit("llm", wait=False)
 
 
-def test_a_child_owes_nothing(stage: Stage, client: sluice.Client) -> None:
+def test_forked_child_inherits_no_debt(stage: Stage, client: sluice.Client) -> None:
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits are one process's")
     stage.create({"llm": {"slots": 10, "decay": NEVER}})
@@ -68,7 +68,7 @@ def test_a_child_owes_nothing(stage: Stage, client: sluice.Client) -> None:
     sluice.rate_limit("llm", timeout=SOON)
 
 
-def test_what_cannot_have_been_spent() -> None:
+def test_spent_rejects_invalid_arguments() -> None:
     with sluice.embedded({"llm": "5/min"}) as client:
         with pytest.raises(TypeError, match="requires a number"):
             sluice.spent("llm")  # type: ignore[call-overload]
@@ -87,7 +87,7 @@ def test_what_cannot_have_been_spent() -> None:
 
 
 @pytest.mark.parametrize("text", ["500/min", "500/60s", "500 / 1min"])
-def test_a_minute_never_has_more(text: str) -> None:
+def test_per_minute_limit_is_never_exceeded(text: str) -> None:
     with sluice.embedded({"llm": text, "customer:*": text}) as client:
         one, other = client.worker("one"), client.worker("other")
         takes = (("llm", sluice.rate_limit), ("customer", one.rate_limit), ("customer", other.rate_limit))
@@ -100,7 +100,7 @@ def test_a_minute_never_has_more(text: str) -> None:
             sluice.rate_limit("llm", 501)
 
 
-def test_a_minute_has_no_room_for_all_after_one() -> None:
+def test_earlier_take_blocks_a_full_minute_request() -> None:
     with sluice.embedded({"llm": "5/min", "one": "1/min", "other": sluice.Rate(5, per=60)}) as client:
         sluice.rate_limit({"llm": 1, "one": 1})
         for name, slots in (("llm", 1), ("one", 1), ("llm", 5)):
@@ -197,7 +197,7 @@ def ask(example: dict[str, Any], prompt: str) -> None:
         example["ask"](messages)
 
 
-def test_the_page_creates_the_same_limits_with_and_without_a_cluster() -> None:
+def test_documented_limits_match_with_and_without_a_cluster() -> None:
     created = {}
     for key, slots, text in re.findall(r"^sluice create (\S+) --slots (\d+) --decay (\S+)", PAGE.read_text(), re.M):
         rate = sluice.Rate.parse(text)
@@ -258,7 +258,7 @@ def test_back_offs_stop_queued_calls_and_overlap(stage: Stage, client: sluice.Cl
     assert 1.5 < max(later - earlier for earlier, later in pairwise(sorted(granted))) < 9
 
 
-def test_the_examples_charge_what_the_providers_count(provider: type[Provider]) -> None:
+def test_examples_charge_the_reported_usage(provider: type[Provider]) -> None:
     kinds = ("llm-tokens", "llm-input", "llm-output")
     limits = {"llm-calls": "1000/s", **{kind: {"slots": 100_000, "decay": NEVER} for kind in kinds}}
     with sluice.embedded(limits) as client:  # type: ignore[arg-type]
@@ -274,7 +274,7 @@ def test_the_examples_charge_what_the_providers_count(provider: type[Provider]) 
     assert used == {"llm-tokens": 1843 + estimate + 3000 + 1, "llm-input": 4800 + 500 + 1, "llm-output": 300 + 200 + 1}
 
 
-def test_the_last_chunk_of_a_stream_has_the_usage(provider: type[Provider]) -> None:
+def test_last_chunk_of_a_stream_has_the_usage(provider: type[Provider]) -> None:
     async def usage() -> list[int | None]:
         async with program("import openai")["model"] as model:
             options = {"stream": True, "stream_options": {"include_usage": True}}

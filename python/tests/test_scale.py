@@ -17,7 +17,7 @@ def cost(tasks: int) -> tuple[float, float]:
     return float(memory), float(seconds)
 
 
-def test_ten_times_the_tasks_cost_ten_times_as_much() -> None:
+def test_cost_is_linear_in_waiting_tasks() -> None:
     (base, _), (few, few_seconds), (many, many_seconds) = cost(2), cost(1_000), cost(10_000)
     assert many <= 10 * few
     # Excludes the interpreter's baseline memory. The margin allows for tables that grow by doubling.

@@ -28,7 +28,7 @@ def ctrl_c() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("ctrl_c")
-def test_ctrl_c_ends_a_wait_and_leaves_nothing() -> None:
+def test_ctrl_c_cancels_a_wait_without_leaking() -> None:
     with sluice.embedded({"gpu": 1}) as client:
         with sluice.concurrency("gpu"):
             timer = threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT))
@@ -40,7 +40,7 @@ def test_ctrl_c_ends_a_wait_and_leaves_nothing() -> None:
         until(client, "gpu", 0, 0)
 
 
-def test_an_exception_of_another_thread_ends_a_wait() -> None:
+def test_async_exception_cancels_a_wait() -> None:
     with sluice.embedded({"gpu": 1}) as client, ThreadPoolExecutor() as threads:
         with sluice.concurrency("gpu"):
             ident: list[int] = []
@@ -57,7 +57,7 @@ def test_an_exception_of_another_thread_ends_a_wait() -> None:
         until(client, "gpu", 0, 0)
 
 
-def test_threads_that_wait_neither_keep_nor_crash_a_process() -> None:
+def test_waiting_daemon_threads_do_not_block_or_crash_exit() -> None:
     program = """
 import sluice, threading, time
 sluice.use(sluice.embedded({"gpu": 1}))
@@ -75,7 +75,7 @@ print("ends")
             assert (ended.returncode, ended.stdout, ended.stderr) == (0, "ends\n", "")
 
 
-def test_an_import_starts_no_thread() -> None:
+def test_import_starts_no_thread() -> None:
     program = "import sluice, os; print(len(os.listdir('/proc/self/task')))"
     if sys.platform != "linux":
         pytest.skip("threads are counted in /proc")

@@ -67,7 +67,7 @@ CHECKS: dict[str, Callable[[str, Any], None]] = {
 
 
 @pytest.mark.parametrize(("kind", "text", "expected"), [(kind, *row) for kind, rows in TABLE.items() for row in rows])
-def test_a_spelling(kind: str, text: str, expected: Any) -> None:
+def test_spelling_matches_the_shared_table(kind: str, text: str, expected: Any) -> None:
     with sluice.embedded({"warehouse": 4, "gpu:*": 2}, ["deploy", "schema"]):
         if expected is None:
             with pytest.raises(ValueError, match="invalid"):

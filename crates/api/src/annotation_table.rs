@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_of_a_request_is_explained() {
+    fn every_request_annotation_is_documented() {
         for name in names::REQUEST_ANNOTATIONS {
             let mut rows = USER_NAMES.iter();
             let is_listed = rows.any(|row| row.name == name && row.kind == "annotation");

@@ -80,7 +80,7 @@ fn spec() -> BoxedStrategy<Value> {
 
 proptest! {
     #[test]
-    fn every_spec_that_the_schema_accepts_can_be_read(spec in spec()) {
+    fn every_schema_valid_spec_deserializes(spec in spec()) {
         let parsed = SlotClaimSpec::deserialize(&spec);
         prop_assert!(parsed.is_ok(), "{spec}: {parsed:?}");
     }

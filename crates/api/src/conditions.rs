@@ -147,7 +147,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn words_are_those_of_the_variants() {
+    fn condition_names_match_their_variants() {
         for type_ in ConditionType::ALL {
             assert_eq!(type_.as_str(), format!("{type_:?}"));
             let mut reasons = ConditionReason::ALL.iter();
@@ -157,7 +157,7 @@ mod tests {
 
     /// The ledger cannot depend on this crate, so the test scans its source code.
     #[test]
-    fn the_ledger_uses_these_words() {
+    fn ledger_uses_the_same_condition_names() {
         let ledger = include_str!("../../core/src/messages/conditions.rs");
         let camel_case = |word: &&str| {
             word.starts_with(|c: char| c.is_ascii_uppercase())

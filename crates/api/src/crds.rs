@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn checked_in_crds_are_those_of_the_types() {
+    fn checked_in_crds_are_up_to_date() {
         let rendered = render_crds().unwrap();
         for (name, content) in &rendered {
             let same = *content == checked_in(&format!("crds/{name}"));
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn checked_in_reference_is_that_of_the_types() {
+    fn checked_in_api_reference_is_up_to_date() {
         let same = render_reference().unwrap() == checked_in("docs/api.md");
         assert!(
             same,
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn schemas_are_bounded_structural_and_explained() {
+    fn schemas_are_bounded_structural_and_documented() {
         for crd in all_crds() {
             let crd = serde_json::to_value(crd).unwrap();
             let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];

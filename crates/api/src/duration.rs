@@ -95,7 +95,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn pairs_add_up() {
+    fn duration_components_add_up() {
         assert_eq!(parse_duration("1h30m"), Ok(Duration::from_secs(5400)));
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("1m1ms"), Ok(Duration::from_millis(60_001)));
@@ -108,12 +108,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_a_duration_or_an_error(text in any::<String>()) {
+        fn parsing_a_duration_never_panics(text in any::<String>()) {
             let _ = parse_duration(&text);
         }
 
         #[test]
-        fn sums_of_pairs(h in 0u64..99, m in 0u64..99, s in 1u64..99) {
+        fn random_duration_components_add_up(h in 0u64..99, m in 0u64..99, s in 1u64..99) {
             let parsed = parse_duration(&format!("{h}h{m}m{s}s"));
             prop_assert_eq!(parsed, Ok(Duration::from_secs(h * 3600 + m * 60 + s)));
         }

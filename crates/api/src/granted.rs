@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_annotation_can_be_read() {
+    fn granted_annotation_round_trips() {
         let text = granted().render().unwrap();
         assert!(text.starts_with(
             r#"{"attempt":3,"leases":[{"kind":"ConcurrencyLimit","namespace":"a","key":"gpu:worker-1","uid":"u1","slots":2,"token":41}"#
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_show_the_namespace_of_limits_in_other_namespaces() {
+    fn tokens_qualify_limits_of_other_namespaces() {
         let granted = granted();
         let limits = granted.tokens(GrantedKind::ConcurrencyLimit, "a");
         assert_eq!(
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_share_a_first_segment_are_concatenated_in_key_order() {
+    fn names_sharing_a_first_segment_are_concatenated() {
         let leases = vec![
             named("a", "gpu:worker-2", &["0", "1"]),
             named("b", "gpu:worker-1", &["6", "7"]),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_with_invalid_names_is_valid_but_unnamed() {
+    fn lease_with_invalid_names_is_valid_but_unnamed() {
         assert_eq!(named("a", "gpu", &["x", "y"]).valid_names(), ["x", "y"]);
         let long = "x".repeat(slot_names::MAX_SLOT_NAME_LENGTH + 1);
         for names in [
@@ -366,7 +366,7 @@ mod tests {
 
     /// The chart reserves half of the API server's 256 KiB for the controller's annotations.
     #[test]
-    fn the_annotations_of_the_largest_grant_fit_in_the_reserved_space() {
+    fn largest_grant_fits_the_reserved_annotation_space() {
         // Each request annotation has 64 keys of 63 characters, and a label adds a limit's worker.
         let (namespace, worker) = ("n".repeat(63), "w".repeat(63));
         let lease = |key: String| GrantedLease {
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_that_no_controller_writes_are_refused() {
+    fn invalid_leases_are_rejected() {
         let assert_rejected = |field: &'static str, change: &dyn Fn(&mut GrantedLease)| {
             let mut granted = granted();
             change(&mut granted.leases[1]);
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_have_one_form() {
+    fn only_canonical_attempts_parse() {
         assert_eq!("0".parse(), Ok(AttemptText::Number(0)));
         assert_eq!("timed-out".parse(), Ok(AttemptText::TimedOut));
         for text in ["", "00", "01", "+1", "-1", " 1", "4294967296", "Timed-Out"] {
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn an_annotation_that_is_too_long_or_too_deep_is_refused() {
+    fn overlong_or_deeply_nested_annotation_is_rejected() {
         let error = Granted::parse(&" ".repeat(MAX_GRANTED_BYTES + 1)).unwrap_err();
         assert_eq!(
             error,
@@ -453,7 +453,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_without_a_panic(text in any::<String>(), number in any::<u32>()) {
+        fn parsing_a_grant_record_never_panics(text in any::<String>(), number in any::<u32>()) {
             let _ = Granted::parse(&text);
             let _ = text.parse::<AttemptText>();
             prop_assert_eq!(number.to_string().parse(), Ok(AttemptText::Number(number)));

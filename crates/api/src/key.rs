@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_and_its_object_name() {
+    fn key_converts_to_and_from_its_object_name() {
         let key = Key::parse("gpu:worker-1").unwrap();
         assert_eq!(key.object_name(), "gpu--worker-1");
         assert_eq!(Key::from_object_name("gpu--worker-1").unwrap(), key);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn object_names_that_serve_no_key() {
+    fn invalid_object_names_are_rejected() {
         for name in [
             "a---b", "-a", "a-", "a--", "--a", "a.-b", "a..b", "A", "", "a:b",
         ] {
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_no_key_gives_the_most_similar_key() {
+    fn invalid_key_suggests_a_similar_valid_one() {
         let cases = [
             ("DB_writes", Some("db-writes")),
             ("gpu", Some("gpu")),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn worker_names_that_are_no_segment_are_refused() {
+    fn invalid_worker_names_are_rejected() {
         let gpu = Key::parse("gpu").unwrap();
         for worker in ["", "A100", "a_b", "a:b", "a--b", "a/b", "-a"] {
             assert!(gpu.child(worker).is_err(), "{worker}");
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn the_length_counts_each_colon_twice() {
+    fn length_counts_each_colon_twice() {
         let fits = format!("{}:b", "a".repeat(250));
         assert_eq!(
             Key::parse(&fits).unwrap().object_name().len(),
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_quote_only_a_short_and_escaped_text() {
+    fn errors_truncate_and_escape_the_input() {
         let error = Key::parse(&format!("a-\u{0}{}", "x".repeat(300))).unwrap_err();
         assert_eq!(error, BadKey::TooLong);
         let error = QualifiedKey::parse(&format!("\u{1b}[31m{}/a", "x".repeat(300)))
@@ -391,13 +391,13 @@ mod tests {
         }
 
         #[test]
-        fn an_object_name_stands_for_one_key(a in key(), b in key()) {
+        fn object_names_and_keys_map_one_to_one(a in key(), b in key()) {
             prop_assert_eq!(Key::from_object_name(&a.object_name()).unwrap(), a.clone());
             prop_assert_eq!(a == b, a.object_name() == b.object_name());
         }
 
         #[test]
-        fn any_text_is_a_key_or_an_error(text in any::<String>()) {
+        fn arbitrary_strings_round_trip_or_fail_as_keys(text in any::<String>()) {
             prop_assert_eq!(QualifiedKey::check(&text), QualifiedKey::parse(&text).map(drop));
             if let Ok(key) = QualifiedKey::parse(&text) {
                 prop_assert_eq!(key.to_string(), text);
@@ -405,7 +405,7 @@ mod tests {
         }
 
         #[test]
-        fn texts_that_are_nearly_keys_are_a_key_or_an_error(text in "[-a-bA.:/]{0,12}") {
+        fn almost_valid_keys_round_trip_or_fail(text in "[-a-bA.:/]{0,12}") {
             prop_assert_eq!(QualifiedKey::check(&text), QualifiedKey::parse(&text).map(drop));
             if let Ok(key) = Key::parse(&text) {
                 prop_assert_eq!(Key::from_object_name(&key.object_name()).unwrap(), key);

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_is_a_qualified_name_of_ours() {
+    fn every_name_is_prefixed_and_valid() {
         let names = [
             WORKER,
             REQUEST_GROUP,

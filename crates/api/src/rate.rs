@@ -152,7 +152,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_decay_has_the_same_pace_as_its_rate(text in "[0-9]{1,21}(\\.[0-9]{0,7})?/[0-9]{0,21}(s|min|d|ms|é)") {
+        fn conversion_to_decay_preserves_the_rate(text in "[0-9]{1,21}(\\.[0-9]{0,7})?/[0-9]{0,21}(s|min|d|ms|é)") {
             if let Ok(rate) = text.parse::<Rate>() && let Ok(decay) = rate.decay() {
                 prop_assert_eq!(
                     i64::from(decay.slots) * i64::from(rate.seconds),

@@ -65,7 +65,7 @@ fn canonical(annotation: &str, spec: &RequestSpec) -> String {
 }
 
 #[test]
-fn the_table_of_cases() {
+fn annotation_cases_parse_as_expected() {
     let table = include_str!("../../../tests/cases/annotations.yaml");
     let cases: Vec<Case> = serde_yaml::from_str(table).expect("a well-formed table");
     assert!(
@@ -120,7 +120,7 @@ fn the_table_of_cases() {
 }
 
 #[test]
-fn annotations_that_name_no_limit_and_no_lock_are_no_request() {
+fn annotations_without_limits_or_locks_are_ignored() {
     assert_eq!(parse(&BTreeMap::new()), Ok(None));
     assert_eq!(
         parse(&annotations(&[(names::TIMEOUT, "nonsense")])),
@@ -129,7 +129,7 @@ fn annotations_that_name_no_limit_and_no_lock_are_no_request() {
 }
 
 #[test]
-fn limits_come_before_locks_and_defaults_hold() {
+fn limits_precede_locks_and_defaults_apply() {
     let spec = parse(&annotations(&[
         (names::LOCKS, "deploy"),
         (names::SLOTS, "a, b=2"),
@@ -151,7 +151,7 @@ fn limits_come_before_locks_and_defaults_hold() {
 }
 
 #[test]
-fn the_largest_annotation_that_the_server_allows_is_refused() {
+fn maximum_size_annotation_is_rejected() {
     let error = parse(&annotations(&[(names::SLOTS, &"a,".repeat(128 * 1024))]))
         .unwrap_err()
         .to_string();
@@ -192,7 +192,7 @@ fn join(mentions: &[Mention], kind: MentionKind) -> Option<String> {
 }
 
 #[test]
-fn a_rate_alone_is_a_request() {
+fn rate_annotation_alone_is_a_request() {
     let spec = parse(&annotations(&[(names::RATE_LIMITS, "api=3")]));
     let mentions = spec.unwrap().unwrap().mentions;
     assert_eq!(mentions[0].amount, Amount::Rate(3));
@@ -211,14 +211,14 @@ proptest! {
     }
 
     #[test]
-    fn any_annotations_are_a_request_or_an_error(values in proptest::collection::vec(any::<Vec<u8>>(), names::REQUEST_ANNOTATIONS.len())) {
+    fn parsing_annotations_never_panics(values in proptest::collection::vec(any::<Vec<u8>>(), names::REQUEST_ANNOTATIONS.len())) {
         let texts: Vec<_> = values.iter().map(|v| String::from_utf8_lossy(v).into_owned()).collect();
         let all = names::REQUEST_ANNOTATIONS.iter().map(|n| (*n).to_owned()).zip(texts).collect();
         let _ = parse(&all);
     }
 
     #[test]
-    fn nearly_right_annotations_are_a_bounded_request_or_an_error(
+    fn almost_valid_annotations_yield_bounded_requests(
         slots in "[ab:/=,\\-0-9 ]{0,40}", locks in "[ab:/,a-z ]{0,40}", rates in "[ab:/=,\\-0-9 ]{0,40}"
     ) {
         let all = [(names::SLOTS, &*slots), (names::LOCKS, &*locks), (names::RATE_LIMITS, &*rates)];

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crd_lacks_nothing_that_it_or_an_older_one_has() {
+    fn equal_or_newer_crd_lacks_nothing() {
         let (ours, mut newer) = (limits(), limits());
         assert_eq!(crd_lacks(&ours, &ours), "");
         let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crd_without_the_queue_position_is_not_outdated() {
+    fn crd_without_the_queue_position_is_not_outdated() {
         let ours = serde_json::to_value(crate::claim::crd()).unwrap();
         let mut older = ours.clone();
         let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crd_that_prunes_slot_names_is_outdated() {
+    fn crd_that_prunes_slot_names_is_outdated() {
         let (ours, mut older) = (limits(), limits());
         let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
         let fields = older.pointer_mut(spec).unwrap().as_object_mut().unwrap();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_and_values_that_an_older_crd_refuses_are_named() {
+    fn values_rejected_by_an_older_crd_are_listed() {
         let (ours, mut older) = (limits(), limits());
         let root = "/spec/versions/0/schema/openAPIV3Schema/properties";
         let mut at = |path: &str, name: &str, value: Value| {

@@ -93,7 +93,7 @@ fn names_are_checked_against_the_rest_of_the_spec() {
 }
 
 #[test]
-fn the_constructor_gives_each_name_a_slot() {
+fn constructor_gives_each_name_a_slot() {
     assert_eq!(ConcurrencyLimitSpec::with_names(["a", "b"]).slots, 2);
     let range = ConcurrencyLimitSpec::with_names(["0..7"]);
     assert_eq!(

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_status_survives_being_read_and_written() {
+    fn newer_status_round_trips() {
         let status = json!({
             "schema": 1, "observedGeneration": 3, "lastToken": 41, "batch": "b2", "previousBatch": "b1", "inUse": 2,
             "waiting": 5, "fenced": true, "open": false, "leases": [lease()], "adopted": [lease()], "conditions": [],
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_keeps_modes_and_unknown_fields() {
+    fn lock_keeps_modes_and_unknown_fields() {
         let lease = json!({
             "uid": "u", "name": "p", "mode": "Shared", "token": 1, "grantedAt": "2026-11-21T10:00:00Z",
             "slots": 3,
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_fields_are_the_defaults_of_the_schema() {
+    fn missing_fields_use_schema_defaults() {
         let limit: ConcurrencyLimit = serde_json::from_value(json!({
             "apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit", "metadata": {"name": "gpu"},
             "spec": {"slots": 3}, "status": {},
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_an_error_and_no_panic() {
+    fn malformed_status_is_an_error() {
         for status in [
             json!({"leases": [{}]}),
             json!({"lastToken": "x"}),

@@ -125,7 +125,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(30);
 
     #[test]
-    fn a_thread_that_does_the_io_may_not_wait() {
+    fn blocking_wait_on_the_io_thread_fails() {
         let client = Client::embedded([("gpu", 1)]).unwrap();
         let held = client.concurrency("gpu").acquire().wait().unwrap();
         let io_client = client.clone();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_inner_wait_takes_no_wake_from_the_outer_one() {
+    fn inner_wait_does_not_consume_the_outer_wakeup() {
         let client = Client::embedded([("gpu", 1)]).unwrap();
         let (sender, receiver) = std::sync::mpsc::channel();
         std::thread::spawn(move || {

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_argument_then_variables_then_the_label() {
+    fn worker_name_prefers_argument_then_variables_then_label() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("labels");
         std::fs::write(
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_without_a_name_is_an_error() {
+    fn worker_without_a_name_is_an_error() {
         let error = worker_name(None, |_| None, &nowhere()).unwrap_err();
         assert!(error.to_string().contains("SLUICE_WORKER"), "{error}");
         let error = worker_name(Some("A100"), |_| None, &nowhere()).unwrap_err();

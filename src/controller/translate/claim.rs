@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_a_claim_that_waits() {
+    fn pending_claim_is_converted() {
         let view = read(manifest(
             json!({"slots": [{"limit": "gpu", "slots": 2, "worker": "w1"}, {"limit": "other/db"}],
                    "locks": [{"lock": "schema", "mode": "Shared"}], "timeoutSeconds": 0,
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_survives_a_round_trip() {
+    fn grant_survives_a_round_trip() {
         let lease = GrantedLease {
             limit: LimitKey::new(LimitKind::Limit, "ns".into(), "gpu--w1".into()),
             limit_uid: "limit".into(),
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_claim_becomes_a_request_that_says_why() {
+    fn unparsable_claim_becomes_an_invalid_request() {
         let bad = read(manifest(json!({"slots": [{"limit": "GPU"}]}), Value::Null));
         assert!(
             matches!(&bad.ask, Ask::Bad(why) if why.contains("\"GPU\"")),
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn readable_fields_of_a_broken_spec_count() {
+    fn valid_fields_of_an_invalid_spec_still_apply() {
         let status = json!({"phase": "Granted", "leaseDurationSeconds": 60});
         let spec = json!({"slots": 7, "renew": {"seq": 3, "time": 5}, "release": true, "maxHoldSeconds": 9,
                           "podRef": {"name": "p", "uid": "u"}, "priority": "high"});
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_is_released_while_it_waits_counts_as_being_deleted() {
+    fn claim_released_while_pending_counts_as_deleting() {
         let spec = json!({"slots": [{"limit": "gpu"}], "release": true});
         assert!(read(manifest(spec.clone(), json!({"phase": "Pending"}))).deleting);
         assert!(!read(manifest(spec, json!({"phase": "Granted"}))).deleting);

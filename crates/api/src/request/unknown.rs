@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_gets_the_intended_one() {
+    fn misspelt_key_suggests_the_intended_one() {
         for (key, advice) in [
             ("sluice.dev/slot", "use sluice.dev/slots"),
             ("sluice.dev/onTimeout", "use sluice.dev/on-timeout"),

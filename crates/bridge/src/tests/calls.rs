@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn results_and_panics_come_back_from_every_portal() {
+fn every_portal_returns_results_and_panics() {
     let (worker, io) = (worker(), io());
     assert_eq!(call(&worker, || 1).result(), Ok(1));
     assert_eq!(call(&io, || 2).result(), Ok(2));
@@ -32,7 +32,7 @@ fn results_and_panics_come_back_from_every_portal() {
 }
 
 #[test]
-fn results_and_panics_go_back_to_the_code_that_calls_back() {
+fn callbacks_return_results_and_panics() {
     let waiter = Waiter::new();
     let here = waiter.portal();
     let here_too = waiter.portal();
@@ -55,7 +55,7 @@ fn results_and_panics_go_back_to_the_code_that_calls_back() {
 }
 
 #[test]
-fn calls_nest_from_both_sides() {
+fn sync_and_async_calls_nest() {
     let io = io();
     // From async code to a blocking closure to async code to another closure.
     let (inner_worker, inner_io) = (worker(), io.clone());
@@ -89,7 +89,7 @@ fn calls_nest_from_both_sides() {
 }
 
 #[test]
-fn a_thousand_calls_at_once() {
+fn thousand_concurrent_calls_complete() {
     let (worker, io) = (Arc::new(worker()), io());
     let calls: Vec<_> = (0..1_000)
         .map(|number| call(&io, async move { number }))
@@ -128,12 +128,12 @@ fn a_thousand_calls_at_once() {
 }
 
 #[test]
-fn waiting_on_the_io_thread_is_an_error_and_not_a_deadlock() {
+fn waiting_on_the_io_thread_fails_without_deadlock() {
     let (first, second, worker) = (io(), io(), Arc::new(worker()));
     let (own, other, blocking) = (first.clone(), second.clone(), worker.clone());
     let waits = async move {
-        let began = Arc::new(AtomicUsize::new(0));
-        let count = began.clone();
+        let started = Arc::new(AtomicUsize::new(0));
+        let count = started.clone();
         let run = own.run(async move { count.fetch_add(1, Ordering::Relaxed) });
         let waiter = Waiter::new();
         let waited = waiter.wait(call(&own, async {}));
@@ -145,10 +145,10 @@ fn waiting_on_the_io_thread_is_an_error_and_not_a_deadlock() {
             is_own_thread(call(&*blocking, until_cancelled).result()),
             is_own_thread(waited),
         ];
-        (all, began.load(Ordering::Relaxed), own.drain(LONG))
+        (all, started.load(Ordering::Relaxed), own.drain(LONG))
     };
-    let (all, began, held) = first.run_within(LONG, waits).unwrap();
-    assert_eq!((all, began), ([true; 6], 0));
+    let (all, started, held) = first.run_within(LONG, waits).unwrap();
+    assert_eq!((all, started), ([true; 6], 0));
     assert!(held > 0, "the calling job is still running");
 
     // On a worker thread, only waiting for that same worker is an error.

@@ -22,7 +22,7 @@ fn eventually(condition: impl Fn() -> bool) {
 }
 
 #[test]
-fn a_call_whose_deadline_passes_in_the_queue_never_runs() {
+fn call_that_times_out_in_the_queue_never_runs() {
     let worker = worker();
     let open = occupy(&worker);
     let (count, body) = counter();
@@ -43,7 +43,7 @@ fn a_call_whose_deadline_passes_in_the_queue_never_runs() {
 }
 
 #[test]
-fn a_running_call_ends_when_its_deadline_passes() {
+fn running_call_times_out_at_its_deadline() {
     let (worker, io) = (worker(), io());
     let attempt = |time, wait: fn(Call<()>) -> Result<(), CallError>| {
         let (send, seen) = mpsc::channel();
@@ -53,9 +53,12 @@ fn a_running_call_ends_when_its_deadline_passes() {
         seen.recv_timeout(LONG).ok()
     };
     let same = Err(CallError::TimedOut);
-    assert_eq!(in_time(|time| attempt(time, Call::result)), same);
+    assert_eq!(
+        with_growing_deadline(|time| attempt(time, Call::result)),
+        same
+    );
     let awaits = |call: Call<()>| block_on(call.into_future());
-    assert_eq!(in_time(|time| attempt(time, awaits)), same);
+    assert_eq!(with_growing_deadline(|time| attempt(time, awaits)), same);
 
     let never = || call_with(&io, &Cancel::within(SHORT), pending::<()>());
     assert_eq!(never().result(), Err(CallError::TimedOut));
@@ -69,9 +72,9 @@ fn a_running_call_ends_when_its_deadline_passes() {
 }
 
 #[test]
-fn a_result_that_came_before_the_deadline_is_kept() {
+fn result_before_the_deadline_is_retained() {
     let io = io();
-    in_time(|time| {
+    with_growing_deadline(|time| {
         let worker = worker();
         let cancel = Cancel::within(time);
         let closure = call_with(&worker, &cancel, || 1);
@@ -91,7 +94,7 @@ fn a_result_that_came_before_the_deadline_is_kept() {
 }
 
 #[test]
-fn a_call_that_is_cancelled_before_it_begins_never_runs() {
+fn call_cancelled_before_starting_never_runs() {
     let (worker, io) = (worker(), io());
     let cancel = Cancel::new();
     cancel.cancel();
@@ -126,9 +129,9 @@ fn a_call_that_is_cancelled_before_it_begins_never_runs() {
 }
 
 #[test]
-fn a_running_call_can_be_cancelled() {
+fn running_call_can_be_cancelled() {
     let (worker, io) = (worker(), io());
-    let (started, begun) = mpsc::channel();
+    let (started, start_signal) = mpsc::channel();
     let (send, seen) = mpsc::channel();
     let body = |started: Sender<()>, send: Sender<_>| {
         move || {
@@ -140,17 +143,17 @@ fn a_running_call_can_be_cancelled() {
     let running = call(&worker, body(started.clone(), send.clone()));
     let cancel = running.cancel_handle();
     let other = thread::spawn(move || {
-        begun.recv_timeout(LONG).unwrap();
+        start_signal.recv_timeout(LONG).unwrap();
         cancel.cancel();
-        begun
+        start_signal
     });
     assert_eq!(running.result(), Err(CallError::Cancelled));
     assert_eq!(seen.recv_timeout(LONG), Ok(Err(CallError::Cancelled)));
-    let begun = other.join().unwrap();
+    let start_signal = other.join().unwrap();
 
     // Cancelled by dropping the call's future.
     let running = call(&worker, body(started.clone(), send.clone())).into_future();
-    begun.recv_timeout(LONG).unwrap();
+    start_signal.recv_timeout(LONG).unwrap();
     drop(running);
     assert_eq!(seen.recv_timeout(LONG), Ok(Err(CallError::Cancelled)));
 
@@ -162,14 +165,14 @@ fn a_running_call_can_be_cancelled() {
         pending::<()>().await;
         drop(held);
     });
-    begun.recv_timeout(LONG).unwrap();
+    start_signal.recv_timeout(LONG).unwrap();
     assert!(running.cancel());
     assert_eq!(running.result(), Err(CallError::Cancelled));
     eventually(|| Arc::strong_count(&alive) == 1);
 }
 
 #[test]
-fn a_value_that_comes_too_late_is_dropped_where_it_was_made() {
+fn late_value_is_dropped_on_the_worker_thread() {
     struct Guard(Sender<Option<String>>);
     impl Drop for Guard {
         fn drop(&mut self) {
@@ -178,7 +181,7 @@ fn a_value_that_comes_too_late_is_dropped_where_it_was_made() {
         }
     }
     let worker = worker();
-    let thread = in_time(|time| {
+    let thread = with_growing_deadline(|time| {
         let (released, release) = mpsc::channel();
         let outcome = call_with(&worker, &Cancel::within(time), move || {
             let guard = Guard(released);
@@ -191,7 +194,7 @@ fn a_value_that_comes_too_late_is_dropped_where_it_was_made() {
 }
 
 #[test]
-fn a_cancel_after_the_end_changes_nothing() {
+fn cancel_after_completion_has_no_effect() {
     let (worker, io) = (worker(), io());
     let (closure, future) = (call(&worker, || 1), call(&io, async { 2 }));
     let panic = call(&worker, || -> () { panic!("on purpose") });
@@ -204,7 +207,7 @@ fn a_cancel_after_the_end_changes_nothing() {
 #[test]
 fn inner_calls_are_cancelled_with_the_outer() {
     let (worker, io) = (worker(), io());
-    let seen = in_time(|time| {
+    let seen = with_growing_deadline(|time| {
         let (send, seen) = mpsc::channel();
         let inner = io.clone();
         let outer = call_with(&worker, &Cancel::within(time), move || {
@@ -223,7 +226,7 @@ fn inner_calls_are_cancelled_with_the_outer() {
 }
 
 #[test]
-fn children_are_cancelled_with_parents_and_the_earlier_deadline_counts() {
+fn children_inherit_cancellation_and_the_earlier_deadline() {
     let parent = Cancel::within(LONG);
     let (longer, shorter) = (
         parent.child_within(2 * LONG),
@@ -282,7 +285,7 @@ fn shields_delay_a_cancel_and_can_be_nested() {
 }
 
 #[test]
-fn a_call_that_shields_itself_ends_and_is_then_cancelled() {
+fn shielded_call_completes_and_is_then_cancelled() {
     let (worker, io) = (worker(), io());
     let (shielded, shield) = mpsc::channel();
     let (open, opened) = mpsc::channel::<()>();
@@ -304,7 +307,7 @@ fn a_call_that_shields_itself_ends_and_is_then_cancelled() {
 }
 
 #[test]
-fn unused_timers_make_room_for_others() {
+fn dropped_timers_free_their_capacity() {
     let io = io();
     let cancel = Cancel::within(LONG);
     let watched = io.run(async move {
@@ -320,8 +323,8 @@ fn unused_timers_make_room_for_others() {
 }
 
 #[test]
-fn another_thread_takes_over_the_timers_of_one_that_ended() {
-    let waiting = in_time(|time| {
+fn timers_survive_the_exit_of_their_thread() {
+    let waiting = with_growing_deadline(|time| {
         let io = io();
         let cancel = Cancel::within(time);
         let watched = cancel.clone();

@@ -3,19 +3,19 @@
 use super::*;
 
 #[test]
-fn closed_portals_refuse_work_with_their_name() {
+fn closed_portals_reject_work_with_their_name() {
     let (worker, io) = (worker(), io());
     worker.close();
     io.close();
-    assert_eq!(call(&worker, || 1).result(), Err(ended("test-worker")));
-    assert_eq!(call(&io, || 1).result(), Err(ended("test-io")));
-    assert_eq!(io.run(async { 1 }), Err(ended("test-io")));
+    assert_eq!(call(&worker, || 1).result(), Err(closed("test-worker")));
+    assert_eq!(call(&io, || 1).result(), Err(closed("test-io")));
+    assert_eq!(io.run(async { 1 }), Err(closed("test-io")));
     assert_eq!(
         block_on(call(&io, async { 1 }).into_future()),
-        Err(ended("test-io"))
+        Err(closed("test-io"))
     );
     assert!(matches!(io.spawn(async {}), Err(Closed::Ended { .. })));
-    let text = ended("test-io").to_string();
+    let text = closed("test-io").to_string();
     assert_eq!(
         text,
         "test-io was closed before the work completed; submit work before closing it, or start a new one"
@@ -23,7 +23,7 @@ fn closed_portals_refuse_work_with_their_name() {
 }
 
 #[test]
-fn a_full_queue_refuses_work_and_blocks_no_caller() {
+fn full_queue_rejects_work_without_blocking() {
     let worker = worker();
     let open = occupy(&worker);
     for _ in 0..WORKER_JOBS {
@@ -62,7 +62,7 @@ fn a_full_queue_refuses_work_and_blocks_no_caller() {
 }
 
 #[test]
-fn draining_waits_for_everything_that_was_taken() {
+fn drain_waits_for_all_accepted_jobs() {
     let done = Arc::new(AtomicUsize::new(0));
     let (worker, io) = (worker(), io());
     let open = occupy(&worker);
@@ -87,7 +87,7 @@ fn draining_waits_for_everything_that_was_taken() {
 }
 
 #[test]
-fn a_dropped_thread_still_finishes_its_work() {
+fn dropped_thread_still_finishes_its_work() {
     let (worker, io) = (worker(), io());
     let open = occupy(&worker);
     let (closure, (send, receive)) = (call(&worker, || 1), tokio::sync::oneshot::channel());
@@ -99,19 +99,19 @@ fn a_dropped_thread_still_finishes_its_work() {
 }
 
 #[test]
-fn a_drain_that_takes_too_long_ends_the_calls_that_are_left() {
+fn drain_timeout_fails_the_remaining_calls() {
     let (worker, io) = (worker(), io());
     let open = occupy(&worker);
     let queued = call(&worker, || 1);
     let running = call(&io, pending::<()>());
     assert_eq!((worker.drain(SHORT), io.drain(SHORT)), (2, 1));
-    assert_eq!(queued.result(), Err(ended("test-worker")));
-    assert_eq!(running.result(), Err(ended("test-io")));
+    assert_eq!(queued.result(), Err(closed("test-worker")));
+    assert_eq!(running.result(), Err(closed("test-io")));
     drop(open);
 }
 
 #[test]
-fn a_service_is_cancelled_when_its_thread_is_closed() {
+fn service_is_cancelled_when_its_thread_is_closed() {
     let io = io();
     let closing = io.closing();
     let service = call(&io, async move { closing.cancelled().await });
@@ -132,7 +132,7 @@ fn all_threads_of_a_process_share_one_io_thread() {
 }
 
 #[test]
-fn a_thread_that_does_not_start_is_an_error() {
+fn failure_to_start_a_thread_is_an_error() {
     assert!(WorkerThread::start("\0").is_err());
     assert!(IoThread::start("\0").is_err());
     // `io_thread` returns a handle like this if the OS cannot create a thread.

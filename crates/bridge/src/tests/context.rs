@@ -6,7 +6,7 @@ use super::*;
 struct Tenant(&'static str);
 
 #[test]
-fn work_takes_its_values_along_and_threads_do_not_keep_them() {
+fn context_propagates_and_does_not_leak() {
     let seen = || Context::current().value::<Tenant>().map(|tenant| tenant.0);
     let (worker, io) = (worker(), io());
     let context = Context::current().with(Tenant("red")).with(1_u8);
@@ -80,7 +80,7 @@ impl std::io::Write for Log {
 }
 
 #[test]
-fn work_takes_its_span_and_its_subscriber_along() {
+fn span_and_subscriber_propagate() {
     let (worker, io, log) = (worker(), io(), Log::default());
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt()

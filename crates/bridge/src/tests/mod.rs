@@ -37,18 +37,18 @@ fn io() -> IoThread {
 /// Keeps a worker busy until the returned sender is dropped. Returns once the job has started.
 fn occupy(worker: &WorkerThread) -> Sender<()> {
     let (open, opened) = mpsc::channel();
-    let (started, begun) = mpsc::channel();
+    let (started, start_signal) = mpsc::channel();
     let job = move || {
         started.send(()).unwrap();
         let _ = opened.recv_timeout(LONG);
     };
     worker.submit(Job::new(job)).unwrap();
-    begun.recv_timeout(LONG).unwrap();
+    start_signal.recv_timeout(LONG).unwrap();
     open
 }
 
 /// Retries an attempt that must start before a deadline, with exponentially longer deadlines.
-fn in_time<T>(attempt: impl Fn(Duration) -> Option<T>) -> T {
+fn with_growing_deadline<T>(attempt: impl Fn(Duration) -> Option<T>) -> T {
     let mut times = (1..=5).map(|power| Duration::from_millis(2 * 10_u64.pow(power)));
     times
         .find_map(attempt)
@@ -58,20 +58,20 @@ fn in_time<T>(attempt: impl Fn(Duration) -> Option<T>) -> T {
 /// Polls the current [`Cancel`] until it is cancelled, as cooperative code does, and returns the
 /// error.
 fn until_cancelled() -> Result<(), CallError> {
-    let began = Instant::now();
-    while began.elapsed() < LONG {
+    let started = Instant::now();
+    while started.elapsed() < LONG {
         Cancel::current().check()?;
         thread::yield_now();
     }
     Ok(())
 }
 
-fn ended(portal: &str) -> CallError {
+fn closed(portal: &str) -> CallError {
     let portal = portal.to_owned();
     CallError::Closed(Closed::Ended { portal })
 }
 
-fn is_ended<T>(outcome: Result<T, CallError>) -> bool {
+fn is_closed<T>(outcome: Result<T, CallError>) -> bool {
     matches!(outcome, Err(CallError::Closed(Closed::Ended { .. })))
 }
 

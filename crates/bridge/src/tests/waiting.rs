@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn callbacks_run_in_order_on_the_thread_that_waits() {
+fn callbacks_run_in_order_on_the_waiting_thread() {
     let main = thread::current().id();
     let order = Arc::new(Mutex::new(Vec::new()));
     let submit_all = |portal: Callbacks| {
@@ -31,11 +31,11 @@ fn callbacks_run_in_order_on_the_thread_that_waits() {
 }
 
 #[test]
-fn callbacks_after_the_wait_are_refused() {
+fn callbacks_after_the_wait_are_rejected() {
     let waiter = Waiter::new();
     let late = waiter.portal();
     waiter.wait(call(&worker(), || ())).unwrap();
-    assert!(is_ended(call(&late, || ()).result()));
+    assert!(is_closed(call(&late, || ()).result()));
 
     let jobs = LocalJobs::new();
     let late = jobs.portal();
@@ -49,13 +49,13 @@ fn callbacks_after_the_wait_are_refused() {
     let waiter = Waiter::new();
     let queued = call(&waiter.portal(), || ());
     drop(waiter);
-    assert!(is_ended(block_on(queued.into_future())));
+    assert!(is_closed(block_on(queued.into_future())));
 }
 
 #[test]
-fn a_waiter_has_a_deadline_and_cancels_the_call_and_its_callbacks() {
+fn waiter_deadline_cancels_the_call_and_its_callbacks() {
     let worker = worker();
-    let (result, refused) = in_time(|time| {
+    let (result, refused) = with_growing_deadline(|time| {
         let (stopped, stop) = mpsc::channel();
         let waiter = Waiter::within(time);
         let here = waiter.portal();
@@ -70,7 +70,7 @@ fn a_waiter_has_a_deadline_and_cancels_the_call_and_its_callbacks() {
         stop.recv_timeout(LONG).ok()
     });
     assert_eq!(result, Err(CallError::Cancelled));
-    assert!(is_ended(refused));
+    assert!(is_closed(refused));
 
     // A callback that is still queued at cancellation does not run.
     let ran = Arc::new(AtomicUsize::new(0));
@@ -82,6 +82,6 @@ fn a_waiter_has_a_deadline_and_cancels_the_call_and_its_callbacks() {
     let queued = call(&here, move || count.fetch_add(1, Ordering::Relaxed));
     let outcome = waiter.wait(call(&io(), pending::<()>()));
     assert_eq!(outcome, Err(CallError::Cancelled));
-    assert!(is_ended(queued.result()));
+    assert!(is_closed(queued.result()));
     assert_eq!(ran.load(Ordering::Relaxed), 0);
 }

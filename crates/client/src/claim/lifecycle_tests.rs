@@ -182,12 +182,12 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
                         "{request:?} was sent during the server's retry delay"
                     );
                     let lost = Err(StoreError::Unknown("lost".to_owned()));
-                    let fate = if rng.u32(..10) < faults {
+                    let fault = if rng.u32(..10) < faults {
                         rng.u32(..4)
                     } else {
                         4
                     };
-                    response = Some(match fate {
+                    response = Some(match fault {
                         0 => lost,
                         1 => server.apply(&request, at.now).and(lost),
                         2 => {
@@ -226,10 +226,10 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
             let request = server.late.remove(0);
             let _ = server.apply(&request, at.now);
         }
-        let luck = rng.u32(..40);
-        event = if luck == 0 && faults > 0 && handed_over.is_none() {
+        let roll = rng.u32(..40);
+        event = if roll == 0 && faults > 0 && handed_over.is_none() {
             LifecycleEvent::GaveUp
-        } else if luck == 1 && (faults > 0 || handed_over.is_some()) {
+        } else if roll == 1 && (faults > 0 || handed_over.is_some()) {
             LifecycleEvent::GuardDropped(Intent::Release)
         } else if let Some(response) = response.take() {
             time += Duration::from_millis(rng.u64(..2_000));
@@ -263,7 +263,7 @@ fn is_leaked(run: &Run) -> bool {
 }
 
 #[test]
-fn no_claim_is_left_behind_when_requests_fail() {
+fn failed_requests_leak_no_claim() {
     let mut held = 0;
     for seed in 0..3_000 {
         let mut rng = Rng::with_seed(seed);
@@ -277,7 +277,7 @@ fn no_claim_is_left_behind_when_requests_fail() {
 
 /// The previous holder may use the claim for one lease after the takeover.
 #[test]
-fn a_claim_taken_over_is_not_used_until_the_former_lease_has_ended() {
+fn takeover_waits_for_the_previous_lease_to_expire() {
     let mut held = 0;
     for seed in 0..3_000 {
         let mut rng = Rng::with_seed(seed);
@@ -299,7 +299,7 @@ fn a_claim_taken_over_is_not_used_until_the_former_lease_has_ended() {
 }
 
 #[test]
-fn a_claim_that_has_ended_is_replaced_by_a_new_one() {
+fn finished_claim_is_replaced() {
     let mut server = Server::default();
     server.create(OTHER).unwrap();
     let denied = server.write(|claim| claim.status.phase = ClaimPhase::Denied);
@@ -315,7 +315,7 @@ fn a_claim_that_has_ended_is_replaced_by_a_new_one() {
 }
 
 #[test]
-fn a_recall_that_arrives_with_the_grant_is_reported() {
+fn recall_that_arrives_with_the_grant_is_reported() {
     let mut server = Server::default();
     server.create(SESSION).unwrap();
     server.control();
@@ -380,7 +380,7 @@ impl ClonedProcess {
 }
 
 #[test]
-fn of_two_copies_one_learns_within_a_lease_that_it_has_lost_and_cannot_release_the_claim() {
+fn one_of_two_clones_loses_the_claim_and_cannot_release_it() {
     for seed in 0..500 {
         let mut rng = Rng::with_seed(seed);
         let mut server = Server::default();

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_overloaded_server_says_when_to_come_back() {
+    async fn retry_after_delay_is_parsed() {
         let plain = "Too many requests, please try again later.";
         let status =
             r#"{"kind":"Status","code":429,"message":"m","details":{"retryAfterSeconds":3}}"#;

@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_named_limit_is_not_created_if_the_crd_prunes_its_names() {
+    async fn named_limit_is_not_created_if_the_crd_prunes_its_names() {
         let named = ConcurrencyLimitSpec::with_names(["amber"]);
         assert_eq!(
             create(&named, json!(named)).await,

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_a_date() {
+    fn date_header_sets_the_clock() {
         let clock = ServerClock::default();
         assert_eq!(clock.micros(), 0);
         let mut headers = HeaderMap::new();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_answer_does_not_turn_the_reading_back() {
+    fn stale_response_does_not_rewind_the_clock() {
         let start = Instant::now();
         let mut state = ClockState::default();
         state.observe(Reading {
@@ -208,19 +208,19 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_first_answer_is_not_believed() {
+    fn wrong_early_sample_is_ignored() {
         assert_eq!(ahead(&[(0, TWO_HOURS), (0, 0), (0, 0)]), 0);
         assert_eq!(ahead(&[(0, 0), (0, TWO_HOURS), (0, 0), (0, 0)]), 0);
     }
 
     #[test]
-    fn two_servers_that_never_agree_still_give_a_time() {
+    fn disagreeing_servers_still_yield_a_time() {
         let samples: Vec<(u64, u64)> = (0..9).map(|at| (0, TWO_HOURS * (at % 2))).collect();
         assert_eq!(ahead(&samples), 0);
     }
 
     #[test]
-    fn one_wrong_server_of_several_is_not_believed() {
+    fn one_skewed_server_of_several_is_ignored() {
         let samples: Vec<(u64, u64)> = (0..60)
             .map(|at| (at, if at % 3 == 2 { TWO_HOURS } else { 0 }))
             .collect();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_change_of_the_time_is_believed_in_both_directions() {
+    fn persistent_clock_change_is_accepted_in_both_directions() {
         let wrong = |from: u64, to: u64| (from..to).map(|at| (at, TWO_HOURS));
         let right = |from: u64, to: u64| (from..to).map(|at| (at, 0));
         let short: Vec<(u64, u64)> = right(0, 2).chain(wrong(2, 5)).collect();

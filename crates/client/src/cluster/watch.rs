@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_claim_that_is_missing_from_a_later_list_is_gone() {
+    async fn claim_missing_from_a_relist_is_reported_gone() {
         let gone =
             json!({"kind": "Status", "code": 410, "message": "too old", "status": "Failure"});
         let added = json!({"type": "ADDED", "object": claim("c", 6)});

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_have_jitter() {
+    fn delays_double_up_to_the_maximum_with_jitter() {
         let seconds = Duration::from_secs;
         let mut backoff = Backoff::new(seconds(1), seconds(5));
         let pauses: Vec<u64> = (0..4).map(|_| backoff.pause(0.5).as_secs()).collect();

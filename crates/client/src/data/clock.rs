@@ -114,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn a_suspend_counts_for_the_holder_and_not_for_a_waiting_process() {
+    fn suspend_counts_for_holders_but_not_waiters() {
         let (before, after) = (stamp(10, 1_000), stamp(11, 4_600));
         assert_eq!(after.at_most_since(before), Duration::from_secs(3_600));
         assert_eq!(after.at_least_since(before), Duration::from_secs(1));
     }
 
     #[test]
-    fn a_wall_clock_that_is_set_back_hides_no_time_from_a_holder() {
+    fn wall_clock_rewind_hides_no_time_from_a_holder() {
         let (before, after) = (stamp(10, 5_000), stamp(70, 1_000));
         assert_eq!(after.at_most_since(before), Duration::from_secs(60));
         assert_eq!(after.at_least_since(before), Duration::ZERO);
@@ -130,7 +130,7 @@ mod tests {
     /// Compares with `/proc/uptime`, which includes suspends.
     #[cfg(target_os = "linux")]
     #[test]
-    fn the_monotonic_clock_includes_suspends() {
+    fn monotonic_clock_includes_suspends() {
         let up = std::fs::read_to_string("/proc/uptime").unwrap();
         let up: f64 = up.split(' ').next().unwrap().parse().unwrap();
         let reported = SystemClock::default().now().monotonic.as_secs_f64();
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_clock_moves() {
+    fn system_clock_advances() {
         let clock = SystemClock::default();
         let first = clock.now();
         while clock.now().at_most_since(first) == Duration::ZERO {

@@ -17,7 +17,7 @@ pub(crate) fn host_name() -> Option<String> {
 #[cfg(all(test, unix))]
 mod tests {
     #[test]
-    fn the_host_name_is_that_of_uname() {
+    fn host_name_matches_uname() {
         let uname = std::process::Command::new("uname").arg("-n").output();
         let expected = String::from_utf8(uname.unwrap().stdout).unwrap();
         assert_eq!(super::host_name().as_deref(), Some(expected.trim()));

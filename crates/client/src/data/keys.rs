@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn every_spelling_means_the_same_as_in_the_cli_and_in_python() {
+    fn spellings_match_the_cli_and_python() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../tests/cases/spellings.json"
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_spelling_says_what_to_write() {
+    fn invalid_spelling_suggests_a_fix() {
         for (text, slots, advice) in [
             ("db=2", 3, "give the number only once"),
             ("Orders_DB=2", 1, "; use orders-db=2"),

@@ -16,12 +16,12 @@ fn rejection(draft: &Draft) -> String {
 }
 
 #[test]
-fn a_request_for_nothing_makes_no_claim() {
+fn empty_request_creates_no_claim() {
     assert!(Draft::default().plan().unwrap().is_none());
 }
 
 #[test]
-fn a_plan_says_what_it_asks_for() {
+fn plan_summarizes_the_requested_slots() {
     let mut draft = draft();
     draft.slots.push(("gpu".to_owned(), 1));
     draft.timeout = Some(Duration::from_millis(1_200));
@@ -33,7 +33,7 @@ fn a_plan_says_what_it_asks_for() {
 }
 
 #[test]
-fn requests_that_the_server_would_refuse_are_not_sent() {
+fn invalid_requests_are_rejected_locally() {
     let with = |change: fn(&mut Draft)| {
         let mut draft = draft();
         change(&mut draft);
@@ -57,7 +57,7 @@ fn requests_that_the_server_would_refuse_are_not_sent() {
 }
 
 #[test]
-fn two_requests_can_be_the_same_with_different_holders() {
+fn request_comparison_ignores_the_holder() {
     let plan = draft().plan().unwrap().unwrap();
     let mut other = plan.spec.clone();
     other.user = "ann".to_owned();
@@ -79,7 +79,7 @@ fn two_requests_can_be_the_same_with_different_holders() {
 }
 
 #[test]
-fn takes_of_any_size_are_of_one_pool() {
+fn takes_of_any_size_share_one_pool() {
     let plan = |kind: ClaimKind, limit: &str, slots: u32| {
         let draft = Draft {
             kind,

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_reuses_its_claim_names_and_no_other_container_has_them() {
+    fn claim_names_are_stable_and_unique_per_container() {
         let pod = |uid: &str, container: &str| Pod::new("p", uid, container);
         let name = pod("u", "a").claim_name(&spec("gpu", 1));
         assert_eq!(name, pod("u", "a").claim_name(&spec("gpu", 1)));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_knows_the_claims_that_it_has_named() {
+    fn container_recognizes_its_own_claims() {
         let (own, sidecar) = (Pod::new("p", "u", "a"), Pod::new("p", "u", "b"));
         let mut gpu = spec("gpu", 1);
         let name = own.claim_name(&gpu);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_names_the_pod_or_an_error_says_what_is_missing() {
+    fn pod_is_read_from_required_environment_variables() {
         let all = |name: &str| Some(name.to_lowercase());
         let pod = Pod::from_variables(all).unwrap();
         let named = Pod::new("sluice_pod_name", "sluice_pod_uid", "sluice_container");

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_differ_even_if_the_generator_of_the_process_repeats_itself() {
+    fn names_differ_despite_a_reseeded_global_rng() {
         let mut names = HashSet::new();
         for _ in 0..100 {
             fastrand::seed(7);

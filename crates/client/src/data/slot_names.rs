@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exact_key_takes_precedence_over_leading_segments() {
+    fn exact_key_takes_precedence_over_leading_segments() {
         let granted = GrantedNames::from_iter([
             grant("own", "gpu:b:x", &["4"]),
             grant("own", "gpu:a", &["2", "3"]),

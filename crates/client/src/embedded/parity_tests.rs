@@ -24,7 +24,7 @@ async fn assert_all_free(client: &Client, slots: u32) {
 }
 
 #[tokio::test]
-async fn a_timeout_counts_from_the_call_even_if_others_of_the_process_wait() {
+async fn timeout_includes_time_queued_in_the_process() {
     let client = client(1);
     let held = client.concurrency("gpu").acquire().await.unwrap();
     let others: Vec<_> = (0..5)
@@ -44,7 +44,7 @@ async fn a_timeout_counts_from_the_call_even_if_others_of_the_process_wait() {
 }
 
 #[tokio::test]
-async fn a_large_request_does_not_hold_up_a_small_one_of_the_same_process() {
+async fn large_request_does_not_block_a_small_one_in_process() {
     let client = client(3);
     let held = client.concurrency("gpu").acquire().await.unwrap();
     let large = client.concurrency("gpu").occupy(3).timeout(TIMEOUT);
@@ -59,7 +59,7 @@ async fn a_large_request_does_not_hold_up_a_small_one_of_the_same_process() {
 }
 
 #[tokio::test]
-async fn a_rate_limit_take_has_one_event_and_no_release_event() {
+async fn rate_limit_take_has_one_event_and_no_release_event() {
     let events: Arc<Mutex<Vec<Event>>> = Arc::default();
     let sink = Arc::clone(&events);
     let limits = Limits::new()
@@ -97,7 +97,7 @@ async fn a_rate_limit_take_has_one_event_and_no_release_event() {
 }
 
 #[tokio::test]
-async fn a_body_that_an_outer_timeout_cancels_releases_its_slots() {
+async fn cancelled_body_releases_its_slots() {
     let client = client(1);
     let body = client
         .concurrency("gpu")
@@ -109,7 +109,7 @@ async fn a_body_that_an_outer_timeout_cancels_releases_its_slots() {
 }
 
 #[tokio::test]
-async fn a_scope_that_an_outer_timeout_cancels_releases_its_slots() {
+async fn cancelled_scope_releases_its_slots() {
     let client = client(2);
     let escaped = Mutex::new(None);
     let scope = client.scope(async |scope| {
@@ -128,7 +128,7 @@ async fn a_scope_that_an_outer_timeout_cancels_releases_its_slots() {
 }
 
 #[tokio::test]
-async fn a_guard_belongs_to_no_task_and_no_thread() {
+async fn guard_moves_between_tasks_and_threads() {
     let client = client(1);
     let acquiring = client.concurrency("gpu").acquire();
     let slots = tokio::spawn(acquiring).await.unwrap().unwrap();
@@ -144,7 +144,7 @@ async fn a_guard_belongs_to_no_task_and_no_thread() {
 }
 
 #[tokio::test]
-async fn a_rate_is_taken_by_async_and_by_blocking_code_within_a_runtime() {
+async fn rate_limit_works_async_and_blocking_within_a_runtime() {
     let limits = Limits::new().rate("api", 2, Duration::from_secs(3600));
     let client = Client::embedded(limits).unwrap();
     client.rate_limit("api").acquire().wait().unwrap();

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_set_forgets_its_oldest_text() {
+    fn full_set_evicts_its_oldest_entry() {
         let mut few = BoundedSet::new(2);
         for value in ["a", "b", "a", "c", ""] {
             few.insert(value);

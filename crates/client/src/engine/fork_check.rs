@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_forked_child_is_refused() {
+    fn forked_child_is_rejected() {
         assert_eq!(check(std::process::id()), Ok(()));
         let error = check(1).unwrap_err().to_string();
         assert!(error.contains("process 1 and cannot be used in its forked child"));

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_free_name_proves_nothing_about_another_network() {
+    fn free_name_proves_nothing_about_another_network() {
         let own = "own-mmmmmmmm-nnnnnnnn";
         assert!(lock_proves_exit("former-mmmmmmmm-nnnnnnnn", own));
         assert!(!lock_proves_exit("former-mmmmmmmm-oooooooo", own));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_of_one_process_differ_and_have_its_place() {
+    fn sessions_are_unique_and_share_the_host_id() {
         let (one, other) = (new_session(), new_session());
         assert_ne!(one, other);
         assert_eq!(parse_host_id(&one), parse_host_id(&other));

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_idle_only_while_no_acquisition_uses_it() {
+    fn claim_is_idle_only_while_unused() {
         let address = random::name("https://test/");
         let record = IdleClaimsFile::new(Some(&address), "s");
         for uid in ["removed", "used", "shared", "returned"] {
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_shown_only_after_the_end_of_their_process() {
+    fn claims_are_listed_only_after_their_process_exits() {
         let address = random::name("https://test/");
         let record = IdleClaimsFile::new(Some(&address), "s");
         record.add("u1", "claim-u1");
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn an_orderly_end_leaves_no_file() {
+    fn clean_exit_leaves_no_file() {
         let address = random::name("https://test/");
         let record = IdleClaimsFile::new(Some(&address), "s");
         record.add("u1", "claim-u1");
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_an_end_is_ignored() {
+    fn unterminated_line_is_ignored() {
         let address = random::name("https://test/");
         let path = directory().join(format!("{}s", prefix(&address)));
         fs::write(&path, "u1 claim-1\nu2 cla").unwrap();

@@ -204,7 +204,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    async fn soon_free(name: &str) {
+    async fn assert_becomes_free(name: &str) {
         timeout(TIMEOUT, wait_until_free(name)).await.unwrap();
     }
 
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_has_one_owner_and_the_next_request_gets_another_number() {
+    async fn locked_name_makes_the_next_request_use_another_number() {
         let (name, names) = (unused("one"), NameLocks::default());
         let first = names.take_numbered(&name).unwrap();
         let second = names.take_numbered(&name).unwrap();
@@ -221,18 +221,18 @@ mod tests {
         assert_eq!(second.as_str(), format!("{name}-1"));
         assert!(NameLocks::default().take(first.as_str()).is_none());
         drop(first);
-        soon_free(&format!("{name}-0")).await;
+        assert_becomes_free(&format!("{name}-0")).await;
         let third = names.take_numbered(&name).unwrap();
         assert_eq!(third.as_str(), format!("{name}-0"));
         drop(second);
     }
 
     #[tokio::test]
-    async fn a_forked_child_lets_go_of_its_copies() {
+    async fn forked_child_closes_its_inherited_locks() {
         let (name, copies) = (unused("fork"), NameLocks::default());
         let copy = copies.take(&name).unwrap();
         copies.abandon();
-        soon_free(&name).await;
+        assert_becomes_free(&name).await;
         let own = NameLocks::default();
         let next = own.take(&name).unwrap();
         drop(copy);
@@ -242,7 +242,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn a_released_name_becomes_free_while_other_programs_are_started() {
+    async fn released_name_becomes_free_while_processes_spawn() {
         let (name, names) = (unused("started"), NameLocks::default());
         let starts = std::thread::spawn(|| {
             for _ in 0..50 {
@@ -253,20 +253,20 @@ mod tests {
             let taken = names.take(&name).unwrap();
             tokio::time::sleep(POLL_INTERVAL).await;
             drop(taken);
-            soon_free(&name).await;
+            assert_becomes_free(&name).await;
         }
         starts.join().unwrap();
     }
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn a_guardian_that_outlives_its_sluice_run_is_detected() {
+    async fn guardian_that_outlives_its_sluice_run_is_detected() {
         let (name, names) = (unused("guard"), NameLocks::default());
         let previous = names.take(&name).unwrap();
         assert!(!previous.is_guarded());
         let guardian = LockedName::by(&name);
         drop(previous);
-        soon_free(&name).await;
+        assert_becomes_free(&name).await;
         let next = names.take(&name).unwrap();
         assert!(next.is_guarded());
         drop(guardian);
@@ -280,7 +280,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn the_longest_name_of_a_claim_fits() {
+    fn longest_claim_name_fits() {
         let name = format!("pod-{}-{}", "f".repeat(24), NUMBERS_MAX);
         assert!(NameLocks::default().take(&name).is_some());
     }

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_keys_in_flight_is_bounded() {
+    fn number_of_keys_in_flight_is_bounded() {
         let flights = SingleFlight::default();
         let join = |key| flights.join(key, ready(()));
         let mut all: Vec<_> = (0..IN_FLIGHT_MAX).map(|key| join(key).unwrap()).collect();

@@ -47,7 +47,7 @@ fn acknowledge(lease: &mut ClaimLease, seq: i64, now: u64) {
 }
 
 #[test]
-fn a_quick_grant_is_held_immediately_and_its_lease_counts_from_the_create() {
+fn quick_grant_is_held_with_its_lease_from_the_create() {
     let mut lease = created(8);
     assert_eq!(lease.state(at(8)), Some(LeaseState::Held));
     assert_eq!(lease.state(at(14)), Some(LeaseState::Held));
@@ -61,7 +61,7 @@ fn a_quick_grant_is_held_immediately_and_its_lease_counts_from_the_create() {
 }
 
 #[test]
-fn a_long_lease_has_a_longer_safety_margin() {
+fn long_lease_has_a_longer_safety_margin() {
     let origin = Origin::Created { first_sent: at(0) };
     let mut lease = ClaimLease::granted(origin, Duration::from_secs(300), 0, at(1), 0.5);
     assert_eq!(lease.state(at(269)), Some(LeaseState::Suspect));
@@ -70,7 +70,7 @@ fn a_long_lease_has_a_longer_safety_margin() {
 }
 
 #[test]
-fn a_late_grant_is_renewed_before_it_is_held() {
+fn late_grant_is_renewed_before_it_is_held() {
     let mut lease = created(9);
     assert_eq!(lease.state(at(9)), None);
     assert_eq!(lease.due_in(at(9)), Duration::ZERO);
@@ -85,7 +85,7 @@ fn a_late_grant_is_renewed_before_it_is_held() {
 }
 
 #[test]
-fn a_claim_is_lost_if_its_first_renewal_never_succeeds() {
+fn claim_is_lost_if_its_first_renewal_never_succeeds() {
     let mut lease = created(9);
     for now in 9..29 {
         lease.send(at(now));
@@ -96,7 +96,7 @@ fn a_claim_is_lost_if_its_first_renewal_never_succeeds() {
 }
 
 #[test]
-fn renewals_are_due_after_a_third_of_the_lease_and_count_from_when_sent() {
+fn renewals_are_due_at_a_third_and_count_from_sending() {
     let mut lease = created(1);
     let due = lease.due_in(at(1)).as_secs_f64();
     assert!((due - (20.0 / 3.0 - 1.0)).abs() < 1e-6, "{due}");
@@ -121,7 +121,7 @@ fn jitter_moves_a_renewal_by_up_to_a_tenth() {
 }
 
 #[test]
-fn two_failed_renewals_make_a_holder_suspect_until_an_answer_comes() {
+fn two_failed_renewals_make_the_lease_suspect_until_one_succeeds() {
     let mut lease = created(1);
     lease.send(at(6));
     lease.on_failure(at(7), 0.5);
@@ -140,14 +140,14 @@ fn two_failed_renewals_make_a_holder_suspect_until_an_answer_comes() {
 }
 
 #[test]
-fn a_renewal_that_this_holder_did_not_send_does_not_count() {
+fn foreign_renewal_does_not_count() {
     let mut lease = created(1);
     acknowledge(&mut lease, 5, 17);
     assert_eq!(lease.state(at(18)), Some(LeaseState::Lost));
 }
 
 #[test]
-fn an_answer_after_the_deadline_does_not_bring_the_slots_back() {
+fn late_response_does_not_restore_the_lease() {
     let mut lease = created(1);
     let seq = lease.send(at(6));
     acknowledge(&mut lease, seq, 18);
@@ -174,7 +174,7 @@ fn taking_over_a_granted_claim_takes_one_lease() {
 }
 
 #[test]
-fn a_suspend_ends_a_lease_and_a_clock_that_is_set_back_prolongs_none() {
+fn suspend_expires_a_lease_and_clock_rewind_extends_none() {
     let mut slept = created(1);
     assert_eq!(slept.state(clocks(2, 1_000_600)), Some(LeaseState::Lost));
     let mut back = created(1);
@@ -183,7 +183,7 @@ fn a_suspend_ends_a_lease_and_a_clock_that_is_set_back_prolongs_none() {
 }
 
 #[test]
-fn waiting_for_a_former_holder_counts_the_slower_clock() {
+fn takeover_wait_uses_the_slower_clock() {
     let origin = Origin::AdoptedGranted {
         sent: at(0),
         acknowledged: at(0),
@@ -200,7 +200,7 @@ fn waiting_for_a_former_holder_counts_the_slower_clock() {
 }
 
 #[test]
-fn everything_that_makes_a_holder_lose_its_claim() {
+fn each_loss_reports_its_cause() {
     let seen = |change: fn(&mut ClaimVersion)| {
         let mut lease = created(1);
         let mut version = version(0, ClaimPhase::Granted);
@@ -252,7 +252,7 @@ const STEPS: [Step; 7] = [
 ];
 
 /// The second at which each history observes the grant.
-const SEEN: u64 = 3;
+const GRANT_OBSERVED_AT: u64 = 3;
 
 /// A simple reference model of the rules, to compare the state machine against.
 #[derive(Clone)]
@@ -263,15 +263,15 @@ struct ReferenceModel {
     /// The highest sequence number that was acknowledged in time.
     acknowledged: usize,
     unconfirmed: bool,
-    quiet_until: u64,
+    valid_from: u64,
     lost: bool,
 }
 
 impl ReferenceModel {
     /// Returns whether the lease has expired.
-    fn is_over(&self) -> bool {
+    fn is_expired(&self) -> bool {
         let deadline = match self.unconfirmed {
-            true => SEEN + LEASE,
+            true => GRANT_OBSERVED_AT + LEASE,
             false => self.sent[self.acknowledged] + LEASE - 2,
         };
         self.now >= deadline
@@ -279,11 +279,11 @@ impl ReferenceModel {
 
     /// Returns whether the lease is valid now.
     fn is_valid(&self) -> bool {
-        !self.lost && !self.unconfirmed && self.now >= self.quiet_until
+        !self.lost && !self.unconfirmed && self.now >= self.valid_from
     }
 
     fn acknowledge(&mut self, seq: usize) {
-        self.lost |= self.is_over();
+        self.lost |= self.is_expired();
         if !self.lost && seq > self.acknowledged {
             self.acknowledged = seq;
             self.unconfirmed = false;
@@ -324,7 +324,7 @@ fn walk(lease: &ClaimLease, model: &ReferenceModel, depth: usize, count: &mut us
             }
         }
         *count += 1;
-        model.lost |= model.is_over();
+        model.lost |= model.is_expired();
         let state = lease.state(at(model.now));
         let is_valid = matches!(state, Some(LeaseState::Held | LeaseState::Suspect));
         let is_lost = state == Some(LeaseState::Lost);
@@ -339,7 +339,7 @@ fn walk(lease: &ClaimLease, model: &ReferenceModel, depth: usize, count: &mut us
 }
 
 #[test]
-fn of_two_copies_of_a_process_one_loses_the_claim() {
+fn one_of_two_cloned_processes_loses_the_claim() {
     // Both clones send the same number, and the server rejects the second renewal.
     let (mut one, mut other) = (created(1), created(1));
     let (first, second) = (one.send(at(6)), other.send(at(6)));
@@ -352,26 +352,29 @@ fn of_two_copies_of_a_process_one_loses_the_claim() {
 }
 
 #[test]
-fn every_short_history_agrees_with_the_simple_rules() {
-    let model = |unconfirmed, quiet_until| ReferenceModel {
-        now: SEEN,
+fn every_short_history_matches_the_reference_model() {
+    let model = |unconfirmed, valid_from| ReferenceModel {
+        now: GRANT_OBSERVED_AT,
         sent: vec![0],
         acknowledged: 0,
         unconfirmed,
-        quiet_until,
+        valid_from,
         lost: false,
     };
     let adopted = |predecessor_stopped| Origin::AdoptedGranted {
         sent: at(0),
-        acknowledged: at(SEEN),
+        acknowledged: at(GRANT_OBSERVED_AT),
         predecessor_stopped,
     };
     let waited = Origin::AdoptedWaiting { sent: at(0) };
     let starts = [
-        (created(SEEN), model(false, 0)),
-        (lease(waited, SEEN), model(true, 0)),
-        (lease(adopted(true), SEEN), model(false, 0)),
-        (lease(adopted(false), SEEN), model(false, SEEN + LEASE)),
+        (created(GRANT_OBSERVED_AT), model(false, 0)),
+        (lease(waited, GRANT_OBSERVED_AT), model(true, 0)),
+        (lease(adopted(true), GRANT_OBSERVED_AT), model(false, 0)),
+        (
+            lease(adopted(false), GRANT_OBSERVED_AT),
+            model(false, GRANT_OBSERVED_AT + LEASE),
+        ),
     ];
     let mut count = 0;
     for (lease, model) in starts {

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn valid_lock_keys_are_kept_and_each_other_text_has_its_own_lock() {
+    fn valid_lock_keys_are_unchanged_and_others_are_hashed() {
         for key in ["a.b", "a.c", "tag:etl", "team/schema"] {
             assert_eq!(lock_of(key), key);
         }

@@ -64,7 +64,7 @@ fn takes(allotments: &mut Allotments<u32>, now: u64) -> usize {
 }
 
 #[test]
-fn rare_takes_have_a_claim_each() {
+fn infrequent_takes_use_dedicated_claims() {
     let mut allotments: Allotments<u32> = Allotments::default();
     for now in [0, 1_000, 2_500] {
         assert_eq!(
@@ -76,7 +76,7 @@ fn rare_takes_have_a_claim_each() {
 }
 
 #[test]
-fn a_part_begins_full_and_its_slots_come_back_with_time() {
+fn allotment_starts_full_and_refills() {
     let mut allotments = allotments(&[1]);
     assert_eq!(takes(&mut allotments, 0), 10);
     assert_eq!(try_take(&mut allotments, 1, at(30)), waits(Some(70)));
@@ -89,7 +89,7 @@ fn a_part_begins_full_and_its_slots_come_back_with_time() {
 }
 
 #[test]
-fn the_slower_clock_counts_but_setting_a_clock_back_has_a_short_effect() {
+fn refill_uses_the_slower_clock_and_recovers_from_a_rewind() {
     let mut allotments = allotments(&[1]);
     assert_eq!(takes(&mut allotments, 0), 10);
     let set_back = |milliseconds: u64| Stamp {
@@ -109,7 +109,7 @@ fn the_slower_clock_counts_but_setting_a_clock_back_has_a_short_effect() {
 }
 
 #[test]
-fn waiting_takes_go_before_new_ones() {
+fn waiting_takes_precede_new_ones() {
     let (mut allotments, one) = (allotments(&[1]), of(&[("api", 1)]));
     allotments.set_waiting(&one, true);
     assert_eq!(
@@ -122,7 +122,7 @@ fn waiting_takes_go_before_new_ones() {
 }
 
 #[test]
-fn idle_parts_expire_and_lost_parts_are_not_used() {
+fn idle_allotments_expire_and_lost_ones_are_skipped() {
     let mut allotments = allotments(&[1, 2]);
     assert_eq!(try_take(&mut allotments, 1, at(4_000)), TakeOutcome::Done);
     let lost = allotments.try_take(&of(&[("api", 1)]), at(4_000), |_| false);
@@ -133,7 +133,7 @@ fn idle_parts_expire_and_lost_parts_are_not_used() {
 }
 
 #[test]
-fn each_take_has_a_claim_if_one_of_its_limits_has_no_parts() {
+fn unsupported_limit_forces_dedicated_claims() {
     let mut allotments = allotments(&[]);
     add(&mut allotments, "tokens", &[1]);
     allotments.mark_unsupported("api", at(0));
@@ -150,7 +150,7 @@ fn each_take_has_a_claim_if_one_of_its_limits_has_no_parts() {
 }
 
 #[test]
-fn takes_that_are_too_large_for_a_part_have_a_claim_each_and_others_go_on() {
+fn only_oversized_takes_use_dedicated_claims() {
     let mut allotments = allotments(&[1]);
     allotments.mark_too_large("api", 30);
     let outcomes = [40, 30, 5, 11].map(|slots| try_take(&mut allotments, slots, at(0)));
@@ -159,7 +159,7 @@ fn takes_that_are_too_large_for_a_part_have_a_claim_each_and_others_go_on() {
 }
 
 #[test]
-fn a_take_is_split_across_parts() {
+fn take_is_split_across_allotments() {
     let mut allotments = allotments(&[1, 2, 3]);
     assert_eq!(try_take(&mut allotments, 25, at(0)), TakeOutcome::Done);
     assert_eq!(takes(&mut allotments, 0), 5);
@@ -167,7 +167,7 @@ fn a_take_is_split_across_parts() {
 }
 
 #[test]
-fn several_limits_are_debited_together_and_each_keeps_its_window_bound() {
+fn limits_are_debited_together_within_their_window_bounds() {
     for seed in 0..50 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut allotments = allotments(&[1, 2]);
@@ -211,7 +211,7 @@ fn serve(
 }
 
 #[test]
-fn a_waiting_take_blocks_only_the_limits_that_it_lacks() {
+fn waiting_take_blocks_only_its_exhausted_limits() {
     let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[1]));
     add(&mut allotments, "tokens", &[2]);
     assert_eq!(takes(&mut allotments, 0), 10);
@@ -232,7 +232,7 @@ fn a_waiting_take_blocks_only_the_limits_that_it_lacks() {
 }
 
 #[test]
-fn a_take_falls_back_to_a_claim_if_no_part_arrives() {
+fn take_falls_back_to_a_claim_without_an_allotment() {
     let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[]));
     queue.push(of(&[("api", 1)]), 1);
     assert_eq!(serve(&mut queue, &mut allotments, 0), []);
@@ -241,7 +241,7 @@ fn a_take_falls_back_to_a_claim_if_no_part_arrives() {
 }
 
 #[test]
-fn the_size_of_a_part_depends_on_the_limit() {
+fn allotment_size_depends_on_the_limit() {
     assert_eq!(allotment_size(1_000, decay(1_000, 1), 1), Some(15));
     assert_eq!(allotment_size(1_000, decay(1_000, 1), 20), Some(20));
     assert_eq!(allotment_size(1_000, decay(20, 1), 1), Some(50));

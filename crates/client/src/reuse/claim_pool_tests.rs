@@ -32,7 +32,7 @@ fn grant(pools: &mut TestPools, pool: &str, copies: usize, now: u64) {
     pools.on_granted(pool, oldest.unwrap_or(0), copies, at(now));
 }
 
-fn has_ordered_too_many(pools: &TestPools, now: u64) -> bool {
+fn has_surplus_order(pools: &TestPools, now: u64) -> bool {
     let is_surplus = |order| pools.is_surplus("api", order, at(now));
     orders(pools, "api").into_iter().any(is_surplus)
 }
@@ -59,7 +59,7 @@ fn hot(pool: &str) -> TestPools {
 }
 
 #[test]
-fn rare_acquisitions_have_a_claim_each() {
+fn infrequent_acquisitions_use_dedicated_claims() {
     let mut pools = TestPools::default();
     for now in [0, 1_000, 2_500] {
         assert_eq!(check_out(&mut pools, "api", now), Checkout::Dedicated);
@@ -68,7 +68,7 @@ fn rare_acquisitions_have_a_claim_each() {
 }
 
 #[test]
-fn a_claim_given_back_serves_the_next_in_the_queue() {
+fn checked_in_claim_serves_the_next_waiter() {
     let mut pools = hot("api");
     for name in ["second", "third"] {
         assert_eq!(check_out(&mut pools, "api", 600), Checkout::Wait);
@@ -109,7 +109,7 @@ fn as_many_claims_are_ordered_as_are_in_use() {
 }
 
 #[test]
-fn a_claim_is_ordered_for_each_caller_if_none_is_in_use_or_waits_are_long() {
+fn each_waiter_gets_an_order_on_cold_start_or_long_waits() {
     let mut pools = TestPools::default();
     check_out(&mut pools, "api", 0);
     for name in ["one", "two", "three"] {
@@ -127,14 +127,14 @@ fn a_claim_is_ordered_for_each_caller_if_none_is_in_use_or_waits_are_long() {
     let is_surplus = |order| pools.is_surplus("api", order, at(60));
     let surplus: Vec<bool> = orders(&pools, "api").into_iter().map(is_surplus).collect();
     assert_eq!(surplus, [false, true], "the newest is cancelled");
-    assert!(!has_ordered_too_many(&pools, 160));
+    assert!(!has_surplus_order(&pools, 160));
     pools.wait("api", "four", || "plan", at(160));
     assert_eq!(ordered(&mut pools, 300), 0);
     assert_eq!(ordered(&mut pools, 310), 1);
 }
 
 #[test]
-fn an_idle_claim_expires() {
+fn idle_claim_expires() {
     let mut pools = hot("api");
     assert_eq!(pools.check_in("api", 1, true, at(1_000)), Checkin::Idle);
     assert_eq!(pools.expire(at(5_900)), [0; 0]);
@@ -143,7 +143,7 @@ fn an_idle_claim_expires() {
 }
 
 #[test]
-fn a_recalled_claim_is_released_and_another_one_is_ordered() {
+fn recalled_claim_is_released_and_another_one_is_ordered() {
     let mut pools = hot("api");
     pools.wait("api", "second", || "plan", at(600));
     assert_eq!(
@@ -154,7 +154,7 @@ fn a_recalled_claim_is_released_and_another_one_is_ordered() {
 }
 
 #[test]
-fn claims_are_released_if_another_kind_waits_for_their_limit() {
+fn claims_are_released_for_a_competing_pool() {
     let mut pools = hot("api");
     assert_eq!(pools.check_in("api", 1, true, at(600)), Checkin::Idle);
     check_out(&mut pools, "api+db", 700);
@@ -173,16 +173,16 @@ fn claims_are_released_if_another_kind_waits_for_their_limit() {
 }
 
 #[test]
-fn an_order_is_not_needed_after_its_caller_has_gone() {
+fn order_is_surplus_after_its_waiter_leaves() {
     let mut pools = hot("api");
     let ticket = pools.wait("api", "second", || "plan", at(600));
-    assert!(pools.order("api", at(600)).is_some() && !has_ordered_too_many(&pools, 600));
+    assert!(pools.order("api", at(600)).is_some() && !has_surplus_order(&pools, 600));
     assert!(pools.leave("api", ticket) && !pools.leave("api", ticket));
-    assert!(has_ordered_too_many(&pools, 600));
+    assert!(has_surplus_order(&pools, 600));
 }
 
 #[test]
-fn a_kind_keeps_nothing_if_its_claims_serve_one_acquisition_only() {
+fn single_use_pool_retains_no_claims() {
     let mut pools = hot("api");
     pools.mark_single_use("api", at(600));
     assert_eq!(check_out(&mut pools, "api", 700), Checkout::Dedicated);
@@ -190,7 +190,7 @@ fn a_kind_keeps_nothing_if_its_claims_serve_one_acquisition_only() {
 }
 
 #[test]
-fn claims_that_a_limit_has_no_room_for_are_not_reused() {
+fn surplus_claims_are_not_reused() {
     let mut pools = hot("api");
     for claim in [2, 3] {
         grant(&mut pools, "api", 1, 510);
@@ -216,7 +216,7 @@ fn claims_that_a_limit_has_no_room_for_are_not_reused() {
 }
 
 #[test]
-fn missing_copies_are_ordered_as_one_claim_unless_a_limit_had_no_room() {
+fn copies_are_ordered_as_one_claim_unless_contended() {
     let mut pools = TestPools::default();
     check_out(&mut pools, "api", 0);
     for name in ["one", "two", "three", "four"] {
@@ -255,7 +255,7 @@ fn competing(other: &'static str) -> TestPools {
 }
 
 #[test]
-fn a_new_grant_serves_one_acquisition_before_it_yields() {
+fn new_grant_serves_one_acquisition_before_it_yields() {
     let mut pools = competing("api+db");
     assert_eq!(pools.check_in("api", 1, true, at(700)), Checkin::Release(1));
     grant(&mut pools, "api", 1, 710);
@@ -264,7 +264,7 @@ fn a_new_grant_serves_one_acquisition_before_it_yields() {
 }
 
 #[test]
-fn a_pool_yields_to_a_lower_priority_only_when_idle() {
+fn pool_yields_to_a_lower_priority_only_when_idle() {
     let mut pools = competing("api@-1");
     assert_eq!(
         pools.check_in("api", 1, true, at(700)),
@@ -274,7 +274,7 @@ fn a_pool_yields_to_a_lower_priority_only_when_idle() {
 }
 
 #[test]
-fn a_final_error_fails_all_acquisitions_that_waited_before_the_order() {
+fn final_error_fails_all_earlier_waiters() {
     for (is_final, failed) in [(true, &["one", "two"][..]), (false, &["one"])] {
         let mut pools = hot("api");
         pools.wait("api", "one", || "plan", at(600));

@@ -23,7 +23,7 @@ const LIMIT: Option<KnownLimit> = Some(KnownLimit {
     }),
 });
 
-fn of_100_slots() -> RateDebt {
+fn debt_with_known_limit() -> RateDebt {
     let mut debt = RateDebt::default();
     assert!(debt.read("llm", LIMIT, NOW) && debt.read("llm", None, NOW));
     debt
@@ -36,8 +36,8 @@ fn acquire(debt: &mut RateDebt, named: u32, now: Stamp) -> u32 {
 }
 
 #[test]
-fn the_next_request_takes_more_or_less() {
-    let mut debt = of_100_slots();
+fn next_request_settles_debts_and_refunds() {
+    let mut debt = debt_with_known_limit();
     debt.spend("llm", 7, NOW);
     assert_eq!([0; 2].map(|_| acquire(&mut debt, 10, NOW)), [17, 10]);
     debt.spend("llm", -12, NOW);
@@ -48,7 +48,7 @@ fn the_next_request_takes_more_or_less() {
 }
 
 #[test]
-fn a_limit_that_was_not_read_gives_no_more_than_is_named() {
+fn unread_limit_takes_only_the_requested_slots() {
     let mut debt = RateDebt::default();
     assert_eq!(debt.spend("llm", 5, NOW), Spend::NewLimit);
     assert!(debt.is_unread("llm", NOW) && debt.has_balance("llm") && !debt.has_balance("other"));
@@ -60,9 +60,9 @@ fn a_limit_that_was_not_read_gives_no_more_than_is_named() {
 }
 
 #[test]
-fn a_refund_is_worth_only_what_has_not_refilled() {
+fn refund_excludes_refilled_slots() {
     for (refunded, requested, takes) in [(0, 0, 20), (500, 500, 70), (0, 500, 70), (0, 800, 100)] {
-        let mut debt = of_100_slots();
+        let mut debt = debt_with_known_limit();
         acquire(&mut debt, 80, NOW);
         debt.spend("llm", -80, at(refunded));
         assert_eq!(acquire(&mut debt, 100, at(requested)), takes);
@@ -71,7 +71,7 @@ fn a_refund_is_worth_only_what_has_not_refilled() {
 
 #[test]
 fn late_refunds_do_not_count_against_newer_takes() {
-    let mut debt = of_100_slots();
+    let mut debt = debt_with_known_limit();
     for second in 0..5 {
         acquire(&mut debt, 50, at(second * 1_000));
     }
@@ -84,7 +84,7 @@ fn late_refunds_do_not_count_against_newer_takes() {
 }
 
 #[test]
-fn a_refund_before_the_first_read_expires_too() {
+fn refund_before_the_first_read_expires_too() {
     let mut debt = RateDebt::default();
     acquire(&mut debt, 50, NOW);
     acquire(&mut debt, 50, at(5_000));
@@ -94,8 +94,8 @@ fn a_refund_before_the_first_read_expires_too() {
 }
 
 #[test]
-fn a_discount_expires_while_its_request_waits() {
-    let mut debt = of_100_slots();
+fn discount_expires_while_its_request_waits() {
+    let mut debt = debt_with_known_limit();
     acquire(&mut debt, 80, NOW);
     debt.spend("llm", -80, NOW);
     assert_eq!([0; 2].map(|_| debt.take("llm", 61, NOW)), [1, 41]);
@@ -108,7 +108,7 @@ fn a_discount_expires_while_its_request_waits() {
 
 #[test]
 fn expired_refunds_offset_the_overuse_of_one_request() {
-    let mut debt = of_100_slots();
+    let mut debt = debt_with_known_limit();
     for _ in 0..5 {
         acquire(&mut debt, 10, NOW);
     }
@@ -122,7 +122,7 @@ fn expired_refunds_offset_the_overuse_of_one_request() {
 fn no_slot_is_used_without_being_granted_or_owed() {
     let mut random = fastrand::Rng::with_seed(7);
     for _ in 0..200 {
-        let mut debt = of_100_slots();
+        let mut debt = debt_with_known_limit();
         let (mut granted, mut used, mut calls) = (0, 0, VecDeque::new());
         for _ in 0..100 {
             if let Some(named) = calls.pop_front_if(|_| random.bool()) {
@@ -149,7 +149,7 @@ fn no_slot_is_used_without_being_granted_or_owed() {
 }
 
 #[test]
-fn a_limit_whose_request_was_denied_is_checked_once() {
+fn limit_of_a_denied_request_is_checked_once() {
     let mut debt = RateDebt::default();
     debt.take("warehouse", 1, NOW);
     assert_eq!(debt.spend("warehouse", 5, NOW), Spend::NewLimit);
@@ -157,7 +157,7 @@ fn a_limit_whose_request_was_denied_is_checked_once() {
 }
 
 #[test]
-fn too_many_limits_are_refused_and_settled_ones_make_room() {
+fn tracked_limits_are_bounded_and_settled_ones_evicted() {
     let mut debt = RateDebt::default();
     for limit in 0..LIMITS_MAX {
         assert_eq!(debt.spend(&limit.to_string(), 1, NOW), Spend::NewLimit);

@@ -329,7 +329,7 @@ mod tests {
         }
     }
 
-    const SOON: Duration = Duration::from_secs(1);
+    const SHORT_WAIT: Duration = Duration::from_secs(1);
 
     fn limit(found: Found) -> LimitStatus {
         LimitStatus {
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_that_come_back_with_time_are_named_beside_held_ones() {
+    fn message_lists_refilling_and_held_slots() {
         let mut rated = Found {
             slots: Some(10),
             coming_back: 10,
@@ -348,7 +348,7 @@ mod tests {
             ..Found::default()
         };
         assert_eq!(
-            detail(SOON, &[limit(rated.clone())], None),
+            detail(SHORT_WAIT, &[limit(rated.clone())], None),
             "limit api: 10 of 10 slots are used and refilling, 1 waiting"
         );
         rated.held = 1;
@@ -359,13 +359,13 @@ mod tests {
             holder: "run 7".to_owned(),
         });
         assert_eq!(
-            detail(SOON, &[limit(rated)], None),
+            detail(SHORT_WAIT, &[limit(rated)], None),
             "limit api: 10 of 10 slots are used and refilling, held by claim c (run 7), 1 waiting"
         );
     }
 
     #[test]
-    fn a_message_names_what_blocks_a_request() {
+    fn message_explains_why_a_request_is_blocked() {
         let full = limit(Found {
             slots: Some(7),
             held: 7,
@@ -379,12 +379,12 @@ mod tests {
             ..LimitStatus::default()
         };
         assert_eq!(
-            detail(SOON, &[full, missing], None),
+            detail(SHORT_WAIT, &[full, missing], None),
             "limit api: 7 of 7 slots are held by pod p1, pod p2, pod p3, pod p4, pod p5 and 2 more, 2 waiting; \
              lock deploy does not exist"
         );
         assert_eq!(
-            detail(SOON, &[], None),
+            detail(SHORT_WAIT, &[], None),
             "failed to read what is blocking the request"
         );
         let paused = limit(Found {
@@ -394,11 +394,11 @@ mod tests {
             waiting: 1,
             ..Found::default()
         });
-        assert_eq!(detail(SOON, &[paused], None), "limit api is paused");
+        assert_eq!(detail(SHORT_WAIT, &[paused], None), "limit api is paused");
     }
 
     #[test]
-    fn the_brief_form_shows_holders_by_their_description() {
+    fn brief_form_names_holders_by_description() {
         let claim = |name: &str, description: &str| HeldBy {
             who: format!("claim {name}"),
             claim: Some(name.to_owned()),
@@ -412,13 +412,13 @@ mod tests {
         })];
         abbreviate(&mut statuses);
         assert_eq!(
-            detail(SOON, &statuses, None),
+            detail(SHORT_WAIT, &statuses, None),
             "limit api: 3 of 3 slots are held by claim a, release 1.4 (beta), pod p1"
         );
     }
 
     #[test]
-    fn a_hold_is_listed_with_its_end_time() {
+    fn hold_is_listed_with_its_end_time() {
         let hold = HeldBy {
             who: "claim hold-1".to_owned(),
             claim: Some("hold-1".to_owned()),
@@ -434,14 +434,14 @@ mod tests {
             hold_ends: [("hold-1".to_owned(), Timestamp::UNIX_EPOCH)].into(),
         };
         assert_eq!(
-            detail(SOON, &state.displayed(), None),
+            detail(SHORT_WAIT, &state.displayed(), None),
             "limit api: held by claim hold-1 (demo until 1970-01-01T00:00:00Z)"
         );
     }
 
     /// `sluice why` uses the same message for a claim.
     #[test]
-    fn the_controllers_message_is_used_if_statuses_explain_nothing() {
+    fn controller_message_is_the_fallback_explanation() {
         let status_message = |reason: &str| StatusMessage {
             reason: Reason::parse(reason),
             message: "the controller's message".to_owned(),
@@ -469,7 +469,7 @@ mod tests {
             (hidden.clone(), "WaitingForSlots", true),
         ] {
             let text = detail(
-                SOON,
+                SHORT_WAIT,
                 std::slice::from_ref(&status),
                 Some(&status_message(reason)),
             );
@@ -480,13 +480,13 @@ mod tests {
             );
         }
         assert_eq!(
-            detail(SOON, &[hidden], None),
+            detail(SHORT_WAIT, &[hidden], None),
             "permission denied reading limit own/api, and the controller has not reported a reason yet"
         );
     }
 
     #[test]
-    fn a_limit_with_a_paused_name_is_not_reported_as_free() {
+    fn limit_with_a_paused_name_is_not_reported_as_free() {
         let spec = named(2, &[("1", "disk full")]);
         let names = [NameStatus::new(&spec, sluice_core::NAMES_SCHEMA, false)];
         let unused = [limit(Found {
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_not_counted_in_time_waits_for_a_controller() {
+    fn uncounted_request_reports_a_missing_controller() {
         let seconds = Duration::from_secs;
         let reports_no_controller = |waited: u64, found: Found| {
             detail(seconds(waited), &[limit(found)], None).contains("no controller is responding")

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_child_knows_its_parent() {
+    fn child_key_converts_back_to_its_parent() {
         let family = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu".into());
         let child = family.child(&"worker-1".into());
         assert_eq!(child.name.as_str(), "gpu--worker-1");

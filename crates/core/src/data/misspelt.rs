@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_differ_at_one_place_may_be_misspelt() {
+    fn names_one_edit_apart_count_as_misspelt() {
         for (written, meant) in [
             ("chekout-db", "checkout-db"),
             ("checkoutdb", "checkout-db"),

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_selector_needs_every_requirement_and_a_known_namespace() {
+    fn selector_needs_every_requirement_and_a_known_namespace() {
         let labels = NamespaceLabels::from([
             (
                 "team".into(),

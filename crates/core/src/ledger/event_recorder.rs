@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bucket_allows_a_burst_and_then_a_fixed_rate() {
+    fn bucket_allows_a_burst_and_then_a_fixed_rate() {
         let mut bucket = TokenBucket::default();
         let burst = (0..1000).filter(|_| bucket.take(Tick(0))).count();
         assert_eq!(u64::try_from(burst), Ok(EVENTS_BURST));

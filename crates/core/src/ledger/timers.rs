@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_of_a_forgotten_request_go_with_it_and_all_others_stay() {
+    fn cancelling_a_request_removes_only_its_timers() {
         let (removed, retained) = (Uid::from("gone"), Uid::from("stays"));
         let mut timers = Timers::default();
         timers.set(Tick(1), Timer::Request(removed.clone()));

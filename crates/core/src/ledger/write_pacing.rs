@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_is_written_after_a_short_delay_and_the_rest_in_turn() {
+    fn writes_beyond_the_burst_are_paced() {
         let mut pacer = WritePacer::default();
         let scheduled: Vec<u64> = (0..100)
             .map(|_| pacer.schedule_cosmetic(Tick(5_000)).0)
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn large_statuses_are_bounded_by_bytes_alone_and_together() {
+    fn large_writes_are_paced_per_limit_and_globally() {
         let mut pacer = WritePacer::default();
         assert_eq!(pacer.record_write(LARGE_STATUS_LEASES, Tick(7)), Tick(7));
         let alone = pacer.record_write(1_000, Tick(10_000)).0 - 10_000;

@@ -183,7 +183,7 @@ mod tests {
     use crate::data::LimitKind;
 
     #[test]
-    fn namesakes_are_searched_for_in_so_many_namespaces() {
+    fn namesake_search_is_bounded_by_namespace_count() {
         let key =
             |kind, namespace: &str, name: &str| LimitKey::new(kind, namespace.into(), name.into());
         let mut limits = Limits::default();

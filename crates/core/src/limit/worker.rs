@@ -240,7 +240,7 @@ mod tests {
     use crate::testing::limit_spec;
 
     #[test]
-    fn a_worker_has_its_override_or_the_familys_slots() {
+    fn worker_slots_come_from_its_override_or_family() {
         let mut family = limit_spec(4);
         family.family = Some(FamilySpec {
             label: "sluice.dev/worker".into(),

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_was_applied_as_it_was_sent_leaves_nothing_to_look_at() {
+    fn unchanged_write_response_needs_no_reconcile() {
         let (mut ledger, write) = granting_a();
         assert_eq!(write.status.leases.len(), 1);
         applied(&mut ledger, &write, |_| {});
@@ -290,7 +290,7 @@ mod tests {
 
     /// The server applied nothing, so no read is needed and the next write is a new batch.
     #[test]
-    fn what_an_overloaded_server_rejects_is_sent_again_without_a_read() {
+    fn overloaded_write_is_retried_without_a_read() {
         let (mut ledger, write) = granting_a();
         respond(&mut ledger, &write, WriteOutcome::Busy);
         assert_eq!(ledger.poll_effect(), None, "the limit backs off");
@@ -327,7 +327,7 @@ mod tests {
     /// The precondition must be resent too: the status was computed from that generation of the
     /// spec, not from a later one.
     #[test]
-    fn a_write_without_an_answer_is_sent_again_as_it_was() {
+    fn timed_out_write_is_resent_unchanged() {
         let (mut ledger, mut write) = granting_a();
         let mut gpu = cached_limit(&ledger);
         let mut deliver = |ledger: &mut Ledger, edits: i64| {
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_comes_during_a_write_is_counted_by_the_next() {
+    fn pod_arriving_during_a_write_is_counted_by_the_next() {
         let (mut ledger, write) = granting_a();
         let cached = pod("b", "gpu=1");
         ledger.handle(NOW, Command::RequestSeen(Box::new(cached)));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_an_answer_shows_is_looked_at() {
+    fn change_in_a_write_response_is_reconciled() {
         let (mut ledger, write) = granting_a();
         applied(&mut ledger, &write, |object| {
             object.generation = 2;
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_a_later_format_gets_its_conditions_alone() {
+    fn status_of_a_later_format_gets_only_conditions() {
         let (mut ledger, write) = granting_a();
         applied(&mut ledger, &write, |_| {});
         let mut object = cached_limit(&ledger);

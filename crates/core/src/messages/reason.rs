@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_of_a_newer_controller_is_unknown() {
+    fn reason_of_a_newer_controller_is_unknown() {
         for name in ["", "slottimeout", "InventedLater"] {
             assert_eq!(Reason::parse(name), Reason::Unknown);
         }

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn released_sdks_find_the_fragments_that_they_search_for() {
+    fn messages_retain_the_fragments_that_released_sdks_match() {
         let limit = LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
         assert!(Cause::NotFound(limit).sentence().contains("; create it"));
         let cause = Some("cause".to_owned());
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_in_the_queue_can_be_read_back() {
+    fn queue_position_round_trips_through_the_message() {
         let limit = crate::data::LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
         for ahead in [None, Some(0), Some(12), Some(AHEAD_COUNTED_MAX)] {
             let context = WaitContext {

@@ -364,7 +364,7 @@ mod tests {
     use crate::testing::{limit_spec, pod};
 
     #[test]
-    fn a_limit_of_another_namespace_is_proposed_only_to_those_whom_it_serves() {
+    fn foreign_limit_is_suggested_only_to_admitted_namespaces() {
         let gold = Requirement {
             label: "tier".into(),
             operator: Operator::Exists,

@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_line_that_became_empty_last_is_kept() {
+    fn only_the_last_emptied_queue_is_cached() {
         let mut queues = Queues::default();
         for name in ["a", "b", "c", "c"] {
             let id = queues.intern(shape(name));

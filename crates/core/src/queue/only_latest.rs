@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_remembered_as_long_as_any_request_goes_by_it() {
+    fn key_is_retained_while_any_request_uses_it() {
         let (mut newest, key) = (
             OnlyLatestIndex::default(),
             OnlyLatestKey::from(("ns".into(), "x".into())),

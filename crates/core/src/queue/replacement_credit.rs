@@ -126,7 +126,7 @@ mod tests {
     use crate::testing::pod;
 
     #[test]
-    fn a_pod_belongs_to_the_workload_that_replaces_it() {
+    fn pod_belongs_to_the_workload_that_replaces_it() {
         let long = "n".repeat(55);
         for (name, labels, workload) in [
             (

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_version_is_final_only_if_the_deleted_event_carried_it() {
+    fn last_version_is_final_only_if_the_deleted_event_carried_it() {
         assert_eq!(
             evidence_after_not_found(deleted_event()),
             Some(DeletionEvidence::Watched)
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relist_does_not_discard_a_deleted_event() {
+    fn relist_does_not_discard_a_deleted_event() {
         let mut presence = deleted_event();
         assert!(presence.on_missing_from_list(Version(5)));
         assert_eq!(
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_live_read_refutes_a_deleted_event_but_does_not_restore_the_watch() {
+    fn live_read_refutes_a_deleted_event_but_does_not_restore_the_watch() {
         let mut presence = deleted_event();
         let was_unwatched = presence.is_unwatched();
         presence.on_version(Version(6));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_gone_only_when_its_pods_are() {
+    fn job_is_gone_only_when_its_pods_are() {
         let mut presence = deleted_event();
         presence.on_pods_listed(false);
         assert!(presence.may_exist());
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unresolved_holder_is_neither_watched_nor_confirmed_alive() {
+    fn unresolved_holder_is_neither_watched_nor_confirmed_alive() {
         let mut presence = Presence::unresolved();
         assert!(!presence.on_missing_from_list(Version(5)));
         presence.on_version(Version(6));

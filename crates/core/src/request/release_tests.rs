@@ -52,7 +52,7 @@ fn lease(linger: Option<Span>) -> Lease {
 }
 
 /// Returns a pod that was granted token 7 and whose termination is confirmed.
-fn ended() -> RequestView {
+fn terminated_pod() -> RequestView {
     let mut view = pod("a", "licence=1");
     view.gates.ours = None;
     view.node = Some("node-1".into());
@@ -86,7 +86,7 @@ fn effects(limit: LimitObject) -> Vec<Effect> {
     };
     for command in [
         Command::LimitSeen(Box::new(limit)),
-        Command::RequestSeen(Box::new(ended())),
+        Command::RequestSeen(Box::new(terminated_pod())),
         Command::Lead { epoch: Epoch(1) },
     ] {
         ledger.handle(now, command);
@@ -101,7 +101,7 @@ fn strips(effects: &[Effect]) -> bool {
 }
 
 #[test]
-fn a_finalizer_stays_while_the_limit_may_hold_a_lease_that_was_not_seen_yet() {
+fn finalizer_stays_while_the_cached_limit_may_be_stale() {
     let behind = effects(licence(3, 6, Vec::new()));
     assert!(!strips(&behind), "{behind:?}");
     assert!(
@@ -114,7 +114,7 @@ fn a_finalizer_stays_while_the_limit_may_hold_a_lease_that_was_not_seen_yet() {
 }
 
 #[test]
-fn a_finalizer_stays_while_the_lease_is_there() {
+fn finalizer_stays_while_the_lease_exists() {
     let emitted = effects(licence(4, 7, vec![lease(None)]));
     assert!(!strips(&emitted), "{emitted:?}");
     assert!(
@@ -143,7 +143,7 @@ fn holders(limit: &LimitObject) -> Vec<String> {
 
 /// Starts a controller with this lease in the status and its pod gone. Returns the holders that
 /// remain.
-fn holders_after_a_start(lease: Lease) -> Vec<String> {
+fn holders_after_startup(lease: Lease) -> Vec<String> {
     let mut ledger = follower();
     let mut limit = licence(4, 7, vec![lease]);
     let mut commands = VecDeque::from([
@@ -171,14 +171,14 @@ fn holders_after_a_start(lease: Lease) -> Vec<String> {
 }
 
 #[test]
-fn a_lease_can_say_that_its_vanished_pod_had_ended() {
-    assert!(holders_after_a_start(lease(Some(Span(0)))).is_empty());
+fn zero_linger_proves_that_a_vanished_pod_terminated() {
+    assert!(holders_after_startup(lease(Some(Span(0)))).is_empty());
     // An older controller wrote this lease, or its pod has no finalizer.
-    assert_eq!(holders_after_a_start(lease(None)), ["uid-a"]);
+    assert_eq!(holders_after_startup(lease(None)), ["uid-a"]);
 }
 
 #[test]
-fn slots_kept_for_a_pod_that_may_run_are_free_once_it_asks_for_others() {
+fn unconfirmed_slots_are_freed_when_the_request_changes() {
     let mut ledger = follower();
     // The gate was opened manually, so only the annotations specify what the pod holds.
     let runs = |version, slots: &str| {

@@ -250,7 +250,7 @@ mod tests {
     use super::is_segment;
 
     #[test]
-    fn segments() {
+    fn only_valid_segments_are_accepted() {
         for good in ["a", "worker-1", "10.0.0.1", "x.y-z"] {
             assert!(is_segment(good), "{good}");
         }

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_truth_table() {
+    fn termination_is_classified_by_the_truth_table() {
         use Containers::{AllTerminated, Refused, SomeNotTerminated, Unreported};
         use PodPhase::{Live, Terminal};
         let cases = [
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_is_deleted_before_it_has_a_node_will_never_run() {
+    fn pod_deleted_before_binding_never_runs() {
         let deleted = |bound: bool, opened: bool| {
             let mut view = pod_with(PodPhase::Live, Containers::Unreported, false, bound);
             view.deleting = true;

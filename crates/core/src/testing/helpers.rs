@@ -1,4 +1,4 @@
-//! Helpers for the directed tests: small worlds, user and kubelet actions, and accessors.
+//! Helpers for the directed tests: small clusters, user and kubelet actions, and accessors.
 
 use std::sync::Arc;
 
@@ -17,11 +17,13 @@ pub(crate) const SUSPENDED: JobView = JobView {
 /// Returns a fault-free cluster with one controller and these limits, given as names and slot
 /// counts.
 pub(crate) fn harness(limits: &[(&str, u64)]) -> Harness {
-    world_of(limits.iter().map(|it| (it.0, limit_spec(it.1))))
+    harness_with_specs(limits.iter().map(|it| (it.0, limit_spec(it.1))))
 }
 
 /// Like [`harness`], but with a full spec for each limit.
-pub(crate) fn world_of<'a>(limits: impl IntoIterator<Item = (&'a str, LimitSpec)>) -> Harness {
+pub(crate) fn harness_with_specs<'a>(
+    limits: impl IntoIterator<Item = (&'a str, LimitSpec)>,
+) -> Harness {
     let mut harness = Harness::new(1, 0, 1);
     for (name, spec) in limits {
         harness.server.create_limit(limit(name), spec);

@@ -3,7 +3,7 @@
 //!
 //! A block consists of commands, a `----` line, and the resulting writes and events. After an
 //! intentional change in behaviour, regenerate the transcripts with `SLUICE_BLESS=1 cargo test -p
-//! kube-sluice-core stories` and review the diff.
+//! kube-sluice-core golden` and review the diff.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -288,7 +288,7 @@ fn run_script(script: &str) -> String {
 }
 
 #[test]
-fn stories_produce_the_transcripts_that_they_contain() {
+fn scenarios_match_their_golden_transcripts() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/scenarios");
     let bless = std::env::var_os("SLUICE_BLESS").is_some();
     let mut failures = Vec::new();
@@ -308,7 +308,7 @@ fn stories_produce_the_transcripts_that_they_contain() {
             let first = actual
                 .lines()
                 .zip(script.lines())
-                .find(|(is, should)| is != should);
+                .find(|(actual, expected)| actual != expected);
             failures.push(format!(
                 "{}: first difference (actual, expected): {first:#?}",
                 path.display()

@@ -166,8 +166,8 @@ impl Server {
 
     /// Sets or removes the `sluice.dev/quarantine` annotation of a limit or lock, as an operator
     /// would.
-    pub fn set_quarantine(&mut self, key: &LimitKey, aside: bool) {
-        self.change_limit(key, |it| it.set_aside = aside.then(|| "drill".into()));
+    pub fn set_quarantine(&mut self, key: &LimitKey, quarantined: bool) {
+        self.change_limit(key, |it| it.set_aside = quarantined.then(|| "drill".into()));
     }
 
     /// Sets or clears the reported usage outside Sluice.
@@ -252,11 +252,11 @@ impl Server {
         fn found<T: Clone>(object: Option<&T>) -> Found<Box<T>> {
             object.map_or(Found::Absent, |it| Found::Present(Box::new(it.clone())))
         }
-        let mut answer = lost_response(effect)?;
-        match (effect, &mut answer) {
+        let mut response = lost_response(effect)?;
+        match (effect, &mut response) {
             (Effect::WriteStatus(write), Command::StatusWritten { outcome, .. }) => {
-                let refused = |rule| WriteOutcome::Invalid(format!("rule {rule:?}"));
-                *outcome = self.write_status(write).unwrap_or_else(refused);
+                let rejected = |rule| WriteOutcome::Invalid(format!("rule {rule:?}"));
+                *outcome = self.write_status(write).unwrap_or_else(rejected);
             }
             (Effect::Patch(patch), Command::RequestPatched { outcome, .. }) => {
                 *outcome = self.patch(patch);
@@ -283,7 +283,7 @@ impl Server {
             (_, Command::NodeRead { out_of_service, .. }) => *out_of_service = Some(false),
             _ => {}
         }
-        Some(answer)
+        Some(response)
     }
 
     /// Writes a status (PUT). Fails with the rule that rejects the write.

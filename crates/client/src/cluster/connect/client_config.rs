@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kubectl_refuses_is_refused() {
+    fn configurations_rejected_by_kubectl_are_rejected() {
         let server = json!({"server": "https://127.0.0.1:1"});
         let plugin = |version: &str, more: Value| {
             let mut exec = json!({"apiVersion": format!("client.authentication.k8s.io/{version}"), "command": "p"});
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_of_the_environment_is_used_except_for_hosts_in_no_proxy() {
+    fn environment_proxy_honours_no_proxy() {
         let proxy = |server: &'static str, no_proxy: &str| {
             let variable = |name: &str| match name {
                 "https_proxy" => Some("proxy.example:3128".to_owned()),
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_proxy_variable_does_not_hide_the_lower_case_one() {
+    fn empty_proxy_variable_does_not_hide_the_lower_case_one() {
         let variable = |name: &str| match name {
             "https_proxy" => Some("proxy.example:3128".to_owned()),
             "no_proxy" => Some("direct.example".to_owned()),

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_understood_as_client_go_does() {
+    fn plugin_output_is_parsed_like_client_go() {
         let until = r#"{"token": "a", "expirationTimestamp": "2026-12-22T15:00:00Z"}"#;
         let credentials = parse_output(output(until).as_bytes(), VERSION).unwrap();
         assert_eq!(credentials.token.as_deref(), Some("a"));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_plugin_gets_its_variables_and_the_exec_info() {
+    async fn plugin_gets_its_variables_and_the_exec_info() {
         let script = format!(
             r#"echo "apiVersion: {VERSION}"; echo "status: {{token: '$FOO $KUBERNETES_EXEC_INFO'}}""#
         );
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_error_for_a_missing_plugin_has_its_install_hint() {
+    async fn missing_plugin_error_includes_the_install_hint() {
         let exec: ExecConfig = serde_json::from_value(json!({
             "apiVersion": VERSION, "command": "/none/plugin", "interactiveMode": "Never", "installHint": "get it there",
         }))

@@ -18,7 +18,7 @@ fn chosen(text: &str, context: Option<&str>) -> Result<Config, String> {
 }
 
 #[test]
-fn usual_kubeconfigs_are_read() {
+fn common_kubeconfigs_parse() {
     let json = r#"{"clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1:1"}}], "users": null,
             "contexts": [{"name": "x", "context": {"cluster": "c", "namespace": "team"}}], "current-context": "x"}"#;
     let texts = [
@@ -56,14 +56,14 @@ fn base64_may_have_line_breaks() {
 }
 
 #[test]
-fn utf_16_files_of_powershell_are_read() {
+fn powershell_utf_16_files_are_decoded() {
     let units = "\u{feff}kind: Config".encode_utf16();
     let bytes: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
     assert_eq!(decoded(&bytes).as_deref(), Ok("kind: Config"));
 }
 
 #[test]
-fn a_damaged_kubeconfig_is_an_error() {
+fn invalid_kubeconfig_is_an_error() {
     let twice = ONE.replace("users: [", "users: [{name: u, user: {token: two}}, ");
     for (text, why) in [
         ("clusters: [\n", "did not find"),
@@ -95,7 +95,7 @@ fn a_damaged_kubeconfig_is_an_error() {
 }
 
 #[test]
-fn the_first_file_wins_for_each_entry() {
+fn first_file_wins_for_each_entry() {
     let first = "users: [{name: u, user: {token: first}}]\ncurrent-context: ''";
     let merged = parse(first).unwrap().or(parse(ONE).unwrap());
     let config = merged.configuration(None).unwrap();
@@ -105,7 +105,7 @@ fn the_first_file_wins_for_each_entry() {
 }
 
 #[test]
-fn paths_are_relative_to_the_kubeconfig_that_has_them() {
+fn paths_are_relative_to_their_kubeconfig() {
     let text = "users: [{name: u, user: {tokenFile: t, client-key: /k, exec: {command: ./p}}}, \
                 {name: v, user: {exec: {command: aws, env: [{name: A}]}}}]";
     let users = parse(text).unwrap().users;
@@ -116,7 +116,7 @@ fn paths_are_relative_to_the_kubeconfig_that_has_them() {
 }
 
 #[test]
-fn files_of_a_list_may_be_missing_but_not_all_and_not_damaged() {
+fn kubeconfig_list_skips_missing_but_not_invalid_files() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     std::fs::write(path("good"), ONE).unwrap();

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_sent_as_kubectl_does() {
+    fn authorization_header_matches_kubectl() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let path = file.path().to_str().unwrap();
         std::fs::write(path, "of-file\n").unwrap();

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server that accepts one token at a time.
 #[derive(Default)]
@@ -122,7 +122,7 @@ async fn get_version(client: &Client) -> Result<(), String> {
 }
 
 #[tokio::test]
-async fn a_plugin_runs_once_for_all_connections_and_again_when_its_answer_is_refused() {
+async fn plugin_credentials_are_shared_and_refreshed_on_rejection() {
     let (server, mut config) = Server::start("token-1").await;
     let plugin = Plugin::new("true", "true");
     config.auth_info = plugin.user();
@@ -160,7 +160,7 @@ async fn credentials_are_renewed_before_they_expire_without_blocking_requests() 
     let (client, _) = connect_with(config).unwrap();
     let started = Instant::now();
     while plugin.runs() < 2 {
-        assert!(started.elapsed() < SOON);
+        assert!(started.elapsed() < TIMEOUT);
         let sent_at = Instant::now();
         get_version(&client).await.unwrap();
         assert!(sent_at.elapsed() < Duration::from_millis(800));
@@ -172,7 +172,7 @@ async fn credentials_are_renewed_before_they_expire_without_blocking_requests() 
 }
 
 #[tokio::test]
-async fn a_token_file_that_was_replaced_is_read_again() {
+async fn replaced_token_file_is_reloaded() {
     let (server, mut config) = Server::start("first").await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "first\n").unwrap();
@@ -202,7 +202,7 @@ async fn connecting_fails_if_the_plugin_fails() {
 }
 
 #[test]
-fn a_plugin_needs_no_runtime_of_the_caller() {
+fn plugin_runs_without_a_caller_runtime() {
     let mut config = Config::new("https://127.0.0.1:1".parse().unwrap());
     let plugin = Plugin::new("true", "true");
     config.auth_info = plugin.user();
@@ -212,14 +212,14 @@ fn a_plugin_needs_no_runtime_of_the_caller() {
 }
 
 #[tokio::test]
-async fn a_request_fails_in_time_if_the_server_does_not_answer() {
+async fn request_to_an_unresponsive_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let config = Config::new(url.parse().unwrap());
     let (client, _) = connect_within(config, Duration::from_millis(200))
         .await
         .unwrap();
-    let error = tokio::time::timeout(SOON, get_version(&client))
+    let error = tokio::time::timeout(TIMEOUT, get_version(&client))
         .await
         .unwrap()
         .unwrap_err();

@@ -101,7 +101,7 @@ impl Sim {
     }
 
     /// Returns the most slots admitted in any 60-second window.
-    fn most(&mut self) -> u32 {
+    fn peak_per_minute(&mut self) -> u32 {
         self.admitted.sort_unstable();
         let from = |(begin, _): &(u64, u32)| {
             let within = |(time, _): &&(u64, u32)| (*begin..=begin + 60_000).contains(time);
@@ -112,20 +112,24 @@ impl Sim {
 }
 
 #[test]
-fn requests_that_never_end_get_all_of_each_minute_and_no_more() {
+fn sustained_load_gets_exactly_the_per_minute_limit() {
     for (most, least) in [(1, 3), (5, 13), (500, 1_500)] {
         let mut sim = Sim::new(most);
         for _ in 0..most * 4 {
             sim.request(1);
         }
         sim.run_until(200_000);
-        assert!(sim.most() <= most, "{} of {most}", sim.most());
+        assert!(
+            sim.peak_per_minute() <= most,
+            "{} of {most}",
+            sim.peak_per_minute()
+        );
         assert!(sim.admitted.len() >= least, "{}", sim.admitted.len());
     }
 }
 
 #[test]
-fn a_request_for_all_is_let_through_at_once_after_a_pause() {
+fn idle_limit_admits_a_full_minute_immediately() {
     for most in [1, 5, 500] {
         let mut sim = Sim::new(most);
         sim.request(most);
@@ -140,7 +144,7 @@ fn a_request_for_all_is_let_through_at_once_after_a_pause() {
 }
 
 #[test]
-fn requests_of_all_sizes_never_get_more_in_any_minute() {
+fn mixed_sizes_never_exceed_the_per_minute_limit() {
     let mut random = fastrand::Rng::with_seed(41);
     for most in [1, 5, 500] {
         for _ in 0..60 {
@@ -158,9 +162,9 @@ fn requests_of_all_sizes_never_get_more_in_any_minute() {
             sim.run_until(now + 60 * 200_000);
             assert!(sim.waiting.is_empty(), "{:?}", sim.waiting);
             assert!(
-                sim.most() <= most,
+                sim.peak_per_minute() <= most,
                 "{} of {most}: {:?}",
-                sim.most(),
+                sim.peak_per_minute(),
                 sim.admitted
             );
         }

@@ -41,7 +41,7 @@ fn equal_requests_are_admitted_in_order() {
 }
 
 #[test]
-fn a_request_that_might_be_granted_first_is_admitted() {
+fn request_that_might_be_granted_first_is_admitted() {
     let mut queue = AdmissionQueue::default();
     fill(&mut queue, &[("db", 2), ("gpu", 1)], 0);
     let mut once = demand(&[("db", 2), ("gpu", 1)]);
@@ -61,7 +61,7 @@ fn a_request_that_might_be_granted_first_is_admitted() {
 }
 
 #[test]
-fn a_higher_priority_preempts_the_last_claim() {
+fn higher_priority_preempts_the_last_claim() {
     let mut queue = AdmissionQueue::default();
     let low = fill(&mut queue, &[("db", 1)], 0);
     fill(&mut queue, &[("db", 1)], 1);
@@ -75,7 +75,7 @@ fn a_higher_priority_preempts_the_last_claim() {
 }
 
 #[test]
-fn incomparable_requests_take_turns_while_older_claims_stay() {
+fn incomparable_requests_rotate_while_older_claims_stay() {
     let mut queue = AdmissionQueue::default();
     let enqueue = |n| queue.enqueue(demand(&[("db", 1), (&format!("lock {n}"), 1)]), 0, at(0));
     let ranks: Vec<Rank> = (0..40).map(enqueue).collect();
@@ -93,7 +93,7 @@ fn incomparable_requests_take_turns_while_older_claims_stay() {
 }
 
 #[test]
-fn random_operations_keep_the_bound_and_leave_no_admissible_request_waiting() {
+fn random_operations_preserve_the_admission_invariants() {
     for seed in 0..20 {
         let mut random = fastrand::Rng::with_seed(seed);
         let (mut queue, mut ranks) = (AdmissionQueue::default(), Vec::new());

@@ -24,7 +24,7 @@ fn has_event(harness: &Harness, reason: &str) -> bool {
 }
 
 #[test]
-fn one_holder_more_than_a_status_can_list_waits_and_is_told_why() {
+fn request_waits_when_the_lease_list_is_full() {
     let mut harness = harness(&[("gpu", LEASES_MAX as u64 + 1)]);
     let uids: Vec<Uid> = (0..=LEASES_MAX)
         .map(|number| create(&mut harness, &format!("p{number}")))
@@ -42,7 +42,7 @@ fn one_holder_more_than_a_status_can_list_waits_and_is_told_why() {
 }
 
 #[test]
-fn more_running_holders_than_a_status_can_list_keep_a_limit_from_granting() {
+fn too_many_running_holders_block_grants() {
     let mut harness = Harness::new(1, 0, 1);
     let uids: Vec<Uid> = (0..=LEASES_MAX)
         .map(|number| {
@@ -69,7 +69,7 @@ fn more_running_holders_than_a_status_can_list_keep_a_limit_from_granting() {
 }
 
 #[test]
-fn a_status_refused_for_one_request_is_written_for_the_others() {
+fn status_rejected_for_one_request_is_written_for_the_others() {
     let mut harness = harness(&[("gpu", 8)]);
     harness.rejected_holders.push("uid-bad".into());
     let uids: Vec<Uid> = ["a", "b", "bad", "c", "d"]
@@ -90,7 +90,7 @@ fn a_status_refused_for_one_request_is_written_for_the_others() {
 }
 
 #[test]
-fn a_start_that_is_denied_gives_its_slots_to_the_next_request() {
+fn denied_gate_patch_frees_slots_for_the_next_request() {
     let mut harness = harness(&[("gpu", 1)]);
     harness.denied.push(PatchKind::OpenGate);
     let uid = create(&mut harness, "a");
@@ -109,7 +109,7 @@ fn a_start_that_is_denied_gives_its_slots_to_the_next_request() {
 }
 
 #[test]
-fn a_pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
+fn pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
     let mut harness = harness(&[("gpu", 1)]);
     harness
         .denied
@@ -126,7 +126,7 @@ fn a_pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
 }
 
 #[test]
-fn a_pod_restored_with_its_gate_ends_if_its_lease_has_the_last_attempt() {
+fn restored_gated_pod_fails_if_its_lease_has_the_last_attempt() {
     let mut harness = harness(&[("gpu", 1)]);
     let mut running = pod("a", "gpu=1");
     running.gates.ours = None;
@@ -151,7 +151,7 @@ fn a_pod_restored_with_its_gate_ends_if_its_lease_has_the_last_attempt() {
 }
 
 #[test]
-fn after_the_highest_number_comes_the_last_attempt() {
+fn highest_attempt_number_is_followed_by_timed_out() {
     let mut harness = harness(&[("gpu", 1)]);
     harness.denied.push(PatchKind::OpenGate);
     let mut view = pod("a", "gpu=1");
@@ -163,7 +163,7 @@ fn after_the_highest_number_comes_the_last_attempt() {
 }
 
 #[test]
-fn too_many_waiting_pods_are_reported_together_by_one_event() {
+fn many_waiting_pods_are_summarized_in_one_event() {
     let mut harness = harness(&[("gpu", 0)]);
     for number in 0..300 {
         create(&mut harness, &format!("p{number}"));
@@ -208,7 +208,7 @@ fn effects(ledger: &mut Ledger) -> Vec<Effect> {
 }
 
 #[test]
-fn pods_beyond_the_bound_of_a_namespace_are_told_so_and_listed_later() {
+fn pods_over_the_namespace_quota_are_reported_and_relisted() {
     let mut ledger = small_ledger(10);
     ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
     for number in 0..12 {
@@ -252,7 +252,7 @@ fn pods_beyond_the_bound_of_a_namespace_are_told_so_and_listed_later() {
 }
 
 #[test]
-fn a_pod_that_names_many_limits_counts_as_many_pods_also_after_an_edit() {
+fn memory_quota_weighs_pods_by_their_limits_after_edits_too() {
     let many: Vec<String> = (0..9).map(|number| format!("l{number}=1")).collect();
     let many = many.join(", ");
     let mut ledger = small_ledger(10);

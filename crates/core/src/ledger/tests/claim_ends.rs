@@ -9,7 +9,7 @@ use crate::testing::server::limit;
 use crate::*;
 
 #[test]
-fn giving_up_during_a_grant_leaves_nothing_behind() {
+fn cancelling_during_a_grant_leaks_nothing() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     // The lease is written, and the patch that grants the claim is in flight.
@@ -23,7 +23,7 @@ fn giving_up_during_a_grant_leaves_nothing_behind() {
 }
 
 #[test]
-fn an_operators_release_revokes_the_claim_and_frees_its_slots() {
+fn operator_release_revokes_the_claim_and_frees_its_slots() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
@@ -36,7 +36,7 @@ fn an_operators_release_revokes_the_claim_and_frees_its_slots() {
 /// An operator can free a claim's slots even if the server rejects every write to the claim. The
 /// controller revokes the claim as soon as the server allows it.
 #[test]
-fn an_operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
+fn operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
@@ -61,7 +61,7 @@ fn an_operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
 }
 
 #[test]
-fn a_renewal_just_before_a_revoke_does_not_delay_the_revoke() {
+fn concurrent_renewal_does_not_delay_a_revocation() {
     let mut harness = harness(&[("gpu", 1)]);
     let mut view = claim("one", "gpu=1", 20);
     view.claim.as_mut().unwrap().hold_max = Some(Span::seconds(10));
@@ -75,7 +75,7 @@ fn a_renewal_just_before_a_revoke_does_not_delay_the_revoke() {
 }
 
 #[test]
-fn the_longest_hold_ends_a_claim_that_is_renewed_and_its_slots_linger() {
+fn max_hold_revokes_a_renewed_claim_and_its_slots_linger() {
     let mut harness = harness(&[("gpu", 1)]);
     let mut view = claim("one", "gpu=1", 20);
     view.claim.as_mut().unwrap().hold_max = Some(Span::seconds(30));
@@ -101,7 +101,7 @@ fn the_longest_hold_ends_a_claim_that_is_renewed_and_its_slots_linger() {
 }
 
 #[test]
-fn a_claim_that_lives_as_long_as_a_pod_needs_no_renewals() {
+fn pod_bound_claim_needs_no_renewals() {
     let mut harness = harness(&[("gpu", 1)]);
     let pod = create(&mut harness, {
         let mut view = pod("worker", "");
@@ -122,7 +122,7 @@ fn a_claim_that_lives_as_long_as_a_pod_needs_no_renewals() {
 }
 
 #[test]
-fn a_new_controller_starts_each_lease_anew_and_revokes_no_claim_early() {
+fn failover_restarts_leases_and_revokes_no_claim_early() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
     harness.settle(18);

@@ -4,17 +4,17 @@
 use crate::testing::claim_helpers::{claim, claim_with_timeout, phase, release, renew};
 use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
-use crate::testing::helpers::{edit, harness, holders, is_gate_open, status, world_of};
+use crate::testing::helpers::{edit, harness, harness_with_specs, holders, is_gate_open, status};
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
-fn gpu_world(spec: LimitSpec) -> Harness {
-    world_of([("gpu", spec)])
+fn gpu_harness(spec: LimitSpec) -> Harness {
+    harness_with_specs([("gpu", spec)])
 }
 
 #[test]
-fn a_claim_is_granted_released_and_deleted_when_nothing_is_held_any_more() {
+fn claim_is_granted_released_and_deleted() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 60));
     let two = create(&mut harness, pod("two", "gpu=1"));
@@ -37,7 +37,7 @@ fn a_claim_is_granted_released_and_deleted_when_nothing_is_held_any_more() {
 }
 
 #[test]
-fn renewals_keep_a_claim_and_their_absence_ends_it() {
+fn claim_expires_only_without_renewals() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
     harness.settle(1);
@@ -64,8 +64,8 @@ fn renewals_keep_a_claim_and_their_absence_ends_it() {
 }
 
 #[test]
-fn a_limit_shortens_a_lease_that_is_longer_than_it_allows() {
-    let mut harness = gpu_world(LimitSpec {
+fn limit_caps_the_lease_duration() {
+    let mut harness = gpu_harness(LimitSpec {
         lease: Some(Span::seconds(30)),
         ..limit_spec(2)
     });
@@ -78,8 +78,8 @@ fn a_limit_shortens_a_lease_that_is_longer_than_it_allows() {
 }
 
 #[test]
-fn a_claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
-    let mut harness = gpu_world(LimitSpec {
+fn claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
+    let mut harness = gpu_harness(LimitSpec {
         mode: Mode::Disabled,
         ..limit_spec(1)
     });
@@ -107,7 +107,7 @@ fn a_claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
 }
 
 #[test]
-fn a_new_controller_lets_the_lease_of_an_unknown_claim_linger() {
+fn lease_of_an_unknown_claim_lingers_after_failover() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
     harness.settle(1);
@@ -120,7 +120,7 @@ fn a_new_controller_lets_the_lease_of_an_unknown_claim_linger() {
 }
 
 #[test]
-fn a_claim_released_before_its_deletion_frees_its_slots_immediately() {
+fn claim_released_before_its_deletion_frees_its_slots_immediately() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
@@ -131,7 +131,7 @@ fn a_claim_released_before_its_deletion_frees_its_slots_immediately() {
 }
 
 #[test]
-fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
+fn missing_or_small_limit_denies_only_new_claims() {
     let mut harness = harness(&[("gpu", 1)]);
     let missing = create(&mut harness, claim("missing", "nothing=1", 60));
     let large = create(&mut harness, claim("large", "gpu=2", 60));
@@ -163,7 +163,7 @@ fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
 }
 
 #[test]
-fn a_request_with_a_timeout_of_zero_is_tried_once() {
+fn zero_timeout_request_is_tried_once() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim_with_timeout("one", 0));
     harness.settle(1);
@@ -174,7 +174,7 @@ fn a_request_with_a_timeout_of_zero_is_tried_once() {
 }
 
 #[test]
-fn a_request_with_a_timeout_of_zero_is_decided_on_a_new_limit_too() {
+fn zero_timeout_request_is_decided_on_a_new_limit() {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(2));
     // The limit is not fenced yet, but requests that fit are still granted.

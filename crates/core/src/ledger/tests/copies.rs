@@ -21,7 +21,7 @@ fn shared_claim(name: &str, slots: &str, copies: u32) -> RequestView {
     view
 }
 
-fn several(harness: &mut Harness, name: &str, slots: &str, copies: u32) -> Uid {
+fn create_shared(harness: &mut Harness, name: &str, slots: &str, copies: u32) -> Uid {
     let uid = create(harness, shared_claim(name, slots, copies));
     harness.drain();
     uid
@@ -48,19 +48,19 @@ fn status_writes(harness: &Harness) -> u64 {
 }
 
 #[test]
-fn a_claim_for_several_acquisitions_gets_as_many_as_are_free() {
+fn shared_claim_gets_all_free_copies() {
     let mut harness = harness(&[("api", 10)]);
-    let two = several(&mut harness, "two", "api=2", 2);
+    let two = create_shared(&mut harness, "two", "api=2", 2);
     assert_eq!(
         (units(&harness, &two), reuse(&harness, &two).copies),
         (4, 2)
     );
-    let many = several(&mut harness, "many", "api=1", 100);
+    let many = create_shared(&mut harness, "many", "api=1", 100);
     assert_eq!(
         (units(&harness, &many), reuse(&harness, &many).copies),
         (6, 6)
     );
-    let waits = several(&mut harness, "waits", "api=1", 100);
+    let waits = create_shared(&mut harness, "waits", "api=1", 100);
     assert_eq!(units(&harness, &waits), 0);
     release(&mut harness, &two);
     harness.settle(1);
@@ -72,13 +72,13 @@ fn a_claim_for_several_acquisitions_gets_as_many_as_are_free() {
 }
 
 #[test]
-fn a_claim_for_several_acquisitions_gets_one_while_others_wait() {
+fn shared_claim_gets_one_copy_while_others_wait() {
     let mut harness = harness(&[("api", 4)]);
     let full = create(&mut harness, claim("full", "api=4"));
     harness.settle(1);
     let big = create(&mut harness, pod("big", "api=3"));
     harness.drain();
-    let several = several(&mut harness, "several", "api=1", 4);
+    let several = create_shared(&mut harness, "several", "api=1", 4);
     release(&mut harness, &full);
     harness.settle(1);
     assert!(is_gate_open(&harness, &big));
@@ -86,7 +86,7 @@ fn a_claim_for_several_acquisitions_gets_one_while_others_wait() {
 }
 
 #[test]
-fn a_claim_for_several_gets_one_if_its_limit_shrinks_during_the_grant() {
+fn shared_claim_gets_one_copy_if_its_limit_shrinks_mid_grant() {
     let mut harness = harness(&[("api", 10)]);
     let many = create(&mut harness, shared_claim("many", "api=1", 10));
     let before = status_writes(&harness);
@@ -100,9 +100,9 @@ fn a_claim_for_several_gets_one_if_its_limit_shrinks_during_the_grant() {
 }
 
 #[test]
-fn slots_that_a_program_gives_back_go_to_the_next_in_the_same_write() {
+fn released_copies_are_regranted_in_the_same_write() {
     let mut harness = harness(&[("api", 8)]);
-    let claim = several(&mut harness, "several", "api=2", 4);
+    let claim = create_shared(&mut harness, "several", "api=2", 4);
     let (_, token, uses) = lease(&harness, &claim).unwrap();
     assert!(uses >= bounds::USES_MIN);
     let waits = create(&mut harness, pod("waits", "api=2"));
@@ -123,9 +123,9 @@ fn slots_that_a_program_gives_back_go_to_the_next_in_the_same_write() {
 }
 
 #[test]
-fn a_slot_is_asked_back_immediately_for_each_waiting_request() {
+fn one_copy_is_recalled_per_waiting_request() {
     let mut harness = harness(&[("api", 6)]);
-    let claim = several(&mut harness, "several", "api=1", 6);
+    let claim = create_shared(&mut harness, "several", "api=1", 6);
     for name in ["one", "two", "three"] {
         create(&mut harness, pod(name, "api=1"));
         harness.drain();
@@ -137,9 +137,9 @@ fn a_slot_is_asked_back_immediately_for_each_waiting_request() {
 }
 
 #[test]
-fn a_lease_smaller_than_what_its_claim_holds_is_corrected() {
+fn undersized_lease_is_corrected() {
     let mut harness = harness(&[("api", 6)]);
-    let claim = several(&mut harness, "several", "api=1", 5);
+    let claim = create_shared(&mut harness, "several", "api=1", 5);
     let mut object = harness.server.limits[&limit("api")].clone();
     let mut status = LimitState::clone(object.status.read().unwrap());
     status.leases[0].amount = Amount::Slots(2);

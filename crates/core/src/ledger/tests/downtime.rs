@@ -8,7 +8,7 @@ use crate::testing::{limit_spec, pod};
 use crate::*;
 
 #[test]
-fn a_pod_that_ended_without_proof_counts_in_a_limit_that_was_created_again() {
+fn unconfirmed_pod_counts_in_a_recreated_limit() {
     let mut harness = Harness::new(1, 0, 1);
     let spec = LimitSpec {
         release: ReleasePolicy::Confirmed,
@@ -38,7 +38,7 @@ fn a_pod_that_ended_without_proof_counts_in_a_limit_that_was_created_again() {
 }
 
 #[test]
-fn slots_kept_for_a_pod_that_may_run_are_free_when_its_gate_is_back() {
+fn unconfirmed_slots_are_freed_when_the_gate_is_restored() {
     let mut harness = harness(&[("gpu", 1)]);
     let mut running = pod("a", "gpu=1");
     running.gates.ours = None;

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{create, is_gate_open, status, submit, terminate, world_of};
+use crate::testing::helpers::{
+    create, harness_with_specs, is_gate_open, status, submit, terminate,
+};
 use crate::testing::rng::Rng;
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
@@ -19,7 +21,7 @@ fn fair(slots: u64) -> LimitSpec {
 }
 
 fn harness(limits: &[(&str, u64)]) -> Harness {
-    world_of(limits.iter().map(|it| (it.0, fair(it.1))))
+    harness_with_specs(limits.iter().map(|it| (it.0, fair(it.1))))
 }
 
 fn submit_many(harness: &mut Harness, namespace: &str, count: usize, slots: &str) {
@@ -59,7 +61,7 @@ fn status_message(harness: &Harness, uid: &str) -> String {
 }
 
 #[test]
-fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() {
+fn late_namespace_gets_free_slots_until_shares_are_equal() {
     let mut harness = harness(&[("gpu", 10)]);
     submit_many(&mut harness, "a", 200, "gpu=1");
     assert_eq!(count(&harness, "a"), 10, "a lone namespace gets all slots");
@@ -78,7 +80,7 @@ fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() 
 }
 
 #[test]
-fn slots_that_are_granted_together_are_shared_fairly_too() {
+fn batched_grants_are_shared_fairly() {
     let mut harness = harness(&[]);
     submit_many(&mut harness, "a", 6, "gpu=1");
     submit(&mut harness, "a", "other-shape", "gpu=2");
@@ -89,7 +91,7 @@ fn slots_that_are_granted_together_are_shared_fairly_too() {
 }
 
 #[test]
-fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
+fn queue_is_listed_in_grant_order() {
     let mut harness = harness(&[("gpu", 4)]);
     submit_many(&mut harness, "a", 7, "gpu=1");
     submit_many(&mut harness, "b", 3, "gpu=1");
@@ -109,7 +111,7 @@ fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
 }
 
 #[test]
-fn priority_counts_more_than_what_a_namespace_holds() {
+fn priority_outranks_fair_sharing() {
     let mut harness = harness(&[("gpu", 2)]);
     submit_many(&mut harness, "a", 2, "gpu=1");
     submit(&mut harness, "b", "humble", "gpu=1");
@@ -122,7 +124,7 @@ fn priority_counts_more_than_what_a_namespace_holds() {
 }
 
 #[test]
-fn a_large_request_keeps_its_turn_when_another_namespace_holds_fewer() {
+fn large_request_retains_its_queue_position() {
     let mut harness = harness(&[("gpu", 6)]);
     submit(&mut harness, "a", "stays", "gpu=1");
     harness.settle(1);
@@ -138,7 +140,7 @@ fn a_large_request_keeps_its_turn_when_another_namespace_holds_fewer() {
 }
 
 #[test]
-fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
+fn request_for_all_slots_is_not_starved() {
     for crashes in [false, true] {
         let mut harness = harness(&[("gpu", 6)]);
         for namespace in ["a", "b", "c"] {
@@ -169,7 +171,7 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
 /// Runs two namespaces that always have waiting requests, each for 1 to `largest` slots if
 /// `is_mixed`, and otherwise for exactly `largest`. Returns the slots that each holds after each of
 /// the final rounds.
-fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
+fn competing_shares(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
     let mut harness = Harness::new(seed, 0, 1);
     let spec = LimitSpec {
         order: Order::Backfill {
@@ -212,15 +214,15 @@ fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn under_any_load_two_namespaces_that_wait_hold_about_the_same() {
+fn busy_namespaces_converge_to_equal_shares() {
     for seed in 0..12 {
         let largest = 1 + seed % 3;
-        for (a, b) in rivals(seed, largest, false) {
+        for (a, b) in competing_shares(seed, largest, false) {
             assert!(a.abs_diff(b) <= largest, "seed {seed}: {a} and {b}");
         }
         // Other holders terminate while a large request waits for enough free slots, so the shares
         // are equal only on average.
-        let rounds = rivals(seed, 3, true);
+        let rounds = competing_shares(seed, 3, true);
         let [a, b] = [0, 1].map(|which| {
             let held = rounds.iter().map(|it| if which == 0 { it.0 } else { it.1 });
             held.sum::<u64>() / rounds.len() as u64
@@ -230,7 +232,7 @@ fn under_any_load_two_namespaces_that_wait_hold_about_the_same() {
 }
 
 #[test]
-fn among_several_fair_limits_the_one_with_the_largest_share_counts() {
+fn dominant_share_orders_requests_across_fair_limits() {
     let mut harness = harness(&[("gpu", 10), ("net", 2)]);
     let free = LimitSpec {
         admits: Admits::All,
@@ -253,7 +255,7 @@ fn among_several_fair_limits_the_one_with_the_largest_share_counts() {
 }
 
 #[test]
-fn the_limits_of_a_familys_workers_share_fairly_too() {
+fn worker_limits_share_fairly() {
     let mut harness = Harness::new(1, 0, 1);
     let family = LimitSpec {
         family: Some(crate::testing::random::family("worker")),

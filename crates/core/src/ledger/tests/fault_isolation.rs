@@ -33,7 +33,7 @@ fn pod_in(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Ui
 }
 
 #[test]
-fn a_misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
+fn misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
     let mut harness = harness(&[("gpu", 1)]);
     let mut view = pod("typo", "");
     view.gates.ours = None;
@@ -49,7 +49,7 @@ fn a_misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
 }
 
 #[test]
-fn pods_that_cannot_be_patched_hold_up_no_limit_of_another_namespace() {
+fn unpatchable_pods_do_not_block_other_namespaces() {
     let mut harness = Harness::new(1, 0, 1);
     for number in 0..2 * RECOUNT_RAISES_IN_FLIGHT {
         let uid = pod_in(&mut harness, "evil", &format!("p{number}"), "own=1");
@@ -69,7 +69,7 @@ fn pods_that_cannot_be_patched_hold_up_no_limit_of_another_namespace() {
 }
 
 #[test]
-fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
+fn unpatchable_pod_delays_its_limit_only_briefly() {
     let mut harness = Harness::new(1, 0, 1);
     let stuck: Vec<Uid> = (0..3 * RECOUNT_RAISES_IN_FLIGHT)
         .map(|number| submit(&mut harness, "ns", &format!("stuck{number}"), "gpu=1"))
@@ -96,7 +96,7 @@ fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
 }
 
 #[test]
-fn an_operator_frees_the_slots_of_a_waiting_pod_that_cannot_be_patched() {
+fn operator_frees_the_slots_of_an_unpatchable_pod() {
     let mut harness = harness(&[("gpu", 1)]);
     let stuck = submit(&mut harness, "ns", "stuck", "gpu=1");
     harness.unpatchable.push(stuck.clone());
@@ -110,7 +110,7 @@ fn an_operator_frees_the_slots_of_a_waiting_pod_that_cannot_be_patched() {
 }
 
 #[test]
-fn a_limit_that_is_edited_every_two_seconds_grants() {
+fn frequently_edited_limit_still_grants() {
     let mut harness = Harness::new(1, 0, 1);
     let pods: Vec<Uid> = (0..100)
         .map(|number| submit(&mut harness, "ns", &format!("p{number}"), "gpu=1"))
@@ -140,7 +140,7 @@ fn pod_with_timeout(harness: &mut Harness, name: &str, timeout: Span) -> Uid {
 }
 
 #[test]
-fn a_pod_gives_up_after_its_time_and_never_before() {
+fn pod_never_times_out_early() {
     let mut harness = harness(&[("gpu", 0)]);
     harness.advance(900);
     let uid = pod_with_timeout(&mut harness, "a", Span::seconds(1));
@@ -153,7 +153,7 @@ fn a_pod_gives_up_after_its_time_and_never_before() {
 }
 
 #[test]
-fn a_clock_that_steps_ahead_fails_no_pod() {
+fn forward_clock_jump_fails_no_pod() {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(0));
     let before = pod_with_timeout(&mut harness, "before", Span::seconds(3_600));
@@ -176,7 +176,7 @@ fn a_clock_that_steps_ahead_fails_no_pod() {
 }
 
 #[test]
-fn a_controller_that_starts_counts_what_a_pod_has_waited_before() {
+fn wait_before_a_failover_counts_towards_the_timeout() {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(0));
     let uid = pod_with_timeout(&mut harness, "a", Span::seconds(600));
@@ -189,7 +189,7 @@ fn a_controller_that_starts_counts_what_a_pod_has_waited_before() {
 }
 
 #[test]
-fn a_request_keeps_its_place_while_a_limit_has_all_holders_it_can_list() {
+fn request_is_not_starved_while_the_lease_list_is_full() {
     let mut harness = harness(&[("big", LEASES_MAX as u64 + 50), ("small", 4)]);
     let big: Vec<Uid> = (0..LEASES_MAX)
         .map(|number| submit(&mut harness, "ns", &format!("big{number}"), "big=1"))

@@ -3,7 +3,7 @@
 use crate::testing::claim_helpers::{claim, release};
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
-    add_mention, create, follower, harness, holders, terminate, world_of,
+    add_mention, create, follower, harness, harness_with_specs, holders, terminate,
 };
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, lock, pod};
@@ -44,12 +44,12 @@ fn each_line_changes_the_usage_by_its_slots() {
 }
 
 #[test]
-fn a_lock_counts_its_holders() {
+fn lock_counts_its_holders() {
     let mut harness = harness(&[]);
     let spec = limit_spec(LOCK_UNITS);
     harness.server.create_limit(lock("door"), spec);
     harness.settle(1);
-    let mut ask = |name, amount| {
+    let mut request = |name, amount| {
         let mut view = pod(name, "");
         if let Ask::Wants(wants) = &mut view.ask {
             add_mention(wants, lock("door"), amount);
@@ -58,9 +58,9 @@ fn a_lock_counts_its_holders() {
         harness.drain();
         uid
     };
-    let writer = ask("writer", Amount::Exclusive);
-    ask("a", Amount::Shared);
-    ask("b", Amount::Shared);
+    let writer = request("writer", Amount::Exclusive);
+    request("a", Amount::Shared);
+    request("b", Amount::Shared);
     harness.server.touch_limit(&lock("door"), [writer]);
     let expected = [
         "Granted writer=1 door 1/1 waited 0",
@@ -72,7 +72,7 @@ fn a_lock_counts_its_holders() {
 }
 
 #[test]
-fn a_release_after_a_failover_repeats_the_grant() {
+fn release_after_a_failover_repeats_the_grant() {
     let mut harness = harness(&[("gpu", 1)]);
     let first = create(&mut harness, pod("first", "gpu=1"));
     let mut view = claim("one", "gpu=1", 20);
@@ -101,7 +101,7 @@ fn a_release_after_a_failover_repeats_the_grant() {
 }
 
 #[test]
-fn a_holder_that_vanished_during_downtime_has_only_its_lease() {
+fn holder_that_vanished_during_downtime_has_only_its_lease() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = create(&mut harness, pod("a", "gpu=1"));
     harness.drain();
@@ -112,7 +112,7 @@ fn a_holder_that_vanished_during_downtime_has_only_its_lease() {
 }
 
 #[test]
-fn a_recreated_limit_adopts_its_holders_without_their_wait() {
+fn recreated_limit_adopts_its_holders_without_their_wait() {
     let mut harness = harness(&[("gpu", 2)]);
     let a = create(&mut harness, pod("a", "gpu=1"));
     create(&mut harness, pod("b", "gpu=1"));
@@ -132,7 +132,7 @@ fn a_recreated_limit_adopts_its_holders_without_their_wait() {
 
 /// The holder gives up after each message of its grant in turn.
 #[test]
-fn a_grant_has_both_lines_if_its_gate_opened_and_otherwise_none() {
+fn grant_is_recorded_only_if_its_gate_opened() {
     let mut counts = std::collections::BTreeSet::new();
     for steps in 0..12 {
         let mut harness = harness(&[("gpu", 1)]);
@@ -159,13 +159,13 @@ fn a_grant_has_both_lines_if_its_gate_opened_and_otherwise_none() {
 }
 
 #[test]
-fn a_take_from_a_rate_limit_has_no_lines() {
+fn rate_limit_take_is_not_recorded() {
     let mut spec = limit_spec(5);
     spec.decay = Some(Decay {
         slots: 1,
         period: Span::seconds(1),
     });
-    let mut harness = world_of([("api", spec)]);
+    let mut harness = harness_with_specs([("api", spec)]);
     let mut view = pod("a", "");
     if let Ask::Wants(wants) = &mut view.ask {
         add_mention(wants, limit("api"), Amount::Rate(1));
@@ -177,7 +177,7 @@ fn a_take_from_a_rate_limit_has_no_lines() {
 }
 
 #[test]
-fn a_ledger_records_nothing_by_default() {
+fn ledger_records_nothing_by_default() {
     let mut harness = harness(&[]);
     let mut ledger = follower();
     ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });

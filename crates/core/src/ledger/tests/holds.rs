@@ -2,7 +2,9 @@
 
 use crate::testing::claim_helpers::{claim, phase, release};
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{create, edit, harness, holders, operator_release, status, world_of};
+use crate::testing::helpers::{
+    create, edit, harness, harness_with_specs, holders, operator_release, status,
+};
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
 use crate::*;
@@ -63,10 +65,10 @@ fn assert_freed_in(harness: &mut Harness, seconds: u64) {
     assert_eq!(holders(harness, "gpu"), [""; 0], "freed late");
 }
 
-fn world_with_lock_delay(seconds: u64) -> Harness {
+fn harness_with_lock_delay(seconds: u64) -> Harness {
     let mut spec = limit_spec(1);
     spec.lock_delay = Span::seconds(seconds);
-    world_of([("gpu", spec)])
+    harness_with_specs([("gpu", spec)])
 }
 
 fn lease_of(harness: &Harness, uid: &Uid) -> Span {
@@ -79,8 +81,8 @@ fn linger(harness: &Harness) -> Span {
 }
 
 #[test]
-fn a_hold_expires_at_its_end_and_the_lock_delay_follows() {
-    let mut harness = world_with_lock_delay(30);
+fn hold_expires_at_its_end_and_the_lock_delay_follows() {
+    let mut harness = harness_with_lock_delay(30);
     let uid = hold(&mut harness, 4 * HOUR);
     wait(&mut harness, 4 * HOUR - 1);
     harness.advance(999);
@@ -94,7 +96,7 @@ fn a_hold_expires_at_its_end_and_the_lock_delay_follows() {
 }
 
 #[test]
-fn a_waiter_that_died_costs_fifteen_seconds() {
+fn dead_hold_waiter_blocks_slots_for_fifteen_seconds() {
     let mut harness = harness(&[("gpu", 1)]);
     let first = create(&mut harness, claim("first", "gpu=1", 600));
     harness.drain();
@@ -106,7 +108,7 @@ fn a_waiter_that_died_costs_fifteen_seconds() {
 }
 
 #[test]
-fn a_failover_does_not_move_the_end() {
+fn failover_does_not_move_the_end_of_a_hold() {
     let mut harness = harness(&[("gpu", 1)]);
     hold(&mut harness, 600);
     wait(&mut harness, 500);
@@ -115,7 +117,7 @@ fn a_failover_does_not_move_the_end() {
 }
 
 #[test]
-fn a_new_leader_revokes_an_overdue_hold_after_fifteen_seconds() {
+fn new_leader_revokes_an_overdue_hold_after_fifteen_seconds() {
     let mut harness = harness(&[("gpu", 1)]);
     hold(&mut harness, 600);
     harness.controllers.clear();
@@ -126,7 +128,7 @@ fn a_new_leader_revokes_an_overdue_hold_after_fifteen_seconds() {
 }
 
 #[test]
-fn an_extension_that_overtakes_the_revocation_wins() {
+fn extension_that_overtakes_the_revocation_wins() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = hold(&mut harness, 60);
     wait(&mut harness, 59);
@@ -137,7 +139,7 @@ fn an_extension_that_overtakes_the_revocation_wins() {
 }
 
 #[test]
-fn the_end_follows_jumps_of_the_servers_clock() {
+fn hold_end_follows_server_clock_jumps() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = hold(&mut harness, HOUR);
     wait(&mut harness, 100);
@@ -150,7 +152,7 @@ fn the_end_follows_jumps_of_the_servers_clock() {
 }
 
 #[test]
-fn a_wrong_clock_at_startup_neither_ends_a_hold_nor_shortens_its_linger() {
+fn wrong_clock_at_startup_neither_ends_a_hold_nor_shortens_its_linger() {
     for is_deleted in [false, true] {
         let mut harness = harness(&[("gpu", 1)]);
         let uid = hold(&mut harness, 600);
@@ -182,9 +184,9 @@ fn reconciling_a_hold_adds_no_periodic_timers() {
 }
 
 #[test]
-fn a_deleted_hold_is_freed_at_its_end_plus_the_lock_delay() {
+fn deleted_hold_is_freed_at_its_end_plus_the_lock_delay() {
     for fails_over in [false, true] {
-        let mut harness = world_with_lock_delay(30);
+        let mut harness = harness_with_lock_delay(30);
         let uid = hold(&mut harness, 600);
         wait(&mut harness, 100);
         harness.server.delete_pod(&uid);
@@ -199,7 +201,7 @@ fn a_deleted_hold_is_freed_at_its_end_plus_the_lock_delay() {
 }
 
 #[test]
-fn a_shortened_linger_time_takes_effect_if_it_arrives_after_a_failover() {
+fn shortened_linger_applies_after_a_failover() {
     for knew_the_claim in [false, true] {
         let mut harness = harness(&[("gpu", 1)]);
         let uid = hold(&mut harness, 600);
@@ -224,8 +226,8 @@ fn a_shortened_linger_time_takes_effect_if_it_arrives_after_a_failover() {
 }
 
 #[test]
-fn a_hold_that_is_deleted_during_its_lock_delay_does_not_linger_after_a_failover() {
-    let mut harness = world_with_lock_delay(30);
+fn hold_deleted_during_lock_delay_does_not_linger_after_failover() {
+    let mut harness = harness_with_lock_delay(30);
     let uid = hold(&mut harness, 60);
     wait(&mut harness, 70);
     harness.server.delete_pod(&uid);
@@ -235,7 +237,7 @@ fn a_hold_that_is_deleted_during_its_lock_delay_does_not_linger_after_a_failover
 }
 
 #[test]
-fn a_hold_that_was_deleted_unobserved_lingers_until_an_operator_releases_it() {
+fn hold_deleted_unobserved_lingers_until_an_operator_releases_it() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = hold(&mut harness, 60);
     let suspended = harness.controllers.remove(0);
@@ -251,7 +253,7 @@ fn a_hold_that_was_deleted_unobserved_lingers_until_an_operator_releases_it() {
 }
 
 #[test]
-fn a_hold_that_is_revoked_early_retains_its_other_slots_until_its_end() {
+fn hold_revoked_early_retains_its_other_slots() {
     let mut harness = harness(&[("gpu", 1), ("db", 1)]);
     let uid = request_hold(&mut harness, "gpu=1,db=1");
     extend(&mut harness, &uid, 200);
@@ -262,7 +264,7 @@ fn a_hold_that_is_revoked_early_retains_its_other_slots_until_its_end() {
 }
 
 #[test]
-fn a_hold_outlasts_changes_of_its_limit_and_can_be_extended() {
+fn hold_outlasts_changes_of_its_limit_and_can_be_extended() {
     let changes: [fn(&mut Harness); 3] = [
         |harness| edit(harness, "gpu", |spec| spec.mode = Mode::Paused),
         |harness| edit(harness, "gpu", |spec| spec.capacity = 0),
@@ -283,7 +285,7 @@ fn a_hold_outlasts_changes_of_its_limit_and_can_be_extended() {
 }
 
 #[test]
-fn a_deleted_hold_counts_in_a_recreated_limit_until_its_end() {
+fn deleted_hold_counts_in_a_recreated_limit_until_its_end() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = hold(&mut harness, 200);
     harness.server.delete_limit(&limit("gpu"));
@@ -298,7 +300,7 @@ fn a_deleted_hold_counts_in_a_recreated_limit_until_its_end() {
 }
 
 #[test]
-fn a_distant_or_invalid_end_leaves_a_plain_lease_of_a_day() {
+fn distant_or_invalid_end_leaves_a_plain_lease_of_a_day() {
     for until in [Micros(4_000_000_000_000_000), Micros::NEVER] {
         let mut harness = harness(&[("gpu", 1)]);
         let uid = request_hold(&mut harness, "gpu=1");
@@ -310,16 +312,16 @@ fn a_distant_or_invalid_end_leaves_a_plain_lease_of_a_day() {
 }
 
 #[test]
-fn only_a_hold_gets_a_lease_of_a_day_and_a_limit_still_caps_it() {
+fn only_holds_get_a_day_long_lease_unless_capped() {
     let mut capped = limit_spec(1);
     capped.lease = Some(Span::seconds(600));
-    let mut harness = world_of([("gpu", limit_spec(2)), ("db", capped.clone())]);
+    let mut harness = harness_with_specs([("gpu", limit_spec(2)), ("db", capped.clone())]);
     let plain = create(&mut harness, claim("plain", "gpu=1", DAY));
     let uid = hold(&mut harness, 60);
     assert_eq!(lease_of(&harness, &plain), Span::seconds(HOUR));
     assert_eq!(lease_of(&harness, &uid), Span::seconds(DAY));
 
-    let mut harness = world_of([("gpu", capped)]);
+    let mut harness = harness_with_specs([("gpu", capped)]);
     let uid = hold(&mut harness, HOUR);
     assert_eq!(lease_of(&harness, &uid), Span::seconds(600));
     assert_freed_in(&mut harness, 630);

@@ -10,7 +10,9 @@ use std::collections::BTreeSet;
 
 use crate::data::bounds::{BLOCKED_RESERVATION_MAX, RAISES_PER_SECOND};
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{harness, holders, is_gate_open, state, submit, terminate, world_of};
+use crate::testing::helpers::{
+    harness, harness_with_specs, holders, is_gate_open, state, submit, terminate,
+};
 use crate::testing::random::family;
 use crate::testing::rng::Rng;
 use crate::testing::server::limit;
@@ -44,7 +46,7 @@ fn states(harness: &Harness) -> Vec<State> {
 }
 
 /// Performs a random action in the namespace that owns the limits.
-fn owners_act(harness: &mut Harness, rng: &mut Rng, number: usize) {
+fn owner_action(harness: &mut Harness, rng: &mut Rng, number: usize) {
     let late = limit("late");
     match rng.roll(10) {
         0..=4 => {
@@ -77,7 +79,7 @@ fn owners_act(harness: &mut Harness, rng: &mut Rng, number: usize) {
 }
 
 /// Performs a random action as an attacker who can create pods and claims in another namespace.
-fn attacker_acts(harness: &mut Harness, rng: &mut Rng, number: usize) {
+fn attacker_action(harness: &mut Harness, rng: &mut Rng, number: usize) {
     let name = format!("evil{number}");
     let wants = ["gpu=1", "late=2", "fam=1", "fam:x1=1, fam:x2=1", "gpu=1000"];
     let slots = wants[rng.roll(5) as usize];
@@ -131,9 +133,9 @@ fn history(seed: u64, with_attackers: bool) -> Vec<Vec<State>> {
     let mut seen = Vec::new();
     for number in 0..STEPS {
         if with_attackers {
-            attacker_acts(&mut harness, &mut attackers, number);
+            attacker_action(&mut harness, &mut attackers, number);
         }
-        owners_act(&mut harness, &mut owners, number);
+        owner_action(&mut harness, &mut owners, number);
         harness.settle(2);
         seen.push(states(&harness));
     }
@@ -141,7 +143,7 @@ fn history(seed: u64, with_attackers: bool) -> Vec<Vec<State>> {
 }
 
 #[test]
-fn a_namespace_that_a_limit_does_not_serve_cannot_affect_that_limit() {
+fn unadmitted_namespace_cannot_affect_a_limit() {
     let mut granted = 0;
     for seed in 0..SEEDS {
         let (alone, attacked) = (history(seed, false), history(seed, true));
@@ -157,13 +159,13 @@ fn a_namespace_that_a_limit_does_not_serve_cannot_affect_that_limit() {
 }
 
 #[test]
-fn a_namespace_gets_its_share_of_a_limit_and_others_the_rest() {
+fn namespace_is_capped_at_its_share() {
     let shared = LimitSpec {
         admits: Admits::All,
         namespace_max: Some(2),
         ..limit_spec(4)
     };
-    let mut harness = world_of([("gpu", shared)]);
+    let mut harness = harness_with_specs([("gpu", shared)]);
     let greedy: Vec<Uid> = (0..5)
         .map(|number| submit(&mut harness, "greedy", &format!("g{number}"), "gpu=1"))
         .collect();
@@ -188,7 +190,7 @@ fn a_namespace_gets_its_share_of_a_limit_and_others_the_rest() {
 }
 
 #[test]
-fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
+fn reservation_of_a_request_blocked_elsewhere_expires() {
     let mut harness = harness(&[("gpu", 4), ("never", 1)]);
     submit(&mut harness, "ns", "stays", "never=1");
     harness.settle(1);
@@ -203,7 +205,7 @@ fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
 }
 
 #[test]
-fn a_lease_that_was_edited_away_is_restored_before_anything_is_granted() {
+fn removed_lease_is_restored_before_any_grant() {
     let mut harness = harness(&[("gpu", 1)]);
     submit(&mut harness, "ns", "runs", "gpu=1");
     harness.settle(1);
@@ -221,7 +223,7 @@ fn a_lease_that_was_edited_away_is_restored_before_anything_is_granted() {
 }
 
 #[test]
-fn an_owner_who_begins_many_recounts_causes_few_writes_to_requests() {
+fn repeated_recounts_cause_few_request_writes() {
     let mut harness = harness(&[("gpu", 0)]);
     for number in 0..400 {
         submit(&mut harness, "ns", &format!("p{number}"), "gpu=1");

@@ -70,7 +70,7 @@ fn leader(server: &mut Server) -> Ledger {
 }
 
 #[test]
-fn a_follower_reads_everything_and_asks_for_nothing() {
+fn follower_observes_without_emitting_effects() {
     let mut ledger = primed_follower(&mut Server::default());
     ledger.handle(now(9_000), Command::Tick);
     assert_eq!(effects(&mut ledger), []);
@@ -94,7 +94,7 @@ fn a_follower_reads_everything_and_asks_for_nothing() {
 }
 
 #[test]
-fn a_follower_forgets_deleted_requests() {
+fn follower_forgets_deleted_requests() {
     let mut server = Server::default();
     let object = fenced(&mut server);
     let mut ledger = follower();
@@ -120,7 +120,7 @@ fn a_follower_forgets_deleted_requests() {
 }
 
 #[test]
-fn a_status_of_a_later_term_stops_everything_until_the_epoch_is_raised() {
+fn later_term_stops_the_leader_until_its_epoch_is_raised() {
     let mut server = Server::default();
     let mut ledger = leader(&mut server);
     let other = server.create_limit(limit("db"), limit_spec(1));
@@ -159,7 +159,7 @@ fn a_status_of_a_later_term_stops_everything_until_the_epoch_is_raised() {
 }
 
 #[test]
-fn a_limit_with_an_absurd_epoch_is_quarantined_alone() {
+fn implausible_epoch_quarantines_only_its_limit() {
     let mut server = Server::default();
     let mut ledger = leader(&mut server);
     let mut implausible = server.create_limit(limit("db"), limit_spec(1));
@@ -204,7 +204,7 @@ fn raises(effects: &[Effect]) -> usize {
 }
 
 #[test]
-fn an_abort_needs_live_reads_of_the_request_and_its_limits() {
+fn abort_needs_live_reads_of_the_request_and_its_limits() {
     let mut server = Server::default();
     let (mut ledger, object, view) = edited(&mut server);
     let emitted = effects(&mut ledger);
@@ -230,7 +230,7 @@ fn an_abort_needs_live_reads_of_the_request_and_its_limits() {
 }
 
 #[test]
-fn an_abort_is_not_sent_once_a_read_shows_a_successor() {
+fn abort_is_not_sent_after_reading_a_successor() {
     let mut server = Server::default();
     let (mut ledger, mut object, view) = edited(&mut server);
     effects(&mut ledger);

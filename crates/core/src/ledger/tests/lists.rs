@@ -38,7 +38,7 @@ fn writes_of(harness: &Harness, name: &str) -> usize {
 }
 
 #[test]
-fn a_limit_with_a_new_name_uses_the_last_list_and_costs_one_write() {
+fn new_limit_reuses_the_last_list_and_costs_one_write() {
     let mut harness = harness();
     for number in 0..20 {
         create(&mut harness, &format!("next-{number}"));
@@ -50,7 +50,7 @@ fn a_limit_with_a_new_name_uses_the_last_list_and_costs_one_write() {
 }
 
 #[test]
-fn a_limit_that_was_deleted_while_it_was_held_needs_a_list_and_counts_its_holder() {
+fn limit_deleted_while_held_needs_a_fresh_list() {
     let mut harness = harness();
     create(&mut harness, "gpu");
     holder(&mut harness, "runs", "gpu=1");
@@ -63,7 +63,7 @@ fn a_limit_that_was_deleted_while_it_was_held_needs_a_list_and_counts_its_holder
 }
 
 #[test]
-fn a_limit_that_let_pods_through_uncounted_needs_a_list() {
+fn previously_disabled_limit_needs_a_fresh_list() {
     let mut harness = harness();
     create(&mut harness, "gpu");
     edit(&mut harness, "gpu", |spec| spec.mode = Mode::Disabled);
@@ -107,7 +107,7 @@ fn until_listed(
 }
 
 #[test]
-fn a_list_does_not_bring_back_a_claim_that_was_deleted_since_it_began() {
+fn stale_list_does_not_resurrect_a_deleted_claim() {
     let mut server = Server::default();
     let mut delivered = 0;
     let mut ledger = follower();

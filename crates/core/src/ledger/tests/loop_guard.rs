@@ -33,7 +33,7 @@ fn reconcile_forever(harness: &mut Harness, object: &ReconcileKey, max: usize) {
 }
 
 #[test]
-fn a_request_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
+fn reconcile_loop_suspends_a_request_temporarily() {
     let mut harness = paused();
     let mut create = |number: u32| {
         let view = pod(&format!("p{number}"), "gpu=1");
@@ -65,7 +65,7 @@ fn a_request_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
 }
 
 #[test]
-fn a_limit_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
+fn reconcile_loop_suspends_a_limit_temporarily() {
     let mut harness = paused();
     let key = ReconcileKey::Limit(limit("db"));
     reconcile_forever(&mut harness, &key, POOL_LOOKS_MAX);

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crate::testing::claim_helpers::{self, phase, release};
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
-    SUSPENDED, create, edit, harness, is_gate_open, operator_release, state, status, terminate,
-    world_of,
+    SUSPENDED, create, edit, harness, harness_with_specs, is_gate_open, operator_release, state,
+    status, terminate,
 };
 use crate::testing::random::family;
 use crate::testing::server::{Change, entries, limit};
@@ -17,7 +17,7 @@ use crate::*;
 
 /// Returns a cluster with the limit `env`, which has these names.
 fn named(names: &str) -> Harness {
-    world_of([("env", named_spec(names))])
+    harness_with_specs([("env", named_spec(names))])
 }
 
 /// Returns a cluster with the family `gpu`, whose worker `w2` has two slots.
@@ -27,7 +27,7 @@ fn named_family(names: &str, slots: Units) -> Harness {
         family: Some(family("worker")),
         ..named_spec(names)
     };
-    world_of([("gpu", spec)])
+    harness_with_specs([("gpu", spec)])
 }
 
 fn submit(harness: &mut Harness, view: RequestView) -> Uid {
@@ -185,7 +185,7 @@ fn names_are_assigned_round_robin_and_delivered_in_list_order() {
 }
 
 #[test]
-fn a_cursor_beyond_the_names_in_service_restarts_at_the_first() {
+fn cursor_beyond_the_names_in_service_restarts_at_the_first() {
     let mut harness = named("a,b");
     edit_status(&mut harness, "env", |it| it.next_name = Some(999));
     let uid = start(&mut harness, "one", "env=1");
@@ -204,7 +204,7 @@ fn one_write_releases_a_name_and_assigns_it_again() {
 }
 
 #[test]
-fn a_lost_response_does_not_change_the_names() {
+fn lost_response_does_not_change_the_names() {
     let mut harness = named("a,b");
     harness.lose_next = true;
     let [one, two] = ["one", "two"].map(|it| start(&mut harness, it, "env=1"));
@@ -226,7 +226,7 @@ fn names_from_a_write_that_conflicts_are_never_delivered() {
 }
 
 #[test]
-fn a_new_leader_delivers_a_durable_lease_although_its_name_was_paused() {
+fn new_leader_delivers_a_durable_lease_with_a_paused_name() {
     let mut harness = named("a");
     let uid = start_granting(&mut harness, pod("one", "env=1"));
     edit(&mut harness, "env", |it| set_paused(it, "a", Some("")));
@@ -254,7 +254,7 @@ fn competing_controllers_assign_distinct_names() {
 }
 
 #[test]
-fn a_recreated_limit_adopts_the_names_of_pods_and_claims() {
+fn recreated_limit_adopts_the_names_of_pods_and_claims() {
     let mut harness = named("a,b,c");
     start(&mut harness, "one", "env=1");
     submit(&mut harness, claim("two", "env=1"));
@@ -269,7 +269,7 @@ fn a_recreated_limit_adopts_the_names_of_pods_and_claims() {
 }
 
 #[test]
-fn the_name_of_a_vanished_lease_is_reserved_until_its_holder_is_read() {
+fn name_of_a_vanished_lease_is_reserved_until_its_holder_is_read() {
     let mut harness = named("a,b");
     start(&mut harness, "one", "env=1");
     // Both arrive before the controller decides, and the cursor points at the name in use.
@@ -292,7 +292,7 @@ fn the_name_of_a_vanished_lease_is_reserved_until_its_holder_is_read() {
 }
 
 #[test]
-fn the_grant_record_wins_over_the_lease() {
+fn grant_record_wins_over_the_lease() {
     let mut harness = named("a,b");
     start(&mut harness, "one", "env=1");
     edit_status(&mut harness, "env", |it| {
@@ -305,7 +305,7 @@ fn the_grant_record_wins_over_the_lease() {
 }
 
 #[test]
-fn a_conflicting_holder_stays_adopted_and_blocks_the_name_until_both_finish() {
+fn conflicting_holders_block_the_name_until_both_finish() {
     let mut harness = named("a,b,c");
     let one = start(&mut harness, "one", "env=1");
     let late = submit(&mut harness, running("late", "a"));
@@ -337,7 +337,7 @@ fn a_conflicting_holder_stays_adopted_and_blocks_the_name_until_both_finish() {
 }
 
 #[test]
-fn a_recount_separates_two_holders_of_one_name() {
+fn recount_separates_two_holders_of_one_name() {
     let mut harness = harness(&[]);
     for (holder, name) in [("x", "a"), ("y", "a"), ("z", "b")] {
         create(&mut harness, running(holder, name));
@@ -354,7 +354,7 @@ fn a_recount_separates_two_holders_of_one_name() {
 }
 
 #[test]
-fn a_lease_whose_name_is_found_in_use_is_rolled_back_before_its_gate_opens() {
+fn lease_with_a_name_in_use_is_rolled_back() {
     let mut harness = named("a,b");
     let one = start_granting(&mut harness, pod("one", "env=1"));
     create(&mut harness, running("late", "a"));
@@ -389,7 +389,7 @@ fn added_names_are_not_granted_until_the_unnamed_holders_finish() {
 }
 
 #[test]
-fn a_durable_lease_without_names_is_rolled_back_when_names_are_added() {
+fn durable_lease_without_names_is_rolled_back_when_names_are_added() {
     let mut harness = harness(&[("env", 2)]);
     let uid = start_granting(&mut harness, pod("one", "env=1"));
     edit(&mut harness, "env", |it| set_names(it, "a,b"));
@@ -423,7 +423,7 @@ fn grants_in_flight_are_planned_again_when_names_are_added() {
 }
 
 #[test]
-fn a_queued_adoption_is_written_with_names_if_the_limit_has_gained_them() {
+fn queued_adoption_is_written_with_names_if_the_limit_has_gained_them() {
     let mut harness = harness(&[("env", 2)]);
     create(&mut harness, running("one", "b"));
     let writes = harness.controllers[0].ledger.writes;
@@ -440,7 +440,7 @@ fn a_queued_adoption_is_written_with_names_if_the_limit_has_gained_them() {
 }
 
 #[test]
-fn a_holder_without_valid_names_blocks_the_limit() {
+fn holder_without_valid_names_blocks_the_limit() {
     let mut bypassed = pod("bypassed", "env=1");
     bypassed.gates.ours = None;
     let mut repeated = running("repeated", "a,a");
@@ -460,7 +460,7 @@ fn a_holder_without_valid_names_blocks_the_limit() {
 }
 
 #[test]
-fn a_holder_retains_a_name_that_is_paused_retired_removed_or_reordered() {
+fn holder_retains_a_name_that_is_paused_retired_removed_or_reordered() {
     let edits: [fn(&mut LimitSpec); 4] = [
         |it| set_paused(it, "a", Some("")),
         |it| set_names(it, "b,c,a"),
@@ -480,7 +480,7 @@ fn a_holder_retains_a_name_that_is_paused_retired_removed_or_reordered() {
 }
 
 #[test]
-fn a_paused_name_is_not_assigned_when_its_holder_finishes() {
+fn paused_name_is_not_assigned_when_its_holder_finishes() {
     let mut harness = named("a,b");
     let [one, _, three] = ["one", "two", "three"].map(|it| start(&mut harness, it, "env=1"));
     pause(&mut harness, "env", "a");
@@ -498,7 +498,7 @@ fn a_paused_name_is_not_assigned_when_its_holder_finishes() {
 }
 
 #[test]
-fn a_request_for_more_than_the_unpaused_names_reserves_nothing() {
+fn request_for_more_than_the_unpaused_names_reserves_nothing() {
     let mut harness = named("a,b,c");
     change(&mut harness, "env", |it| it.order = Order::Strict);
     pause(&mut harness, "env", "b");
@@ -554,10 +554,11 @@ fn only_the_first_names_are_in_service_and_messages_mention_the_rest() {
 }
 
 #[test]
-fn a_request_holds_at_most_256_names_in_total() {
+fn request_holds_at_most_256_names_in_total() {
     let numbers: Vec<String> = (0..200).map(|it| it.to_string()).collect();
     let spec = named_spec(&numbers.join(","));
-    let mut harness = world_of([("x", spec.clone()), ("y", spec), ("plain", limit_spec(500))]);
+    let mut harness =
+        harness_with_specs([("x", spec.clone()), ("y", spec), ("plain", limit_spec(500))]);
     let over = start(&mut harness, "over", "x=200,y=57");
     let denied = submit(
         &mut harness,
@@ -571,7 +572,7 @@ fn a_request_holds_at_most_256_names_in_total() {
 }
 
 #[test]
-fn a_name_is_released_only_with_its_lease() {
+fn name_is_released_only_with_its_lease() {
     let mut harness = named("a");
     let [one, two, three] = ["one", "two", "three"].map(|it| start(&mut harness, it, "env=1"));
     let mut bound = harness.server.pods[&one].clone();
@@ -590,7 +591,7 @@ fn a_name_is_released_only_with_its_lease() {
 }
 
 #[test]
-fn a_reusable_claim_gets_one_copy_and_many_uses() {
+fn reusable_claim_gets_one_copy_and_many_uses() {
     let mut harness = named("a,b,c");
     let uid = submit(&mut harness, reusable("pooled", "env=1", 3));
     harness.settle(2);
@@ -617,7 +618,7 @@ fn claims_with_paused_retired_or_shared_names_are_recalled_immediately() {
 }
 
 #[test]
-fn a_whole_job_is_not_granted_named_slots() {
+fn whole_job_is_not_granted_named_slots() {
     let mut harness = named("a,b");
     let job = RequestView {
         job: Some(SUSPENDED),
@@ -651,7 +652,7 @@ fn each_worker_has_its_own_names_and_paused_names() {
 }
 
 #[test]
-fn a_pause_for_one_worker_takes_precedence_and_unlisted_names_are_dropped() {
+fn pause_for_one_worker_takes_precedence_and_unlisted_names_are_dropped() {
     let mut spec = named_spec("0,1");
     for (key, why) in [
         ("0", "all"),
@@ -666,7 +667,7 @@ fn a_pause_for_one_worker_takes_precedence_and_unlisted_names_are_dropped() {
 }
 
 #[test]
-fn a_scaled_worker_is_clamped_when_the_list_shrinks() {
+fn scaled_worker_is_clamped_when_the_list_shrinks() {
     let mut harness = named_family("0,1,2,3", 1);
     start(&mut harness, "one", "gpu:w1");
     harness.settle(2);
@@ -680,7 +681,7 @@ fn a_scaled_worker_is_clamped_when_the_list_shrinks() {
 }
 
 #[test]
-fn a_restored_worker_retains_its_names_under_an_unnamed_family() {
+fn restored_worker_retains_its_names_under_an_unnamed_family() {
     let mut harness = named_family("0,1", 1);
     start(&mut harness, "one", "gpu:w1");
     harness.settle(2);
@@ -715,7 +716,7 @@ fn only_named_limits_use_format_3_even_when_idle() {
 }
 
 #[test]
-fn a_pruned_limit_grants_nothing_until_its_manifest_is_reapplied() {
+fn pruned_limit_grants_nothing_until_its_manifest_is_reapplied() {
     let mut harness = named("a,b,c");
     start(&mut harness, "one", "env=1");
     let pruned = submit(&mut harness, claim("pruned", "env=1"));
@@ -747,7 +748,7 @@ fn a_pruned_limit_grants_nothing_until_its_manifest_is_reapplied() {
 }
 
 #[test]
-fn a_pruned_limit_releases_slots_and_can_be_recreated_without_names() {
+fn pruned_limit_releases_slots_and_can_be_recreated_without_names() {
     let mut harness = named("a,b");
     let one = start(&mut harness, "one", "env=1");
     prune(&mut harness, "env");
@@ -760,7 +761,7 @@ fn a_pruned_limit_releases_slots_and_can_be_recreated_without_names() {
 }
 
 #[test]
-fn a_pruned_family_serves_no_worker() {
+fn pruned_family_serves_no_worker() {
     let mut harness = named_family("0,1", 2);
     start(&mut harness, "one", "gpu:w1");
     harness.settle(2);
@@ -787,7 +788,7 @@ fn a_pruned_family_serves_no_worker() {
 }
 
 #[test]
-fn the_query_lists_every_name_with_its_state() {
+fn query_lists_every_name_with_its_state() {
     let mut harness = named("a,b");
     let one = start(&mut harness, "one", "env=1");
     change(&mut harness, "env", |spec| {

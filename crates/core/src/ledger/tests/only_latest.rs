@@ -9,7 +9,7 @@ use crate::testing::{claim, limit_spec, pod};
 use crate::*;
 
 /// Returns a harness in which a pod holds the only slot of `gpu`.
-fn full_world() -> (Harness, Uid) {
+fn full_harness() -> (Harness, Uid) {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(1));
     let holder = harness.server.put_pod(pod("holder", "gpu=1")).uid;
@@ -42,9 +42,9 @@ fn failed(harness: &Harness, uids: &[Uid]) -> Vec<bool> {
 }
 
 #[test]
-fn of_four_waiting_requests_of_one_name_only_the_newest_runs() {
+fn only_the_newest_waiting_request_runs() {
     for seconds in [0, 1] {
-        let (mut harness, holder) = full_world();
+        let (mut harness, holder) = full_harness();
         let all: Vec<Uid> = ["a", "b", "c", "d"]
             .map(|name| {
                 let uid = deploy(&mut harness, name, seconds);
@@ -66,9 +66,9 @@ fn of_four_waiting_requests_of_one_name_only_the_newest_runs() {
 }
 
 #[test]
-fn a_new_controller_also_lets_only_the_newest_request_wait() {
+fn new_controller_supersedes_older_requests() {
     for seconds in [0, 1] {
-        let (mut harness, _) = full_world();
+        let (mut harness, _) = full_harness();
         harness.controllers.clear();
         let all = ["a", "b", "c", "d"].map(|name| deploy(&mut harness, name, seconds));
         let controller = harness.start();
@@ -79,8 +79,8 @@ fn a_new_controller_also_lets_only_the_newest_request_wait() {
 }
 
 #[test]
-fn pods_and_claims_of_one_name_replace_each_other() {
-    let (mut harness, _) = full_world();
+fn pods_and_claims_supersede_each_other() {
+    let (mut harness, _) = full_harness();
     let first = create(&mut harness, claim("first", "gpu=1"), "deploy", 1);
     harness.settle(5);
     let second = deploy(&mut harness, "second", 1);
@@ -93,8 +93,8 @@ fn pods_and_claims_of_one_name_replace_each_other() {
 }
 
 #[test]
-fn claims_of_the_same_second_all_wait_if_their_order_is_unknown() {
-    let (mut harness, _) = full_world();
+fn claims_of_unknown_order_all_wait() {
+    let (mut harness, _) = full_harness();
     harness.controllers.clear();
     let older = create(&mut harness, claim("older", "gpu=1"), "deploy", 1);
     let newer = create(&mut harness, claim("newer", "gpu=1"), "deploy", 0);
@@ -112,8 +112,8 @@ fn claims_of_the_same_second_all_wait_if_their_order_is_unknown() {
 }
 
 #[test]
-fn a_newer_request_that_cannot_be_granted_now_ends_no_older_one() {
-    let (mut harness, _) = full_world();
+fn ungrantable_request_supersedes_nothing() {
+    let (mut harness, _) = full_harness();
     let old = deploy(&mut harness, "old", 1);
     create(&mut harness, pod("too-large", "gpu=2"), "deploy", 1);
     create(
@@ -134,7 +134,7 @@ fn a_newer_request_that_cannot_be_granted_now_ends_no_older_one() {
 }
 
 #[test]
-fn a_holder_is_left_alone_and_a_request_that_has_ended_stays_ended() {
+fn holders_are_unaffected_and_superseding_is_permanent() {
     let mut harness = harness(&[("gpu", 1)]);
     let runs = deploy(&mut harness, "runs", 1);
     harness.settle(1);
@@ -150,8 +150,8 @@ fn a_holder_is_left_alone_and_a_request_that_has_ended_stays_ended() {
 }
 
 #[test]
-fn the_next_leader_fails_a_pod_whose_request_was_given_up() {
-    let (mut harness, _) = full_world();
+fn next_leader_fails_a_superseded_pod() {
+    let (mut harness, _) = full_harness();
     let old = deploy(&mut harness, "old", 1);
     harness.settle(1);
     harness.denied.push(PatchKind::Fail);

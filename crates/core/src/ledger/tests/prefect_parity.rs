@@ -15,7 +15,7 @@ fn set_mode(harness: &mut Harness, mode: Mode) {
 }
 
 #[test]
-fn a_claim_takes_all_its_limits_or_none() {
+fn claim_takes_all_its_limits_or_none() {
     let mut harness = harness(&[("gpu", 1), ("db", 1)]);
     let first = create(&mut harness, claim("first", "db=1", 600));
     harness.settle(1);
@@ -35,7 +35,7 @@ fn a_claim_takes_all_its_limits_or_none() {
 }
 
 #[test]
-fn a_claim_with_one_missing_limit_is_denied_and_takes_nothing() {
+fn claim_with_one_missing_limit_is_denied_and_takes_nothing() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1, nothing=1", 60));
     harness.settle(2);
@@ -60,7 +60,7 @@ fn a_claim_with_one_missing_limit_is_denied_and_takes_nothing() {
 }
 
 #[test]
-fn a_large_request_that_waits_holds_up_no_small_one() {
+fn waiting_large_request_does_not_block_a_small_one() {
     let mut harness = harness(&[("gpu", 3)]);
     create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
@@ -72,18 +72,18 @@ fn a_large_request_that_waits_holds_up_no_small_one() {
 }
 
 #[test]
-fn a_timeout_counts_from_the_creation_and_not_from_the_head_of_the_queue() {
+fn timeout_is_measured_from_creation() {
     let mut harness = harness(&[("gpu", 1)]);
     create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
     create(&mut harness, claim("patient", "gpu=1", 600));
-    let hasty = create(&mut harness, claim_with_timeout("hasty", 1));
+    let timed = create(&mut harness, claim_with_timeout("hasty", 1));
     harness.settle(3);
-    assert_eq!(phase(&harness, &hasty), Some(ClaimPhase::TimedOut));
+    assert_eq!(phase(&harness, &timed), Some(ClaimPhase::TimedOut));
 }
 
 #[test]
-fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
+fn repeated_release_frees_only_its_own_slot() {
     let mut harness = harness(&[("gpu", 2)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     let two = create(&mut harness, claim("two", "gpu=1", 600));
@@ -110,7 +110,7 @@ fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
 }
 
 #[test]
-fn a_claim_that_is_released_while_its_limit_is_disabled_is_counted_nowhere_afterwards() {
+fn claim_released_while_disabled_is_not_counted() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
@@ -126,7 +126,7 @@ fn a_claim_that_is_released_while_its_limit_is_disabled_is_counted_nowhere_after
 }
 
 #[test]
-fn a_claim_that_held_before_and_while_its_limit_was_disabled_counts_afterwards() {
+fn claims_held_while_disabled_count_afterwards() {
     let mut harness = harness(&[("gpu", 1)]);
     let before = create(&mut harness, claim("before", "gpu=1", 600));
     harness.settle(1);
@@ -151,7 +151,7 @@ fn a_claim_that_held_before_and_while_its_limit_was_disabled_counts_afterwards()
 }
 
 #[test]
-fn a_limit_that_is_deleted_and_created_again_counts_the_claim_that_holds() {
+fn recreated_limit_counts_its_holding_claim() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     harness.settle(1);
@@ -171,7 +171,7 @@ fn a_limit_that_is_deleted_and_created_again_counts_the_claim_that_holds() {
 }
 
 #[test]
-fn leases_that_run_out_together_are_all_ended_at_once() {
+fn many_leases_expire_together() {
     let mut harness = harness(&[("gpu", 150)]);
     let names: Vec<String> = (0..150).map(|number| format!("c{number}")).collect();
     for name in &names {
@@ -188,7 +188,7 @@ fn leases_that_run_out_together_are_all_ended_at_once() {
 }
 
 #[test]
-fn a_renewal_that_arrives_after_the_end_brings_nothing_back() {
+fn late_renewal_does_not_revive_a_claim() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
     let two = create(&mut harness, claim("two", "gpu=1", 600));
@@ -202,7 +202,7 @@ fn a_renewal_that_arrives_after_the_end_brings_nothing_back() {
 }
 
 #[test]
-fn a_renewal_in_the_last_moment_keeps_the_lease() {
+fn last_moment_renewal_retains_the_lease() {
     // Unlike Prefect, the controller rechecks the claim before expiring the lease.
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
@@ -214,7 +214,7 @@ fn a_renewal_in_the_last_moment_keeps_the_lease() {
 }
 
 #[test]
-fn twelve_failed_tries_do_not_make_the_next_request_wait_longer() {
+fn failed_attempts_do_not_delay_the_next_request() {
     // In Prefect, waiting clients poll, with delays that depend on averages and on the number of
     // denied requests.
     let mut harness = harness(&[("gpu", 1)]);

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crate::testing::claim_helpers::release;
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
-    SUSPENDED, add_mention, create, edit, harness, is_gate_open, submit, terminate, world_of,
+    SUSPENDED, add_mention, create, edit, harness, harness_with_specs, is_gate_open, submit,
+    terminate,
 };
 use crate::testing::scenario::{lock_spec, spec};
 use crate::testing::server::limit;
@@ -52,7 +53,7 @@ fn only_equal_priority_overtakes_a_blocked_pod_claim_or_job() {
                 continue;
             }
             let case = format!("{options:?} {:?}", large.kind());
-            let mut harness = world_of([("gpu", spec("3", options))]);
+            let mut harness = harness_with_specs([("gpu", spec("3", options))]);
             let holder = request(&mut harness, pod("holder", "gpu"), LOW);
             let large = request(&mut harness, large, 0);
             let low = request(&mut harness, pod("low", "gpu"), LOW);
@@ -81,7 +82,7 @@ fn lower_priority_proceeds_as_soon_as_the_blocked_request_leaves() {
 }
 
 #[test]
-fn priority_holds_in_locks_rate_limits_and_worker_limits() {
+fn priority_applies_to_locks_rate_limits_and_worker_limits() {
     let locking = |name, amount| with(pod(name, ""), lock("schema"), amount);
     let taking = |name, slots| with(pod(name, ""), limit("api"), Amount::Rate(slots));
     let building = |name, slots| RequestView {
@@ -101,7 +102,7 @@ fn priority_holds_in_locks_rate_limits_and_worker_limits() {
             building("low", "build"),
         ],
     ] {
-        let mut harness = world_of([
+        let mut harness = harness_with_specs([
             ("api", spec("2", &["decay=1/600"])),
             ("build", spec("2", &["family=worker"])),
         ]);
@@ -116,7 +117,7 @@ fn priority_holds_in_locks_rate_limits_and_worker_limits() {
 }
 
 #[test]
-fn a_request_that_another_limit_blocks_idles_a_limit_no_sooner_and_no_longer() {
+fn request_blocked_elsewhere_reserves_late_and_temporarily() {
     let mut harness = harness(&[("shared", 1), ("own", 1)]);
     request(&mut harness, pod("holder", "own"), 0);
     let both = request(&mut harness, pod("both", "shared, own"), 5);
@@ -136,8 +137,8 @@ fn a_request_that_another_limit_blocks_idles_a_limit_no_sooner_and_no_longer() {
 }
 
 #[test]
-fn a_request_that_its_share_blocks_reserves_only_within_its_namespace() {
-    let mut harness = world_of([("gpu", spec("4", &["max=2"]))]);
+fn share_blocked_request_reserves_only_within_its_namespace() {
+    let mut harness = harness_with_specs([("gpu", spec("4", &["max=2"]))]);
     request(&mut harness, pod("holder", "gpu"), 0);
     let large = request(&mut harness, pod("large", "gpu=2"), 0);
     let low = request(&mut harness, pod("low", "gpu"), LOW);
@@ -153,7 +154,7 @@ fn a_request_that_its_share_blocks_reserves_only_within_its_namespace() {
 }
 
 #[test]
-fn a_replacement_pod_of_lower_priority_bypasses_the_reservation() {
+fn replacement_pod_of_lower_priority_bypasses_the_reservation() {
     let web = |name: &str| RequestView {
         labels: Arc::new([("pod-template-hash".into(), "1".into())].into()),
         ..pod(&format!("web-1-{name}"), "gpu")
@@ -170,7 +171,7 @@ fn a_replacement_pod_of_lower_priority_bypasses_the_reservation() {
 }
 
 #[test]
-fn a_pooled_claim_of_lower_priority_is_recalled_although_shares_are_even() {
+fn pooled_claim_of_lower_priority_is_recalled_although_shares_are_even() {
     let pooled = |client: &str, name| {
         let mut view = claim(name, "api");
         view.claim.as_mut().unwrap().reuse = Some(Reuse::new(client.into(), ReusePurpose::Hold));
@@ -190,8 +191,8 @@ fn a_pooled_claim_of_lower_priority_is_recalled_although_shares_are_even() {
 }
 
 #[test]
-fn the_status_of_a_request_reports_until_when_it_can_be_overtaken() {
-    let mut harness = world_of([
+fn request_status_reports_the_overtaking_deadline() {
+    let mut harness = harness_with_specs([
         ("gpu", spec("2", &["reserve=10"])),
         ("strict", spec("2", &["strict"])),
         ("one", spec("1", &[])),
@@ -217,8 +218,8 @@ fn the_status_of_a_request_reports_until_when_it_can_be_overtaken() {
 }
 
 #[test]
-fn a_request_with_an_obstacle_reserves_nothing_and_has_a_position_only_if_paused() {
-    let mut harness = world_of([
+fn ineligible_request_reserves_nothing_and_is_ranked_only_if_paused() {
+    let mut harness = harness_with_specs([
         ("gpu", spec("1", &[])),
         ("paused", spec("1", &[])),
         ("quarantined", spec("1", &[])),

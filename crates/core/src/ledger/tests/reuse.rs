@@ -59,7 +59,7 @@ fn shares(harness: &Harness) -> Vec<(String, usize)> {
 }
 
 #[test]
-fn a_program_is_asked_only_for_slots_that_other_requests_wait_for() {
+fn claims_are_recalled_only_for_waiting_requests() {
     let mut harness = harness(&[("api", 3)]);
     for name in ["a1", "a2", "a3"] {
         create_reusable(&mut harness, "a", name, "api=1");
@@ -78,7 +78,7 @@ fn a_program_is_asked_only_for_slots_that_other_requests_wait_for() {
 }
 
 #[test]
-fn a_program_without_slots_goes_before_one_that_wants_more() {
+fn request_without_slots_precedes_a_client_with_some() {
     let mut harness = harness(&[("api", 2)]);
     for name in ["a1", "a2", "a3", "a4"] {
         create_reusable(&mut harness, "a", name, "api=1");
@@ -91,7 +91,7 @@ fn a_program_without_slots_goes_before_one_that_wants_more() {
 }
 
 #[test]
-fn shares_of_programs_even_out_and_then_nothing_moves() {
+fn client_shares_converge_and_stay_stable() {
     let mut harness = harness(&[("api", 6)]);
     for program in ["a", "b", "c"] {
         for number in 0..6 {
@@ -114,7 +114,7 @@ fn shares_of_programs_even_out_and_then_nothing_moves() {
 }
 
 #[test]
-fn programs_take_turns_where_there_is_one_slot() {
+fn clients_alternate_on_a_single_slot() {
     let mut harness = harness(&[("api", 1)]);
     create_reusable(&mut harness, "a", "a1", "api=1");
     harness.settle(1);
@@ -137,7 +137,7 @@ fn programs_take_turns_where_there_is_one_slot() {
 }
 
 #[test]
-fn a_limit_that_is_paused_or_shrunk_takes_back_what_it_would_not_grant() {
+fn paused_or_shrunk_limit_recalls_excess_claims() {
     let mut harness = harness(&[("api", 3)]);
     for name in ["a1", "a2", "a3"] {
         create_reusable(&mut harness, "a", name, "api=1");
@@ -156,7 +156,7 @@ fn a_limit_that_is_paused_or_shrunk_takes_back_what_it_would_not_grant() {
 }
 
 #[test]
-fn a_program_learns_from_one_claim_that_a_limit_is_paused() {
+fn pausing_recalls_one_claim_per_client_first() {
     let mut harness = harness(&[("api", 9)]);
     for number in 0..3 {
         for program in ["a", "b", "c"] {
@@ -175,7 +175,7 @@ fn a_program_learns_from_one_claim_that_a_limit_is_paused() {
 }
 
 #[test]
-fn each_acquisition_has_a_token_of_its_own() {
+fn each_acquisition_has_a_distinct_token() {
     let mut harness = harness(&[("api", 2)]);
     let before = status(&harness, "api").last_token;
     let one = create_reusable(&mut harness, "a", "a1", "api=1");
@@ -191,7 +191,7 @@ fn each_acquisition_has_a_token_of_its_own() {
 }
 
 #[test]
-fn tokens_grow_when_another_controller_has_recounted_a_recreated_limit() {
+fn tokens_increase_after_another_controller_recounts_a_recreated_limit() {
     let mut harness = harness(&[("api", 1)]);
     harness.settle(100);
     // This pod keeps the limit in the controllers' memory.
@@ -205,7 +205,7 @@ fn tokens_grow_when_another_controller_has_recounted_a_recreated_limit() {
     let before = token(&harness, &early);
     harness.server.delete_pod(&early);
     harness.server.delete_limit(&limit("api"));
-    let asleep = harness.controllers.pop().unwrap();
+    let suspended = harness.controllers.pop().unwrap();
     let other = harness.start();
     harness.controllers.push(other);
     // The new controller lists all requests for `db`. Later limits reuse that list and cost a
@@ -215,14 +215,14 @@ fn tokens_grow_when_another_controller_has_recounted_a_recreated_limit() {
     harness.server.create_limit(limit("api"), limit_spec(1));
     harness.settle(1);
     harness.controllers.clear();
-    harness.wake(asleep);
+    harness.wake(suspended);
     let late = create_reusable(&mut harness, "a", "a1", "api=1");
     harness.settle(1);
     assert!(token(&harness, &late) > before);
 }
 
 #[test]
-fn a_slot_of_one_limit_is_not_asked_for_while_another_one_stays_full() {
+fn slot_is_not_recalled_while_another_limit_is_full() {
     let mut harness = harness(&[("api", 1), ("db", 1)]);
     create_reusable(&mut harness, "a", "a1", "api=1");
     let other = create(&mut harness, claim("other", "db=1"));
@@ -236,7 +236,7 @@ fn a_slot_of_one_limit_is_not_asked_for_while_another_one_stays_full() {
 }
 
 #[test]
-fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
+fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
     // The client releases the recalled claim after this many milliseconds, or never.
     for delay in [None, Some(0), Some(800)] {
         let mut harness = harness(&[("api", 1)]);
@@ -261,7 +261,7 @@ fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
 }
 
 #[test]
-fn a_claim_of_a_higher_priority_is_recalled_unless_such_a_request_is_waiting() {
+fn higher_priority_claim_is_recalled_unless_its_client_is_waiting() {
     for (has_more_to_do, expected) in [(false, &["a1"][..]), (true, &[])] {
         let mut harness = harness(&[("api", 1)]);
         create_reusable(&mut harness, "a", "a1", "api=1");

@@ -8,7 +8,7 @@ use crate::testing::pod;
 use crate::*;
 
 /// Creates a pod of a Deployment, whose name contains the template hash.
-fn of_deployment(harness: &mut Harness, name: &str) -> Uid {
+fn deployment_pod(harness: &mut Harness, name: &str) -> Uid {
     let hash = name.split('-').nth(1).unwrap();
     let mut view = pod(&format!("{name}-abcde"), "gpu=1");
     view.labels = Arc::new([("pod-template-hash".into(), hash.into())].into());
@@ -19,7 +19,7 @@ fn of_deployment(harness: &mut Harness, name: &str) -> Uid {
 /// has waited long enough to reserve them.
 fn reserved() -> (Harness, [Uid; 2], Uid) {
     let mut harness = harness(&[("gpu", 2)]);
-    let web = ["web-1", "web-2"].map(|name| of_deployment(&mut harness, name));
+    let web = ["web-1", "web-2"].map(|name| deployment_pod(&mut harness, name));
     harness.settle(1);
     let large = create(&mut harness, pod("large", "gpu=2"));
     harness.settle(70);
@@ -28,17 +28,17 @@ fn reserved() -> (Harness, [Uid; 2], Uid) {
 }
 
 #[test]
-fn a_pod_of_a_service_is_replaced_in_spite_of_a_reservation() {
+fn replacement_pod_bypasses_a_reservation() {
     let (mut harness, web, large) = reserved();
-    let other = of_deployment(&mut harness, "api-1");
+    let other = deployment_pod(&mut harness, "api-1");
     terminate(&mut harness, &web[0]);
     harness.settle(2);
     assert!(
         !is_gate_open(&harness, &other),
         "this pod is not a replacement"
     );
-    let next = of_deployment(&mut harness, "web-3");
-    let more = of_deployment(&mut harness, "web-4");
+    let next = deployment_pod(&mut harness, "web-3");
+    let more = deployment_pod(&mut harness, "web-4");
     harness.settle(2);
     assert!(is_gate_open(&harness, &next));
     // The service has regained its previous slots and gets no more.
@@ -56,14 +56,14 @@ fn a_pod_of_a_service_is_replaced_in_spite_of_a_reservation() {
 }
 
 #[test]
-fn a_replacement_that_waits_during_a_change_of_leader_is_granted() {
+fn replacement_is_granted_across_a_failover() {
     let (mut harness, web, _) = reserved();
     terminate(&mut harness, &web[0]);
     harness.settle(2);
     // The new leader does not know that the pod is a replacement.
     let next = {
         harness.controllers.clear();
-        of_deployment(&mut harness, "web-3")
+        deployment_pod(&mut harness, "web-3")
     };
     harness.server.clock.0 += 1_000_000;
     let fresh = harness.start();
@@ -73,9 +73,9 @@ fn a_replacement_that_waits_during_a_change_of_leader_is_granted() {
 }
 
 #[test]
-fn a_pod_that_waits_for_a_reservation_is_told_for_whom_it_is() {
+fn reservation_event_names_the_reserving_request() {
     let (mut harness, web, _) = reserved();
-    let other = of_deployment(&mut harness, "api-1");
+    let other = deployment_pod(&mut harness, "api-1");
     terminate(&mut harness, &web[0]);
     harness.settle(5);
     assert!(!is_gate_open(&harness, &other));

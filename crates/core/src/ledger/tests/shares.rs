@@ -4,7 +4,7 @@
 use crate::testing::claim_helpers::phase;
 use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
-use crate::testing::helpers::{edit, is_gate_open, submit, terminate, world_of};
+use crate::testing::helpers::{edit, harness_with_specs, is_gate_open, submit, terminate};
 use crate::testing::{claim, limit_spec, pod};
 use crate::*;
 
@@ -22,7 +22,7 @@ fn harness(order: Order, net: u64) -> Harness {
         order,
         ..limit_spec(net)
     };
-    world_of([("gpu", shared), ("net", open)])
+    harness_with_specs([("gpu", shared), ("net", open)])
 }
 
 fn submit_and_settle(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Uid {
@@ -36,7 +36,7 @@ const BACKFILL: Order = Order::Backfill {
 };
 
 #[test]
-fn a_large_request_gets_its_turn_among_small_ones_of_its_namespace() {
+fn large_request_is_not_starved_within_its_share() {
     let mut harness = harness(BACKFILL, 1);
     let mut holders = vec![
         submit_and_settle(&mut harness, "team", "a", "gpu=1"),
@@ -56,7 +56,7 @@ fn a_large_request_gets_its_turn_among_small_ones_of_its_namespace() {
 }
 
 #[test]
-fn a_request_that_waits_for_its_share_keeps_no_slots_from_others() {
+fn request_waiting_for_its_share_does_not_block_others() {
     for order in [BACKFILL, Order::Strict] {
         let mut harness = harness(order, 1);
         submit_and_settle(&mut harness, "team", "a", "gpu=2");
@@ -69,7 +69,7 @@ fn a_request_that_waits_for_its_share_keeps_no_slots_from_others() {
 }
 
 #[test]
-fn strict_order_in_a_share_holds_on_all_limits_that_the_head_asks_for() {
+fn strict_order_within_a_share_covers_all_requested_limits() {
     let mut harness = harness(Order::Strict, 2);
     let holder = submit_and_settle(&mut harness, "team", "a", "gpu=2");
     let head = submit_and_settle(&mut harness, "team", "head", "gpu=1, net=1");
@@ -81,7 +81,7 @@ fn strict_order_in_a_share_holds_on_all_limits_that_the_head_asks_for() {
 }
 
 #[test]
-fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
+fn recall_frees_slots_within_the_same_namespace() {
     let mut harness = harness(BACKFILL, 1);
     let mut create_reusable = |namespace: &str, name: &str| {
         let mut view = claim(name, "gpu=1");
@@ -114,7 +114,7 @@ fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
 }
 
 #[test]
-fn a_claim_for_more_than_its_share_is_denied_also_without_any_slots() {
+fn claim_exceeding_its_share_is_denied_at_zero_capacity() {
     let mut harness = harness(BACKFILL, 1);
     edit(&mut harness, "gpu", |spec| spec.capacity = 0);
     let mut view = claim("job", "gpu=3");

@@ -2,7 +2,9 @@
 
 use crate::testing::claim_helpers::claim;
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{SUSPENDED, create, harness, has_terminated, submit, world_of};
+use crate::testing::helpers::{
+    SUSPENDED, create, harness, harness_with_specs, has_terminated, submit,
+};
 use crate::testing::pod;
 use crate::testing::scenario::spec;
 use crate::*;
@@ -40,7 +42,7 @@ fn failing_after(seconds: u64, mut view: RequestView) -> RequestView {
 }
 
 #[test]
-fn a_claim_is_named_by_its_escaped_and_truncated_description() {
+fn claim_is_named_by_its_escaped_and_truncated_description() {
     let mut harness = harness(&[("gpu", 4)]);
     let long = "é".repeat(100);
     for view in [
@@ -60,13 +62,13 @@ fn a_claim_is_named_by_its_escaped_and_truncated_description() {
 }
 
 #[test]
-fn a_reservation_names_its_claim_without_repeating_the_kind() {
+fn reservation_names_its_claim_without_repeating_the_kind() {
     for (large, expected) in [
         (claim("claim-z6tg", "gpu=2", 60), "claim-z6tg"),
         (claim("import", "gpu=2", 60), "claim import"),
         (described("claim-z6tg", "gpu=2", "demo"), "claim \"demo\""),
     ] {
-        let mut harness = world_of([("gpu", spec("2", &["reserve=0"]))]);
+        let mut harness = harness_with_specs([("gpu", spec("2", &["reserve=0"]))]);
         for view in [pod("holder", "gpu"), large, pod("small", "gpu")] {
             create(&mut harness, view);
             harness.settle(3);
@@ -79,7 +81,7 @@ fn a_reservation_names_its_claim_without_repeating_the_kind() {
 
 #[test]
 fn nothing_is_reported_about_holders_in_other_namespaces() {
-    let mut harness = world_of([("gpu", spec("2", &["fair"]))]);
+    let mut harness = harness_with_specs([("gpu", spec("2", &["fair"]))]);
     let stuck = create(&mut harness, pod("stuck", "gpu"));
     let mut hold = described("hold", "gpu", "secret");
     hold.claim.as_mut().unwrap().until = Some(harness.server.clock.after(Span::seconds(600)));
@@ -96,7 +98,7 @@ fn nothing_is_reported_about_holders_in_other_namespaces() {
 }
 
 #[test]
-fn a_stuck_holder_is_listed_first_and_each_change_is_reported() {
+fn stuck_holder_is_listed_first_and_each_change_is_reported() {
     let mut harness = harness(&[("gpu", 4)]);
     let [.., last] = ["a", "b", "c", "d"].map(|name| create(&mut harness, pod(name, "gpu")));
     create(&mut harness, pod("waiter", "gpu"));
@@ -115,7 +117,7 @@ fn a_stuck_holder_is_listed_first_and_each_change_is_reported() {
 }
 
 #[test]
-fn a_holder_that_keeps_crashing_causes_fewer_and_fewer_events() {
+fn events_about_a_crashing_holder_back_off() {
     let mut harness = harness(&[("gpu", 1)]);
     let holder = create(&mut harness, pod("holder", "gpu"));
     create(&mut harness, pod("waiter", "gpu"));
@@ -135,8 +137,8 @@ fn a_holder_that_keeps_crashing_causes_fewer_and_fewer_events() {
 }
 
 #[test]
-fn a_suspended_job_that_fills_the_share_of_its_namespace_is_reported() {
-    let mut harness = world_of([("gpu", spec("2", &["max=1"]))]);
+fn suspended_job_filling_its_share_is_reported() {
+    let mut harness = harness_with_specs([("gpu", spec("2", &["max=1"]))]);
     let mut view = pod("train", "gpu");
     view.job = Some(SUSPENDED);
     let job = create(&mut harness, view);
@@ -150,7 +152,7 @@ fn a_suspended_job_that_fills_the_share_of_its_namespace_is_reported() {
 }
 
 #[test]
-fn a_waiting_request_reports_when_a_hold_ends_and_when_it_is_extended() {
+fn wait_event_reports_the_end_and_extension_of_a_hold() {
     const HOUR: Span = Span::seconds(3_600);
     let mut harness = harness(&[("staging", 1)]);
     // 2027-01-15T08:00:00Z.
@@ -176,7 +178,7 @@ fn a_waiting_request_reports_when_a_hold_ends_and_when_it_is_extended() {
 }
 
 #[test]
-fn a_pod_or_job_that_fails_on_timeout_gets_one_event_with_the_cause() {
+fn timed_out_pod_or_job_gets_one_event_with_the_cause() {
     let full = "limit ns/gpu is full; 1 of 1 slots are held, 0 ahead; held in this namespace by \"nightly\"";
     let missing = "limit ns/db does not exist; create it, or run without it (if-missing: Ignore)";
     for (job, slots, word, cause) in [

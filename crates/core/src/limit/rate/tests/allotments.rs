@@ -38,7 +38,7 @@ fn refill_rate(harness: &Harness) -> u32 {
 }
 
 #[test]
-fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
+fn allotment_takes_its_fraction_of_the_refill_rate() {
     let mut harness = harness(100, decay(50, 1));
     let one = create(&mut harness, allotment("one", "one", 30));
     assert_eq!(
@@ -60,7 +60,7 @@ fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
 }
 
 #[test]
-fn a_part_of_a_rate_is_denied_without_a_decay() {
+fn allotment_is_denied_without_a_decay() {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("api"), limit_spec(5));
     harness.drain();
@@ -69,7 +69,7 @@ fn a_part_of_a_rate_is_denied_without_a_decay() {
 }
 
 #[test]
-fn a_part_is_recalled_when_the_rate_changes_or_others_wait_long() {
+fn allotment_is_recalled_on_rate_change_or_long_waits() {
     let mut harness = harness(100, decay(50, 1));
     let uids: Vec<Uid> = (0..10)
         .map(|number| create(&mut harness, allotment("one", &format!("one-{number}"), 10)))
@@ -112,7 +112,7 @@ fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
 
 /// Pods and clients take as much as they can, and clients release their allotments when recalled.
 #[test]
-fn all_together_take_no_more_than_one_could() {
+fn pods_and_allotments_together_respect_the_rate() {
     let (mut by_pods, mut by_clients) = (0, 0);
     for seed in 1..=12 {
         let mut rng = Rng::new(seed);

@@ -31,7 +31,7 @@ fn no_fraction_is_lost_over_a_million_tiny_steps() {
 }
 
 #[test]
-fn the_largest_limit_counts_exactly() {
+fn largest_limit_counts_exactly() {
     let rate = decay(1_000_000, 86_400);
     let full = Level::EMPTY.rescaled(rate).with(1_000_000);
     assert_eq!(full.parts, 86_400_000 * 1_000_000);
@@ -43,7 +43,7 @@ fn the_largest_limit_counts_exactly() {
 
 proptest! {
     #[test]
-    fn the_steps_of_time_do_not_change_what_comes_back(
+    fn refill_is_independent_of_step_size(
         slots in 1_u32..2_000, seconds in 1_u64..100, taken in 0_u64..5_000,
         steps in proptest::collection::vec(0_u64..5_000, 1..50),
     ) {
@@ -92,7 +92,7 @@ fn object(spec: LimitSpec, level: Option<Level>) -> LimitObject {
 /// The watch may deliver the same status again after the edit. The time before the edit must still
 /// be counted at the old rate.
 #[test]
-fn time_before_a_change_of_the_decay_counts_by_the_old_decay() {
+fn time_before_a_decay_edit_refills_at_the_old_rate() {
     let level = Level {
         parts: 12_000,
         parts_per_slot: 6_000,

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_burst_and_then_exactly_the_rate() {
+fn grants_follow_the_rate_exactly_after_a_burst() {
     let mut harness = harness(10, decay(2, 1));
     for number in 0..120 {
         submit(
@@ -14,15 +14,19 @@ fn a_burst_and_then_exactly_the_rate() {
     assert_eq!(opened(&harness), 10);
     for half in 1..=80 {
         run_for(&mut harness, 490);
-        assert_eq!(opened(&harness), 9 + half, "a moment before {half} halves");
+        assert_eq!(
+            opened(&harness),
+            9 + half,
+            "just before {half} half-seconds"
+        );
         run_for(&mut harness, 10);
-        assert_eq!(opened(&harness), 10 + half, "after {half} halves");
+        assert_eq!(opened(&harness), 10 + half, "after {half} half-seconds");
     }
 }
 
 /// With 10 slots at 2/s and one attempt every 0.45 s, Prefect grants only 50 of 89 attempts.
 #[test]
-fn tries_that_come_slower_than_the_rate_are_all_granted() {
+fn attempts_slower_than_the_rate_are_all_granted() {
     let mut harness = harness(10, decay(2, 1));
     for number in 0..89 {
         submit(&mut harness, rate_pod(&format!("p{number}"), "api=1", ""));
@@ -34,7 +38,7 @@ fn tries_that_come_slower_than_the_rate_are_all_granted() {
 
 /// In Prefect, releasing 4 slots also freed the slots of two other holders.
 #[test]
-fn a_release_gives_back_its_own_slots_once_and_in_time() {
+fn release_refills_only_its_own_slots_once() {
     let mut harness = harness(10, decay(1, 10));
     submit(&mut harness, pod("four", "api=4"));
     submit(&mut harness, pod("three", "api=3"));
@@ -62,7 +66,7 @@ fn a_release_gives_back_its_own_slots_once_and_in_time() {
 }
 
 #[test]
-fn a_take_that_was_never_told_is_given_back_immediately() {
+fn undelivered_take_is_refunded_immediately() {
     let mut harness = harness(5, decay(1, 60));
     harness.denied = vec![PatchKind::OpenGate];
     submit(&mut harness, rate_pod("refused", "api=5", ""));
@@ -85,7 +89,7 @@ fn a_take_that_was_never_told_is_given_back_immediately() {
 }
 
 #[test]
-fn a_request_that_is_deleted_while_waiting_has_used_nothing() {
+fn request_deleted_while_waiting_consumes_nothing() {
     let mut harness = harness(5, decay(1, 60));
     harness.denied = vec![PatchKind::OpenGate];
     submit(&mut harness, rate_pod("gone", "api=5", ""));
@@ -97,7 +101,7 @@ fn a_request_that_is_deleted_while_waiting_has_used_nothing() {
 }
 
 #[test]
-fn a_new_leader_does_not_allow_a_second_burst() {
+fn new_leader_does_not_allow_a_second_burst() {
     let mut harness = harness(10, decay(2, 1));
     for number in 0..40 {
         submit(
@@ -125,7 +129,7 @@ fn a_new_leader_does_not_allow_a_second_burst() {
 }
 
 #[test]
-fn a_level_that_has_fallen_to_zero_is_written() {
+fn drained_level_is_written_once() {
     let mut harness = harness(10, decay(10, 1));
     submit(&mut harness, rate_pod("a", "api=10", ""));
     assert!(status(&harness).level.is_some());
@@ -142,7 +146,7 @@ fn a_level_that_has_fallen_to_zero_is_written() {
 
 /// `kubectl get` can only display what was written.
 #[test]
-fn people_see_slots_come_back_in_a_few_steps() {
+fn status_reports_the_refill_in_a_few_writes() {
     let mut harness = harness(100, decay(1, 1));
     submit(&mut harness, rate_pod("a", "api=100", ""));
     harness.settle(6);
@@ -154,8 +158,8 @@ fn people_see_slots_come_back_in_a_few_steps() {
         last = version(&harness);
         let ledger = &harness.controllers[0].ledger;
         let now = ledger.limits().next().unwrap().in_use;
-        let shown = i64::try_from(status(&harness).taken.unwrap()).unwrap();
-        assert!((now..=now + 11).contains(&shown), "{shown} for {now}");
+        let reported = i64::try_from(status(&harness).taken.unwrap()).unwrap();
+        assert!((now..=now + 11).contains(&reported), "{reported} for {now}");
         assert_eq!(status(&harness).in_use, 0, "nothing is held");
     }
     assert_eq!(status(&harness).taken, Some(0));
@@ -163,7 +167,7 @@ fn people_see_slots_come_back_in_a_few_steps() {
 }
 
 #[test]
-fn a_lost_answer_neither_loses_nor_doubles_a_take() {
+fn lost_response_neither_drops_nor_doubles_a_take() {
     for lost in 0..4 {
         let mut harness = harness(10, decay(1, 3600));
         harness.server.put_pod(rate_pod("a", "api=3", ""));
@@ -186,11 +190,11 @@ fn a_lost_answer_neither_loses_nor_doubles_a_take() {
 }
 
 #[test]
-fn a_change_of_the_decay_keeps_what_is_used() {
+fn decay_edit_preserves_the_level() {
     let mut harness = harness(10, decay(1, 10));
     submit(&mut harness, rate_pod("a", "api=10", ""));
     run_for(&mut harness, 5_000);
-    assert_eq!(parts(&harness), 95_000, "nine and a half of 10,000");
+    assert_eq!(parts(&harness), 95_000, "9.5 slots of 10,000 parts");
     let edit = |harness: &mut Harness, to: Option<Decay>| {
         harness
             .server
@@ -198,7 +202,7 @@ fn a_change_of_the_decay_keeps_what_is_used() {
         harness.drain();
     };
     edit(&mut harness, Some(decay(1, 7)));
-    assert_eq!(parts(&harness), 66_500, "the same of 7,000");
+    assert_eq!(parts(&harness), 66_500, "9.5 slots of 7,000 parts");
     edit(&mut harness, Some(decay(1, 3)));
     assert_eq!(parts(&harness), 28_500);
     // Without a decay nothing is refilled, and the level is ignored.

@@ -51,7 +51,7 @@ impl TakeLog {
 }
 
 #[test]
-fn random_faults_never_let_more_be_taken_than_the_rate_allows() {
+fn random_faults_never_exceed_the_rate() {
     let mut total_granted = 0;
     for seed in 1..=60 {
         let mut rng = Rng::new(seed);

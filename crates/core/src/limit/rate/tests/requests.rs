@@ -5,7 +5,7 @@ use super::*;
 use crate::testing::claim_helpers::{phase, release};
 
 #[test]
-fn a_recount_does_not_count_running_pods_for_a_rate() {
+fn recount_does_not_count_running_pods_for_a_rate() {
     let mut harness = harness(10, decay(1, 60));
     harness.server.create_limit(limit("gpu"), limit_spec(2));
     submit(&mut harness, rate_pod("a", "api=4", "gpu=1"));
@@ -30,7 +30,7 @@ fn a_recount_does_not_count_running_pods_for_a_rate() {
 }
 
 #[test]
-fn one_limit_cannot_be_held_and_taken_from_by_one_pod() {
+fn pod_cannot_hold_and_take_from_one_limit() {
     let mut harness = harness(10, decay(1, 1));
     submit(&mut harness, rate_pod("both", "api=1", "api=1"));
     let state = harness.controllers[0].ledger.request_state(&uid("both"));
@@ -77,7 +77,7 @@ fn without_a_decay_a_claim_is_denied_and_a_pod_waits() {
 }
 
 #[test]
-fn workers_have_the_decay_of_their_family_or_none() {
+fn workers_inherit_the_decay_of_their_family() {
     let family = |decay| LimitSpec {
         family: Some(FamilySpec {
             label: "worker".into(),
@@ -114,7 +114,7 @@ fn workers_have_the_decay_of_their_family_or_none() {
 }
 
 #[test]
-fn a_rate_claim_holds_nothing_after_its_take() {
+fn rate_claim_holds_nothing_after_its_take() {
     let mut harness = harness(3, decay(1, 3600));
     submit(&mut harness, rate_claim("c", "api=2"));
     let granted = harness.server.pods[&uid("c")].granted.clone().unwrap();
@@ -130,7 +130,7 @@ fn a_rate_claim_holds_nothing_after_its_take() {
 }
 
 #[test]
-fn a_rate_claim_that_is_released_or_vanishes_leaves_no_lease() {
+fn released_or_deleted_rate_claim_leaves_no_lease() {
     let mut harness = harness(9, decay(1, 3600));
     submit(&mut harness, rate_claim("released", "api=2"));
     release(&mut harness, &uid("released"));
@@ -148,7 +148,7 @@ fn a_rate_claim_that_is_released_or_vanishes_leaves_no_lease() {
 }
 
 #[test]
-fn people_are_told_how_fast_slots_come_back() {
+fn wait_event_reports_the_refill_rate() {
     let mut harness = harness(10, decay(2, 1));
     submit(&mut harness, pod("holds", "api=10"));
     submit(&mut harness, rate_pod("waits", "api=3", ""));
