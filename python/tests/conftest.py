@@ -17,7 +17,7 @@ import pytest
 
 import sluice
 
-SOON = 30.0
+TIMEOUT = 30.0
 """The timeout for every wait, in seconds."""
 
 
@@ -26,7 +26,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: zlib.crc32(item.nodeid.encode()))
 
 
-class Stage(Protocol):
+class Backend(Protocol):
     """A backend that provides limits and locks."""
 
     def create(self, limits: dict[str, Any], locks: tuple[str, ...] = ()) -> None:
@@ -36,7 +36,9 @@ class Stage(Protocol):
         """Returns an independent client, as if in another process."""
 
 
-class Here:
+class Embedded:
+    """Limits and locks in this process."""
+
     def __init__(self) -> None:
         self.first = sluice.embedded()
 
@@ -66,8 +68,8 @@ class Cluster:
 
     def create(self, limits: dict[str, Any], locks: tuple[str, ...] = ()) -> None:
         objects = [self.object("Lock", key, {}) for key in locks]
-        for key, what in limits.items():
-            spec = json.loads(sluice._limits.spec(what))
+        for key, value in limits.items():
+            spec = json.loads(sluice._limits.spec(value))
             if key.endswith(":*"):
                 key, spec = key[:-2], {**spec, "perWorker": {}}
             objects.append(self.object("ConcurrencyLimit", key, spec))
@@ -77,20 +79,20 @@ class Cluster:
         return sluice.Client(**{"namespace": self.namespace, "lease": 15, **options})
 
 
-@pytest.fixture(params=["here", "cluster"])
-def stage(request: pytest.FixtureRequest) -> Stage:
+@pytest.fixture(params=["embedded", "cluster"])
+def backend(request: pytest.FixtureRequest) -> Backend:
     """Runs the test once against each backend."""
-    if request.param == "here":
-        return Here()
+    if request.param == "embedded":
+        return Embedded()
     if "SLUICE_KUBECTL" not in os.environ:
         pytest.skip("`cargo test -p sluice-python` runs it on a control plane")
     return Cluster()
 
 
 @pytest.fixture
-def client(stage: Stage) -> Iterator[sluice.Client]:
+def client(backend: Backend) -> Iterator[sluice.Client]:
     """A client that is also the module's default client."""
-    with stage.client() as client:
+    with backend.client() as client:
         yield client
 
 
@@ -121,12 +123,12 @@ def interrupts() -> Iterator[None]:
     signal.signal(signal.SIGUSR1, previous)
 
 
-def until(client: sluice.Client, key: str, held: int, waiting: int) -> None:
+def wait_for_usage(client: sluice.Client, key: str, held: int, waiting: int) -> None:
     """Waits until the limit has `held` slots in use and `waiting` queued requests."""
-    end = time.monotonic() + SOON
+    deadline = time.monotonic() + TIMEOUT
     while True:
         limit = client.look(key)
         if limit and (limit.held, limit.waiting) == (held, waiting):
             return
-        assert time.monotonic() < end, f"{held} held and {waiting} waiting never came: {limit}"
+        assert time.monotonic() < deadline, f"timed out waiting for {held} held and {waiting} waiting: {limit}"
         time.sleep(0.03)

@@ -13,7 +13,7 @@ import pytest
 import uvloop
 
 import sluice
-from conftest import SOON, until
+from conftest import TIMEOUT, wait_for_usage
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -30,7 +30,7 @@ def gpu() -> Iterator[sluice.Client]:
     with sluice.embedded({"gpu": 1}) as client:
         yield client
         gc.collect()
-        until(client, "gpu", 0, 0)
+        wait_for_usage(client, "gpu", 0, 0)
 
 
 def test_tasks_are_mutually_exclusive(gpu: sluice.Client, run: Run) -> None:
@@ -88,12 +88,12 @@ def test_closed_loop_cancels_its_waits(gpu: sluice.Client) -> None:
         held = loop.run_until_complete(sluice.concurrency("gpu").aacquire())
         waiting = loop.create_task(sluice.concurrency("gpu").aacquire())
         loop.run_until_complete(asyncio.sleep(0.01))
-        until(gpu, "gpu", 1, 1)
+        wait_for_usage(gpu, "gpu", 1, 1)
         loop.close()
         waiting._log_destroy_pending = False  # type: ignore[attr-defined]
         del waiting, loop
         gc.collect()
-        until(gpu, "gpu", 1, 0)
+        wait_for_usage(gpu, "gpu", 1, 0)
         held.release()
 
 
@@ -110,7 +110,7 @@ def test_waiting_task_is_not_collected(gpu: sluice.Client, run: Run) -> None:
         await asyncio.sleep(0.01)
         gc.collect()
         await held.arelease()
-        await asyncio.wait_for(done.wait(), SOON)
+        await asyncio.wait_for(done.wait(), TIMEOUT)
 
     run(main())
 
@@ -158,7 +158,7 @@ def test_async_self_deadlock_warns(run: Run) -> None:
 def test_outer_cancellation_propagates(run: Run) -> None:
     async def hold() -> None:
         async with sluice.concurrency("gpu", max_hold=1):
-            await asyncio.sleep(SOON)
+            await asyncio.sleep(TIMEOUT)
 
     async def main() -> None:
         task = asyncio.create_task(hold())

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, TRIPWIRE, Interrupted, until
+from conftest import TIMEOUT, TRIPWIRE, Interrupted, wait_for_usage
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def test_another_thread_closes_an_exit_stack(block: Any) -> None:
     slots = [stack.enter_context(block) for stack in stacks]
     with ThreadPoolExecutor() as threads:
         for index, expected in ((1, "hrh"), (0, "rrh"), (2, "rrr")):
-            threads.submit(stacks[index].close).result(SOON)
+            threads.submit(stacks[index].close).result(TIMEOUT)
             assert states(slots) == expected
 
 
@@ -60,8 +60,8 @@ def test_another_task_closes_an_exit_stack(block: Any) -> None:
 
 def test_direct_exit_prefers_the_entry_of_its_thread(block: Any) -> None:
     with ThreadPoolExecutor(1) as one, ThreadPoolExecutor(1) as two:
-        slots = [thread.submit(block.__enter__).result(SOON) for thread in (one, two)]
-        two.submit(block.__exit__, None, None, None).result(SOON)
+        slots = [thread.submit(block.__enter__).result(TIMEOUT) for thread in (one, two)]
+        two.submit(block.__exit__, None, None, None).result(TIMEOUT)
     assert states(slots) == "hr"
     block.__exit__(None, None, None)
     assert states(slots) == "rr"
@@ -82,7 +82,7 @@ def test_direct_exit_does_not_affect_other_blocks(local: sluice.Client) -> None:
 def test_block_can_be_exited_and_reentered(local: sluice.Client, key: str, block: Any) -> None:
     def step_out() -> None:
         block.__exit__(None, None, None)
-        until(local, key, 0, 0)
+        wait_for_usage(local, key, 0, 0)
         block.__enter__()
 
     with block:
@@ -90,7 +90,7 @@ def test_block_can_be_exited_and_reentered(local: sluice.Client, key: str, block
     with ExitStack() as stack:
         stack.enter_context(block)
         step_out()
-    until(local, key, 0, 0)
+    wait_for_usage(local, key, 0, 0)
 
 
 def test_earlier_exit_lookup_is_not_paired(local: sluice.Client) -> None:
@@ -117,10 +117,10 @@ def test_signal_at_block_exit_still_releases(
     # The exceptions are retained, so that the release cannot depend on the destruction of their frames.
     with pytest.raises(Interrupted) as first, block:
         _ = signal.SIGUSR1 in TRIPWIRE
-    until(local, key, 0, 0)
+    wait_for_usage(local, key, 0, 0)
     with pytest.raises(Interrupted) as second:
         asyncio.run(in_a_task())
-    until(local, key, 0, 0)
+    wait_for_usage(local, key, 0, 0)
     assert first.value is not second.value
 
 
@@ -137,7 +137,7 @@ def test_signal_before_release_still_releases(local: sluice.Client) -> None:
     with pytest.raises(Interrupted):
         _ = signal.SIGUSR1 in TRIPWIRE
         lock.release()
-    until(local, "schema", 0, 0)
+    wait_for_usage(local, "schema", 0, 0)
     with pytest.raises(Interrupted):
         asyncio.run(in_a_task())
-    until(local, "schema", 0, 0)
+    wait_for_usage(local, "schema", 0, 0)

@@ -18,7 +18,7 @@ import pytest
 import uvloop
 
 import sluice
-from conftest import SOON, Cluster, Stage, until
+from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
 
 NewLoop = Callable[[], asyncio.AbstractEventLoop]
 each_loop = pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uv"])
@@ -36,18 +36,18 @@ def target(request: pytest.FixtureRequest, local: sluice.Client) -> tuple[str, A
     return request.param, sluice.concurrency("gpu") if request.param == "gpu" else sluice.lock("deploy")
 
 
-def quiet(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
+def silence_errors(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
     """Stops the loop from logging the tasks that these tests abandon."""
     loop.set_exception_handler(lambda *_: None)
     return loop
 
 
-def test_acquired_lock_outlives_its_object_and_client(stage: Stage) -> None:
-    stage.create({}, ("sync", "async"))
-    assert stage.client().lock("sync").acquire(timeout=SOON)
-    assert asyncio.run(stage.client().lock("async").aacquire(timeout=SOON))
+def test_acquired_lock_outlives_its_object_and_client(backend: Backend) -> None:
+    backend.create({}, ("sync", "async"))
+    assert backend.client().lock("sync").acquire(timeout=TIMEOUT)
+    assert asyncio.run(backend.client().lock("async").aacquire(timeout=TIMEOUT))
     gc.collect()
-    other = stage.client()
+    other = backend.client()
     assert not other.lock("sync").acquire(timeout=0.5)
     assert not other.lock("async").acquire(blocking=False)
 
@@ -61,13 +61,13 @@ def test_released_lock_is_collected(local: sluice.Client) -> None:
     assert reference() is None
 
 
-def test_managed_lock_outlives_its_client(stage: Stage) -> None:
-    if not isinstance(stage, Cluster):
+def test_managed_lock_outlives_its_client(backend: Backend) -> None:
+    if not isinstance(backend, Cluster):
         pytest.skip("an unreachable embedded client has no contenders")
-    stage.create({}, ("report",))
-    assert sluice.Locks(stage.client()).acquire("report", "a")
+    backend.create({}, ("report",))
+    assert sluice.Locks(backend.client()).acquire("report", "a")
     gc.collect()
-    other = stage.client()
+    other = backend.client()
     assert not other.locks.acquire("report", "b", 0.5)
     assert other.locks.acquire("other", "b")
     assert other.locks.release("other", "b")
@@ -81,7 +81,7 @@ def test_threads_that_race_to_create_the_manager_keep_their_locks(local: sluice.
     barrier, create = threading.Barrier(2), local._lock_manager
 
     def create_together() -> Any:
-        barrier.wait(SOON)
+        barrier.wait(TIMEOUT)
         return create()
 
     local._lock_manager = create_together  # type: ignore[method-assign]
@@ -120,7 +120,7 @@ def test_dropped_slots_warn_at_the_line_that_acquired(local: sluice.Client, drop
     with pytest.warns(RuntimeWarning, match=r"released \S+=1 because .* garbage-collected") as warned:
         asyncio.run(drop()) if inspect.iscoroutinefunction(drop) else drop()
     assert [(it.filename, it.lineno) for it in warned] == [(__file__, drop.__code__.co_firstlineno + 1)]
-    until(local, "disk:one" if drop is by_worker else "gpu", 0, 0)
+    wait_for_usage(local, "disk:one" if drop is by_worker else "gpu", 0, 0)
 
 
 def test_warning_preserves_a_propagating_exception(local: sluice.Client) -> None:
@@ -135,9 +135,9 @@ for _ in range(3):
     sluice.concurrency("gpu").acquire()
 held_until_exit = sluice.concurrency("gpu").acquire()
 """
-    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=SOON)
-    assert ended.stderr.startswith("<string>:4: RuntimeWarning: released gpu=1")
-    assert ended.stderr.count("Warning") == 1
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=TIMEOUT)
+    assert result.stderr.startswith("<string>:4: RuntimeWarning: released gpu=1")
+    assert result.stderr.count("Warning") == 1
 
 
 def test_discarded_exit_stack_releases_nothing(local: sluice.Client, target: tuple[str, Any]) -> None:
@@ -146,9 +146,9 @@ def test_discarded_exit_stack_releases_nothing(local: sluice.Client, target: tup
         stack.enter_context(block)
         stack.pop_all()
     gc.collect()
-    until(local, key, 1, 0)
+    wait_for_usage(local, key, 1, 0)
     block.__exit__(None, None, None)
-    until(local, key, 0, 0)
+    wait_for_usage(local, key, 0, 0)
 
 
 def test_collected_task_holds_nothing(local: sluice.Client, target: tuple[str, Any]) -> None:
@@ -159,12 +159,12 @@ def test_collected_task_holds_nothing(local: sluice.Client, target: tuple[str, A
             await asyncio.Future()
 
     async def main() -> None:
-        task = quiet(asyncio.get_running_loop()).create_task(hold())
+        task = silence_errors(asyncio.get_running_loop()).create_task(hold())
         await asyncio.sleep(0.01)
-        until(local, key, 1, 0)
+        wait_for_usage(local, key, 1, 0)
         del task
         gc.collect()
-        until(local, key, 0, 0)
+        wait_for_usage(local, key, 0, 0)
 
     asyncio.run(main())
 
@@ -174,33 +174,33 @@ def test_collected_task_holds_nothing(local: sluice.Client, target: tuple[str, A
 def test_task_of_a_closed_loop_holds_nothing(
     local: sluice.Client, target: tuple[str, Any], new_loop: NewLoop, rounds: int
 ) -> None:
-    (key, block), loop = target, quiet(new_loop())
+    (key, block), loop = target, silence_errors(new_loop())
 
     async def hold() -> None:
         async with block:
             for _ in range(rounds - 1):
                 await asyncio.sleep(0)
             loop.stop()
-            await asyncio.sleep(SOON)
+            await asyncio.sleep(TIMEOUT)
 
     task = loop.create_task(hold())
     loop.run_forever()
-    until(local, key, 1, 0)
+    wait_for_usage(local, key, 1, 0)
     with pytest.warns(RuntimeWarning, match="event loop was closed"):
         loop.close()
-    until(local, key, 0, 0)
+    wait_for_usage(local, key, 0, 0)
     assert not task.done()
 
 
 @each_loop
 def test_waiting_task_of_a_closed_loop_is_granted_nothing(local: sluice.Client, new_loop: NewLoop) -> None:
-    loop = quiet(new_loop())
+    loop = silence_errors(new_loop())
     with sluice.concurrency("gpu"):
         task = loop.create_task(sluice.concurrency("gpu").aacquire())
         loop.run_until_complete(asyncio.sleep(0))
-        until(local, "gpu", 1, 1)
+        wait_for_usage(local, "gpu", 1, 1)
         loop.close()
-    until(local, "gpu", 0, 0)
+    wait_for_usage(local, "gpu", 0, 0)
     assert not task.done()
 
 
@@ -210,7 +210,7 @@ def test_handed_over_block_outlives_its_loop(local: sluice.Client) -> None:
     gc.collect()
     slots.check()
     asyncio.run(stack.aclose())
-    until(local, "gpu", 0, 0)
+    wait_for_usage(local, "gpu", 0, 0)
 
 
 @pytest.mark.parametrize("how", ["statement", "stack", "slots"])
@@ -233,10 +233,10 @@ def test_destroyed_async_generator_holds_nothing(local: sluice.Client, how: str)
     loop = asyncio.new_event_loop()
     generator = loop.run_until_complete(start())
     loop.close()
-    until(local, "gpu", 1, 0)
+    wait_for_usage(local, "gpu", 1, 0)
     with pytest.warns(RuntimeWarning, match="released gpu=1"):
         del generator
-    until(local, "gpu", 0, 0)
+    wait_for_usage(local, "gpu", 0, 0)
 
 
 def test_stopped_loop_does_not_hide_a_loss_in_the_next_loop(local: sluice.Client) -> None:
@@ -250,7 +250,7 @@ def test_stopped_loop_does_not_hide_a_loss_in_the_next_loop(local: sluice.Client
         with suppress(sluice.SlotsLost):
             async with sluice.concurrency("gpu"):
                 await local.aclose(0)
-                await asyncio.sleep(SOON)
+                await asyncio.sleep(TIMEOUT)
                 pytest.fail("the block was not cancelled")
 
     stopped.run_until_complete(stop())

@@ -12,14 +12,14 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, Cluster, Stage
+from conftest import TIMEOUT, Backend, Cluster
 
 
 @pytest.fixture
-def kubeconfig(stage: Stage) -> dict[str, Any]:
+def kubeconfig(backend: Backend) -> dict[str, Any]:
     """The control plane's kubeconfig, for a different user."""
-    if not isinstance(stage, Cluster):
-        pytest.skip("embedded limits have none")
+    if not isinstance(backend, Cluster):
+        pytest.skip("embedded limits have no kubeconfig")
     command = [os.environ["SLUICE_KUBECTL"], "config", "view", "--raw", "--minify", "-o", "json"]
     found: dict[str, Any] = json.loads(subprocess.check_output(command))
     found["contexts"][0]["name"] = "other"
@@ -27,28 +27,28 @@ def kubeconfig(stage: Stage) -> dict[str, Any]:
     return found
 
 
-def test_process_in_a_pod_uses_a_lease_unless_it_opts_in(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    if not isinstance(stage, Cluster):
+def test_process_in_a_pod_uses_a_lease_unless_it_opts_in(backend: Backend, monkeypatch: pytest.MonkeyPatch) -> None:
+    if not isinstance(backend, Cluster):
         pytest.skip("embedded limits have no pods")
-    stage.create({"gpu": 1})
+    backend.create({"gpu": 1})
     for name in ("SLUICE_POD_NAME", "SLUICE_POD_UID", "SLUICE_CONTAINER"):
         monkeypatch.setenv(name, "app")
-    command = [os.environ["SLUICE_KUBECTL"], "get", "slotclaims", "-n", stage.namespace, "-o", "json"]
+    command = [os.environ["SLUICE_KUBECTL"], "get", "slotclaims", "-n", backend.namespace, "-o", "json"]
 
     def pod_references() -> list[Any]:
         return [claim["spec"].get("podRef") for claim in json.loads(subprocess.check_output(command))["items"]]
 
-    with stage.client().concurrency("gpu", timeout=SOON):
+    with backend.client().concurrency("gpu", timeout=TIMEOUT):
         assert pod_references() == [None]
         with pytest.raises(sluice.AcquireError):
-            stage.client(pod=True).concurrency("gpu", wait=False).acquire()
+            backend.client(pod=True).concurrency("gpu", wait=False).acquire()
         assert {"name": "app", "uid": "app"} in pod_references()
 
 
-def test_credential_plugin_is_used(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
-    stage.create({"gpu": 1})
+def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+    backend.create({"gpu": 1})
     user = kubeconfig["users"][0]["user"]
-    answer = {
+    credential = {
         "apiVersion": "client.authentication.k8s.io/v1",
         "kind": "ExecCredential",
         "status": {
@@ -56,25 +56,27 @@ def test_credential_plugin_is_used(stage: Stage, kubeconfig: dict[str, Any], tmp
             "clientKeyData": b64decode(user["client-key-data"]).decode(),
         },
     }
-    (tmp_path / "answer").write_text(json.dumps(answer))
-    plugin = {"apiVersion": answer["apiVersion"], "command": "cat", "args": [str(tmp_path / "answer")]}
+    (tmp_path / "credential").write_text(json.dumps(credential))
+    plugin = {"apiVersion": credential["apiVersion"], "command": "cat", "args": [str(tmp_path / "credential")]}
     kubeconfig["users"][0]["user"] = {"exec": {**plugin, "interactiveMode": "Never"}}
     path = tmp_path / "kubeconfig"
     path.write_text(json.dumps(kubeconfig))
     with (
-        stage.client(kubeconfig=path, context="other") as client,
-        client.concurrency("gpu", timeout=SOON) as slots,
+        backend.client(kubeconfig=path, context="other") as client,
+        client.concurrency("gpu", timeout=TIMEOUT) as slots,
     ):
         slots.check()
 
 
-def test_invalid_credentials_and_contexts_are_reported(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+def test_invalid_credentials_and_contexts_are_reported(
+    backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path
+) -> None:
     kubeconfig["users"][0]["user"] = {"token": "of yesterday"}
     path = tmp_path / "kubeconfig"
     path.write_text(json.dumps(kubeconfig))
     with pytest.raises(PermissionError, match="log in again"):
-        stage.client(kubeconfig=path, context="other").concurrency("gpu").acquire()
+        backend.client(kubeconfig=path, context="other").concurrency("gpu").acquire()
     with pytest.raises(ConnectionError, match="context prod is not in the kubeconfig; available contexts: other"):
-        stage.client(kubeconfig=path, context="prod").concurrency("gpu").acquire()
+        backend.client(kubeconfig=path, context="prod").concurrency("gpu").acquire()
     with pytest.raises(sluice.Unavailable, match="no current context"):
-        stage.client(kubeconfig=path).look("gpu")
+        backend.client(kubeconfig=path).look("gpu")

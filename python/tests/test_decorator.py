@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import until
+from conftest import wait_for_usage
 
 
 @pytest.fixture(params=["request", "lock", "worker"])
@@ -24,7 +24,7 @@ def limit(request: pytest.FixtureRequest) -> Iterator[Any]:
             "lock": sluice.lock("one"),
             "worker": sluice.worker("a").concurrency("disk", lock="one"),
         }[request.param]
-        until(client, "one", 0, 0)
+        wait_for_usage(client, "one", 0, 0)
 
 
 def is_held(*_: object) -> bool:

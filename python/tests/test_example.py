@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, Stage, until
+from conftest import TIMEOUT, Backend, wait_for_usage
 from sluice._options import Options
 
 
@@ -30,10 +30,10 @@ def run_recipe(heading: str, **names: object) -> None:
     exec(section.split("```python\n")[1].split("```")[0], names)
 
 
-def test_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, capsys: pytest.CaptureFixture[str]) -> None:
+def test_recipe_for_skipping_a_run(backend: Backend, client: sluice.Client, capsys: pytest.CaptureFixture[str]) -> None:
     heading = "Skip a run while the previous one is running"
-    stage.create({}, ("sync",))
-    previous = stage.client().lock("sync", timeout=SOON)
+    backend.create({}, ("sync",))
+    previous = backend.client().lock("sync", timeout=TIMEOUT)
 
     def sync_orders() -> None:
         assert not previous.acquire(blocking=False)
@@ -43,7 +43,7 @@ def test_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, capsys: 
         run_recipe(heading, sluice=sluice, sync_orders=sync_orders)
     assert capsys.readouterr().out == "skipped\n"
     # An idle claim is retained for a few seconds.
-    until(client, "lock/sync", held=0, waiting=0)
+    wait_for_usage(client, "lock/sync", held=0, waiting=0)
     with pytest.raises(RuntimeError, match="the run failed"):
         run_recipe(heading, sluice=sluice, sync_orders=sync_orders)
     assert capsys.readouterr().out == ""
@@ -51,14 +51,14 @@ def test_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, capsys: 
         pass
 
 
-def test_recipe_for_a_lock_per_partition(stage: Stage, client: sluice.Client) -> None:
-    stage.create({})
-    other = stage.client()
+def test_recipe_for_a_lock_per_partition(backend: Backend, client: sluice.Client) -> None:
+    backend.create({})
+    other = backend.client()
     loaded = []
 
     def load_partition(day: str) -> None:
         assert not other.lock(f"orders/{day}", create=True).acquire(blocking=False)
-        with other.lock("orders/2026-03-02", create=True, timeout=SOON):
+        with other.lock("orders/2026-03-02", create=True, timeout=TIMEOUT):
             loaded.append(day)
 
     heading = "Lock a branch, table or partition by name"
@@ -74,21 +74,21 @@ def test_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:
         limit = sluice.look("matlab")
         held.append(limit and limit.held)
 
-    former = sluice.client()
+    previous = sluice.client()
     run_recipe("Develop on a laptop without a cluster", simulate=simulate)
-    sluice.use(former)
+    sluice.use(previous)
     assert held == [1]
 
 
 @pytest.mark.parametrize("function", [sluice.concurrency, sluice.Client.concurrency])
 def test_signature_lists_all_options(function: Callable[..., Any]) -> None:
-    shown = inspect.signature(function).parameters
-    assert shown.keys() - {"self", "names", "occupy"} == Options.__annotations__.keys()
+    parameters = inspect.signature(function).parameters
+    assert parameters.keys() - {"self", "names", "occupy"} == Options.__annotations__.keys()
     # The displayed defaults must be the real defaults.
-    options: Any = {name: it.default for name, it in shown.items() if it.kind is it.KEYWORD_ONLY}
+    options: Any = {name: it.default for name, it in parameters.items() if it.kind is it.KEYWORD_ONLY}
     with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu", **options) as slots:
         assert slots.grants[0].slots == 1
-    assert all(name in str(sluice.concurrency.__doc__) for name in shown if name != "self")
+    assert all(name in str(sluice.concurrency.__doc__) for name in parameters if name != "self")
 
 
 def test_unknown_keyword_suggests_a_fix() -> None:

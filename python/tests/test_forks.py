@@ -14,14 +14,14 @@ from pathlib import Path
 import pytest
 
 import sluice
-from conftest import SOON, Cluster, Stage, until
+from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
 
 
-def in_a_child(body: Callable[[], None]) -> None:
+def run_in_child(body: Callable[[], None]) -> None:
     """Runs `body` in a forked child, which must exit successfully before the timeout."""
     child = os.fork()
     if child == 0:
-        signal.alarm(int(SOON))
+        signal.alarm(int(TIMEOUT))
         try:
             body()
             os._exit(0)
@@ -31,7 +31,7 @@ def in_a_child(body: Callable[[], None]) -> None:
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
 
 
-def test_forked_child_cannot_use_inherited_embedded_limits(stage: Stage) -> None:
+def test_forked_child_cannot_use_inherited_embedded_limits(backend: Backend) -> None:
     with sluice.embedded({"gpu": 2}) as client, sluice.concurrency("gpu") as slots:
         request = sluice.concurrency("gpu")
 
@@ -45,9 +45,9 @@ def test_forked_child_cannot_use_inherited_embedded_limits(stage: Stage) -> None
             with sluice.embedded({"gpu": 1}), request:
                 pass
 
-        in_a_child(child)
+        run_in_child(child)
         slots.check()
-        until(client, "gpu", 1, 0)
+        wait_for_usage(client, "gpu", 1, 0)
 
 
 SPAWNS = """
@@ -79,15 +79,17 @@ def test_spawned_child_does_not_fall_back_to_the_cluster(tmp_path: Path) -> None
     program.write_text(SPAWNS)
     # There is no cluster, which raises a different error.
     environment = {**os.environ, "KUBECONFIG": "/nonexistent"}
-    ended = subprocess.run([sys.executable, program], env=environment, capture_output=True, text=True, timeout=2 * SOON)
-    assert ended.stdout.splitlines() == ["ClientClosed held Unavailable", "Unavailable"], ended.stderr
+    result = subprocess.run(
+        [sys.executable, program], env=environment, capture_output=True, text=True, timeout=2 * TIMEOUT
+    )
+    assert result.stdout.splitlines() == ["ClientClosed held Unavailable", "Unavailable"], result.stderr
 
 
-def test_forked_child_reconnects(stage: Stage, client: sluice.Client) -> None:
+def test_forked_child_reconnects(backend: Backend, client: sluice.Client) -> None:
     if client.is_embedded:
-        pytest.skip("embedded limits are one process's")
-    stage.create({"gpu": 2})
-    request = sluice.concurrency("gpu", timeout=SOON, own_claim=True)
+        pytest.skip("embedded limits cannot be shared between processes")
+    backend.create({"gpu": 2})
+    request = sluice.concurrency("gpu", timeout=TIMEOUT, own_claim=True)
     with request as parents:
 
         def child() -> None:
@@ -98,7 +100,7 @@ def test_forked_child_reconnects(stage: Stage, client: sluice.Client) -> None:
             assert client.locks.acquire("any", "child")
             client.close()
 
-        in_a_child(child)
+        run_in_child(child)
         parents.check()
 
 
@@ -122,7 +124,7 @@ def test_fork_is_safe_while_threads_acquire() -> None:
 
         try:
             for _ in range(30):
-                in_a_child(child)
+                run_in_child(child)
         finally:
             stop.set()
             for thread in threads:
@@ -134,7 +136,7 @@ import multiprocessing, sys, sluice
 
 def work():
     sluice.use(sluice.Client(namespace=sys.argv[1]))
-    for _ in range(3):  # from the second one on it keeps the slot for the next
+    for _ in range(3):  # from the second acquisition on, the client pools the claim
         with sluice.concurrency("gpu", timeout=30):
             pass
     global leader  # never released
@@ -150,11 +152,11 @@ else:
 
 
 @pytest.mark.parametrize("process", ["child", "main"])
-def test_process_exit_releases_everything(stage: Stage, client: sluice.Client, process: str) -> None:
-    if not isinstance(stage, Cluster):
-        pytest.skip("embedded limits end with their process")
-    stage.create({"gpu": 1})
-    subprocess.run([sys.executable, "-c", PROGRAM, stage.namespace, process], check=True, timeout=2 * SOON)
+def test_process_exit_releases_everything(backend: Backend, client: sluice.Client, process: str) -> None:
+    if not isinstance(backend, Cluster):
+        pytest.skip("embedded limits do not outlive their process")
+    backend.create({"gpu": 1})
+    subprocess.run([sys.executable, "-c", PROGRAM, backend.namespace, process], check=True, timeout=2 * TIMEOUT)
     # The timeout is well below the one-minute lease.
     client.concurrency("gpu", timeout=10).acquire().release()
 
@@ -191,24 +193,26 @@ if __name__ == "__main__":
 
 
 @pytest.mark.parametrize(("method", "connects"), [("fork", "early"), ("fork", "late"), ("spawn", "early")])
-def test_threads_of_a_child_hold_until_they_finish(stage: Stage, tmp_path: Path, method: str, connects: str) -> None:
-    if not isinstance(stage, Cluster):
-        pytest.skip("embedded limits end with their process")
-    stage.create({}, ("deploy",))
+def test_threads_of_a_child_hold_until_they_finish(
+    backend: Backend, tmp_path: Path, method: str, connects: str
+) -> None:
+    if not isinstance(backend, Cluster):
+        pytest.skip("embedded limits do not outlive their process")
+    backend.create({}, ("deploy",))
     program = tmp_path / "threads.py"
     program.write_text(THREADS)
-    command = [sys.executable, str(program), stage.namespace, method, connects]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * SOON)
-    assert (ended.stdout, ended.stderr) == ("finished\n", "")
+    command = [sys.executable, str(program), backend.namespace, method, connects]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT)
+    assert (result.stdout, result.stderr) == ("finished\n", "")
     # The child's lease is 60 s, so only a release frees the lock this soon.
-    with stage.client().lock("deploy", timeout=SOON):
+    with backend.client().lock("deploy", timeout=TIMEOUT):
         pass
 
 
-def test_lease_is_renewed_while_the_gil_is_held(stage: Stage, client: sluice.Client) -> None:
-    if not isinstance(stage, Cluster):
+def test_lease_is_renewed_while_the_gil_is_held(backend: Backend, client: sluice.Client) -> None:
+    if not isinstance(backend, Cluster):
         pytest.skip("embedded limits need no renewals")
-    stage.create({"gpu": 1})
+    backend.create({"gpu": 1})
     with client.concurrency("gpu", lease=15) as slots:
         # Holds the GIL, like a misbehaving extension.
         ctypes.PyDLL(None).sleep(20)

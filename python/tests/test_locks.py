@@ -9,22 +9,22 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import sluice
-from conftest import SOON, Stage, until
+from conftest import TIMEOUT, Backend, wait_for_usage
 
 
-def test_thread_that_lost_its_lock_cannot_release_the_next_holder(stage: Stage, client: sluice.Client) -> None:
-    stage.create({}, ("deploy",))
+def test_thread_that_lost_its_lock_cannot_release_the_next_holder(backend: Backend, client: sluice.Client) -> None:
+    backend.create({}, ("deploy",))
     lock = client.lock("deploy", max_hold=1, lease=15)
     with ThreadPoolExecutor(1) as first, ThreadPoolExecutor(1) as second:
-        assert first.submit(lock.acquire).result(SOON)
+        assert first.submit(lock.acquire).result(TIMEOUT)
         # The next holder retains the lock, which becomes free when the first holder's lease expires.
         lock._request = client.concurrency(lock="deploy")
-        assert second.submit(lock.acquire).result(2 * SOON)
+        assert second.submit(lock.acquire).result(2 * TIMEOUT)
         with pytest.raises(sluice.SlotsLost, match="MaxHold"):
-            first.submit(lock.release).result(SOON)
+            first.submit(lock.release).result(TIMEOUT)
         assert not client.lock("deploy").acquire(blocking=False)
-        second.submit(lock.release).result(SOON)
-    with client.lock("deploy", timeout=SOON):
+        second.submit(lock.release).result(TIMEOUT)
+    with client.lock("deploy", timeout=TIMEOUT):
         pass
 
 
@@ -54,33 +54,33 @@ def test_task_that_lost_its_lock_cannot_release_the_next_holder() -> None:
         asyncio.run(main())
 
 
-def test_non_owner_thread_releases_the_oldest_acquisition(stage: Stage, client: sluice.Client) -> None:
-    stage.create({}, ("schema",))
-    lock = client.lock("schema", shared=True, timeout=SOON)
+def test_non_owner_thread_releases_the_oldest_acquisition(backend: Backend, client: sluice.Client) -> None:
+    backend.create({}, ("schema",))
+    lock = client.lock("schema", shared=True, timeout=TIMEOUT)
     entered, freed = threading.Barrier(3), threading.Event()
 
     def hold() -> None:
         assert lock.acquire()
-        entered.wait(SOON)
-        assert freed.wait(SOON)
+        entered.wait(TIMEOUT)
+        assert freed.wait(TIMEOUT)
 
     with ThreadPoolExecutor(2) as threads:
         holding = [threads.submit(hold) for _ in range(2)]
-        entered.wait(SOON)
+        entered.wait(TIMEOUT)
         lock.release()
         assert not client.lock("schema").acquire(blocking=False)
         lock.release()
-        assert client.lock("schema").acquire(timeout=SOON)
+        assert client.lock("schema").acquire(timeout=TIMEOUT)
         with pytest.raises(RuntimeError, match="not acquired"):
             lock.release()
         freed.set()
         for held in holding:
-            held.result(SOON)
+            held.result(TIMEOUT)
 
 
-def test_lock_is_found_by_its_name(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"both": 2}, ("deploy", "both"))
-    with client.lock("deploy", holder="run 7", timeout=SOON):
+def test_lock_is_found_by_its_name(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"both": 2}, ("deploy", "both"))
+    with client.lock("deploy", holder="run 7", timeout=TIMEOUT):
         for name in ("deploy", "lock/deploy"):
             seen = client.look(name)
             assert seen
@@ -92,9 +92,9 @@ def test_lock_is_found_by_its_name(stage: Stage, client: sluice.Client) -> None:
     assert (limit.slots, lock.slots) == (2, None)
 
 
-def test_with_and_acquire_share_one_record(stage: Stage, client: sluice.Client) -> None:
-    stage.create({}, ("deploy",))
-    lock = client.lock("deploy", timeout=SOON)
+def test_with_and_acquire_share_one_record(backend: Backend, client: sluice.Client) -> None:
+    backend.create({}, ("deploy",))
+    lock = client.lock("deploy", timeout=TIMEOUT)
     with lock as slots:
         lock.release()
         assert slots.state == "released"
@@ -120,25 +120,25 @@ def test_condition_reacquires_despite_lock_options() -> None:
 
         def contend() -> None:
             with sluice.lock("deploy"):
-                until(client, "deploy", 1, 1)
+                wait_for_usage(client, "deploy", 1, 1)
 
         with changed:
             contending = threads.submit(contend)
-            until(client, "deploy", 1, 1)
+            wait_for_usage(client, "deploy", 1, 1)
             assert not changed.wait(0.01)
             assert not sluice.lock("deploy").acquire(blocking=False)
-            contending.result(SOON)
-        until(client, "deploy", 0, 0)
+            contending.result(TIMEOUT)
+        wait_for_usage(client, "deploy", 0, 0)
         # Another holder's lock does not count as ours.
         with sluice.lock("deploy"), pytest.raises(RuntimeError, match="un-acquired"):
             changed.notify()
 
 
-def test_locks_are_created_on_demand(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"runners": 2})
-    other = stage.client()
+def test_locks_are_created_on_demand(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"runners": 2})
+    other = backend.client()
     for branch in ("main", "feature/login", "feature/ABC_12"):
-        lock = sluice.lock(branch, create=True, timeout=SOON)
+        lock = sluice.lock(branch, create=True, timeout=TIMEOUT)
         assert not lock.locked()
         with lock as slots:
             assert lock.locked()

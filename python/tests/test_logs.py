@@ -12,17 +12,17 @@ import time
 import pytest
 
 import sluice
-from conftest import SOON, Stage
+from conftest import TIMEOUT, Backend
 
 
 def wait_for(caplog: pytest.LogCaptureFixture, pattern: str) -> logging.LogRecord:
     """Waits for the first matching record, since some are emitted from a background thread."""
-    end = time.monotonic() + SOON
+    deadline = time.monotonic() + TIMEOUT
     while True:
         for record in caplog.records:
             if re.search(pattern, record.getMessage()):
                 return record
-        assert time.monotonic() < end, f"{pattern} was never logged: {caplog.messages}"
+        assert time.monotonic() < deadline, f"{pattern} was never logged: {caplog.messages}"
         time.sleep(0.01)
 
 
@@ -46,8 +46,8 @@ def test_acquire_and_release_are_logged(caplog: pytest.LogCaptureFixture) -> Non
         assert caplog.messages == []
 
 
-def test_long_wait_logs_its_reason(stage: Stage, client: sluice.Client, caplog: pytest.LogCaptureFixture) -> None:
-    stage.create({"gpu": 1})
+def test_long_wait_logs_its_reason(backend: Backend, client: sluice.Client, caplog: pytest.LogCaptureFixture) -> None:
+    backend.create({"gpu": 1})
     caplog.set_level(logging.INFO, "sluice")
     with client.concurrency("gpu", holder="run 7", own_claim=True), pytest.raises(TimeoutError):
         client.concurrency("gpu", own_claim=True, timeout=5).acquire()
@@ -73,10 +73,10 @@ with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu"):
     os.waitpid(child, 0)
 """
     command = [sys.executable, "-W", "ignore", "-c", program]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=SOON, env=os.environ)
-    assert ended.returncode == 0, ended.stderr
-    told = [line.split(" (")[0] for line in ended.stderr.splitlines()]
-    assert sorted(told) == ["acquired db=1", "acquired gpu=1", "released db=1", "released gpu=1"]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, env=os.environ)
+    assert result.returncode == 0, result.stderr
+    messages = [line.split(" (")[0] for line in result.stderr.splitlines()]
+    assert sorted(messages) == ["acquired db=1", "acquired gpu=1", "released db=1", "released gpu=1"]
 
 
 def test_spent_warns_about_a_misspelt_limit(caplog: pytest.LogCaptureFixture) -> None:

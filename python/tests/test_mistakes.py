@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, Stage
+from conftest import TIMEOUT, Backend
 from sluice._waiting import reporting
 
 # These tests pass arguments that a type checker would reject.
@@ -52,7 +52,7 @@ async def await_blocking_call() -> None:
         (lambda: enter(api.lock("orders")), "does not exist; create it with lock(KEY, create=True)"),
         (lambda: api.rate_limit("db"), "add spec.decay; to hold slots instead, use concurrency()"),
         (lambda: enter(api.concurrency("closed", timeout=0.01)), "allow more time with timeout="),
-        (lambda: enter(api.concurrency("closed", max_retries=0, timeout=SOON)), "raise max_retries="),
+        (lambda: enter(api.concurrency("closed", max_retries=0, timeout=TIMEOUT)), "raise max_retries="),
     ],
 )
 def test_mistake_names_its_fix(call: Callable[[], object], advice: str) -> None:
@@ -85,28 +85,28 @@ def test_existing_limit_of_another_size_is_logged(caplog: pytest.LogCaptureFixtu
     assert "limit db already exists with 4 slots" in caplog.text
 
 
-def test_wait_is_reported_in_the_context_of_its_caller(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"db": 1})
+def test_wait_is_reported_in_the_context_of_its_caller(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"db": 1})
     run, reports = contextvars.ContextVar[str]("run"), queue.Queue[tuple[str, str]]()
 
     def wait() -> None:
         run.set("second")
         with reporting(["db"], lambda why: reports.put((run.get(), why))):
-            enter(client.concurrency("db", timeout=SOON))
+            enter(client.concurrency("db", timeout=TIMEOUT))
 
     with ThreadPoolExecutor() as threads:
         with sluice.concurrency("db", holder="first\nrun"):
             waiting = threads.submit(wait)
-            context, why = reports.get(timeout=SOON)
-        waiting.result(SOON)
+            context, why = reports.get(timeout=TIMEOUT)
+        waiting.result(TIMEOUT)
     assert context == "second"
     assert r"1 of 1 slots are held by first\nrun" in why
 
 
 def test_many_waits_share_one_thread_and_survive_a_failing_report(
-    stage: Stage, client: sluice.Client, caplog: pytest.LogCaptureFixture
+    backend: Backend, client: sluice.Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    stage.create({"db": 1})
+    backend.create({"db": 1})
     threads = queue.Queue[threading.Thread]()
 
     def fail(why: str) -> None:
@@ -116,7 +116,7 @@ def test_many_waits_share_one_thread_and_survive_a_failing_report(
         waits.enter_context(reporting(["db"], fail))
         for _ in range(20):
             waits.enter_context(reporting(["db"], lambda _: threads.put(threading.current_thread())))
-        (thread,) = {threads.get(timeout=SOON) for _ in range(20)}
-    thread.join(SOON)
+        (thread,) = {threads.get(timeout=TIMEOUT) for _ in range(20)}
+    thread.join(TIMEOUT)
     assert not thread.is_alive()
     assert "failed to report why the request for ['db'] is waiting" in caplog.text

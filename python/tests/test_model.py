@@ -30,7 +30,7 @@ from hypothesis.stateful import (
 )
 
 import sluice
-from conftest import SOON, TRIPWIRE, Interrupted, until
+from conftest import TIMEOUT, TRIPWIRE, Interrupted, wait_for_usage
 
 SLOTS = 3
 MODELS: dict[str, Callable[[], Any]] = {
@@ -42,7 +42,7 @@ MODELS: dict[str, Callable[[], Any]] = {
 
 
 @dataclass
-class Hold:
+class Acquisition:
     """An acquisition: the function that ends it, and the value that it returned."""
 
     end: Callable[[], Any]
@@ -65,32 +65,32 @@ def decorate(target: Any, function: Callable[[], Any]) -> Callable[[], Any]:
     return run_async if asyncio.iscoroutinefunction(function) else run
 
 
-def by_with(target: Any) -> Hold:
+def by_with(target: Any) -> Acquisition:
     def block() -> Generator[object, None, None]:
         with target as value:
             yield value
 
     generator = block()
-    return Hold(generator.close, next(generator))
+    return Acquisition(generator.close, next(generator))
 
 
-def by_stack(target: Any) -> Hold:
+def by_stack(target: Any) -> Acquisition:
     stack = ExitStack()
-    return Hold(stack.close, stack.enter_context(target))
+    return Acquisition(stack.close, stack.enter_context(target))
 
 
-def by_enter(target: Any) -> Hold:
+def by_enter(target: Any) -> Acquisition:
     # A direct `__exit__` cannot identify its acquisition, so the value is not checked.
     target.__enter__()
-    return Hold(lambda: target.__exit__(None, None, None))
+    return Acquisition(lambda: target.__exit__(None, None, None))
 
 
-def by_acquire(target: Any) -> Hold:
+def by_acquire(target: Any) -> Acquisition:
     value = target.acquire()
-    return Hold(target.release if value is True else value.release, value)
+    return Acquisition(target.release if value is True else value.release, value)
 
 
-async def by_task(target: Any, *, is_decorated: bool = False) -> Hold:
+async def by_task(target: Any, *, is_decorated: bool = False) -> Acquisition:
     loop = asyncio.get_running_loop()
     entered, finished = loop.create_future(), loop.create_future()
 
@@ -109,22 +109,22 @@ async def by_task(target: Any, *, is_decorated: bool = False) -> Hold:
         with suppress(asyncio.CancelledError):
             await task
 
-    return Hold(cancel, await entered)
+    return Acquisition(cancel, await entered)
 
 
-async def by_decorator(target: Any) -> Hold:
+async def by_decorator(target: Any) -> Acquisition:
     return await by_task(target, is_decorated=True)
 
 
-async def by_async_stack(target: Any) -> Hold:
+async def by_async_stack(target: Any) -> Acquisition:
     stack = AsyncExitStack()
-    return Hold(stack.aclose, await stack.enter_async_context(target))
+    return Acquisition(stack.aclose, await stack.enter_async_context(target))
 
 
-async def by_aacquire(target: Any) -> Hold:
+async def by_aacquire(target: Any) -> Acquisition:
     value = await getattr(target, "aacquire", target.acquire)()
     owner = target if value is True else value
-    return Hold(getattr(owner, "arelease", owner.release), value)
+    return Acquisition(getattr(owner, "arelease", owner.release), value)
 
 
 class Machine(RuleBasedStateMachine):
@@ -137,7 +137,7 @@ class Machine(RuleBasedStateMachine):
         self.loop = asyncio.new_event_loop()
         self.loop.set_exception_handler(lambda *_: None)  # steps abandon tasks
         self.is_dropped = False
-        self.holds: list[tuple[Callable[..., Any], Hold, Hold]] = []
+        self.holds: list[tuple[Callable[..., Any], Acquisition, Acquisition]] = []
 
     @initialize(name=st.sampled_from(list(MODELS)))
     def choose(self, name: str) -> None:
@@ -156,21 +156,23 @@ class Machine(RuleBasedStateMachine):
 
         async def in_a_task() -> Any:
             result = function(*arguments)
-            return await asyncio.wait_for(result, SOON) if isinstance(result, Awaitable) else result
+            return await asyncio.wait_for(result, TIMEOUT) if isinstance(result, Awaitable) else result
 
         try:
             if self.is_async:
                 return self.loop.run_until_complete(in_a_task())
-            return self.threads[where - 1].submit(function, *arguments).result(SOON) if where else function(*arguments)
+            return (
+                self.threads[where - 1].submit(function, *arguments).result(TIMEOUT) if where else function(*arguments)
+            )
         except RuntimeError:
             return RuntimeError
 
     @precondition(lambda self: not self.is_full())
-    @rule(way=st.integers(0, 3), where=st.integers(0, 2))
-    def acquire(self, way: int, where: int) -> None:
+    @rule(variant=st.integers(0, 3), where=st.integers(0, 2))
+    def acquire(self, variant: int, where: int) -> None:
         in_threads = (by_with, by_stack, by_enter, by_acquire)
         in_tasks = (by_task, by_async_stack, by_decorator, by_aacquire)
-        how: Callable[..., Any] = in_tasks[way] if self.is_async else in_threads[way]
+        how: Callable[..., Any] = in_tasks[variant] if self.is_async else in_threads[variant]
         self.holds.append((how, self.run(where, how, self.real), self.run(where, how, self.model)))
 
     @precondition(lambda self: self.holds)
@@ -244,7 +246,7 @@ class Machine(RuleBasedStateMachine):
             return was_waiting
 
         assert self.run(0, wait, self.real) == self.run(0, wait, self.model)
-        until(self.client, "lock" if self.is_lock else "limit", self.held(), 0)
+        wait_for_usage(self.client, "lock" if self.is_lock else "limit", self.held(), 0)
 
     @invariant()
     def holders_match(self, extra: int = 0) -> None:

@@ -8,26 +8,26 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, Stage
+from conftest import TIMEOUT, Backend
 
 
-def test_each_holder_gets_a_different_name(stage: Stage, client: sluice.Client) -> None:
-    stage.create({})
-    with sluice.concurrency("staging", create=["amber", "birch"], timeout=SOON) as first:
-        second = sluice.concurrency("staging", own_claim=True, timeout=SOON).acquire()
+def test_each_holder_gets_a_different_name(backend: Backend, client: sluice.Client) -> None:
+    backend.create({})
+    with sluice.concurrency("staging", create=["amber", "birch"], timeout=TIMEOUT) as first:
+        second = sluice.concurrency("staging", own_claim=True, timeout=TIMEOUT).acquire()
         assert (first.name("staging"), second.names("staging")) == ("amber", ("birch",))
-        with stage.client().resume(second.detach()) as resumed:
+        with backend.client().resume(second.detach()) as resumed:
             assert resumed.name("staging") == "birch"
     for lookup in (first.name, first.names):
         with pytest.raises(sluice.SlotsLost, match="released"):
             lookup("staging")
 
 
-def test_worker_finds_its_names_by_the_first_segment(stage: Stage, client: sluice.Client) -> None:
-    stage.create({})
+def test_worker_finds_its_names_by_the_first_segment(backend: Backend, client: sluice.Client) -> None:
+    backend.create({})
 
     async def main() -> None:
-        async with sluice.worker("a").concurrency("gpu", 2, create=["0..3"], timeout=SOON) as slots:
+        async with sluice.worker("a").concurrency("gpu", 2, create=["0..3"], timeout=TIMEOUT) as slots:
             assert slots.names("gpu") == slots.names("gpu:a") == ("0", "1")
             with pytest.raises(ValueError, match=r"2 names are held; use names\(\)"):
                 slots.name("gpu")

@@ -10,17 +10,21 @@ import warnings
 import pytest
 
 import sluice
-from conftest import SOON
+from conftest import TIMEOUT
 
 
-def told(match: str) -> pytest.WarningsRecorder:
+def expect_warning(match: str) -> pytest.WarningsRecorder:
     return pytest.warns(RuntimeWarning, match=match)
 
 
 def test_nested_block_warns() -> None:
     request = sluice.concurrency("gpu", timeout=0.1)
     with sluice.embedded({"gpu": 1}), request:
-        with told("gpu, but an enclosing block holds 1 of 1 slots") as warned, pytest.raises(TimeoutError), request:
+        with (
+            expect_warning("gpu, but an enclosing block holds 1 of 1 slots") as warned,
+            pytest.raises(TimeoutError),
+            request,
+        ):
             pass
         assert warned[0].filename == __file__
 
@@ -28,9 +32,9 @@ def test_nested_block_warns() -> None:
 def test_nested_lock_warns() -> None:
     expected, lock = r"lock deploy, but an enclosing block holds it; exit", sluice.lock("deploy", timeout=0.1)
     with sluice.embedded(locks=["deploy"]), lock:
-        with told(expected) as first, pytest.raises(TimeoutError), lock:
+        with expect_warning(expected) as first, pytest.raises(TimeoutError), lock:
             pass
-        with told(expected) as second:
+        with expect_warning(expected) as second:
             assert not lock.acquire(timeout=0.1)
         assert {it.filename for it in (*first, *second)} == {__file__}
 
@@ -65,17 +69,19 @@ ends.set()
 """
 
 
-@pytest.mark.parametrize("beside", ["daemon", "thread"])
-def test_acquiring_twice_warns(beside: str) -> None:
-    ended = subprocess.run([sys.executable, "-c", TWICE, beside], capture_output=True, text=True, timeout=SOON)
-    assert ended.returncode == 0, ended.stderr
-    told = [line.partition("RuntimeWarning: ")[2] for line in ended.stderr.splitlines()]
+@pytest.mark.parametrize("other_thread", ["daemon", "thread"])
+def test_acquiring_twice_warns(other_thread: str) -> None:
+    result = subprocess.run(
+        [sys.executable, "-c", TWICE, other_thread], capture_output=True, text=True, timeout=TIMEOUT
+    )
+    assert result.returncode == 0, result.stderr
+    messages = [line.partition("RuntimeWarning: ")[2] for line in result.stderr.splitlines()]
     own = [
         "possible deadlock: waiting for limit gpu, but this thread already holds 1 of 1 slots; call release() first",
         "possible deadlock: waiting for lock deploy, but this thread already holds it; call release() first",
     ]
     # A non-daemon thread could still release this thread's slots.
-    assert list(filter(None, told)) == (own if beside == "daemon" else [])
+    assert list(filter(None, messages)) == (own if other_thread == "daemon" else [])
 
 
 def test_no_warning_if_another_thread_may_release() -> None:
@@ -85,4 +91,4 @@ def test_no_warning_if_another_thread_may_release() -> None:
         timer.start()
         with warnings.catch_warnings():
             warnings.simplefilter("error")
-            sluice.concurrency("gpu", timeout=SOON).acquire().release()
+            sluice.concurrency("gpu", timeout=TIMEOUT).acquire().release()

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, Stage, until
+from conftest import TIMEOUT, Backend, wait_for_usage
 
 # These tests pass arguments that a type checker would reject.
 api: Any = sluice
@@ -126,24 +126,24 @@ def test_invalid_option_is_rejected(call: Callable[[], object], error: type[Exce
 
 
 @pytest.mark.parametrize("forever", [math.inf, threading.TIMEOUT_MAX, timedelta.max], ids=["inf", "max", "timedelta"])
-def test_unbounded_timeout_overrides_the_client_default(stage: Stage, forever: Any) -> None:
-    stage.create({"gpu": 1, "api": "1/s"}, ("deploy", "report"))
-    hasty, holder = stage.client(timeout=0), stage.client(timeout=forever)
-    lock = hasty.lock("deploy", wait=False)
+def test_unbounded_timeout_overrides_the_client_default(backend: Backend, forever: Any) -> None:
+    backend.create({"gpu": 1, "api": "1/s"}, ("deploy", "report"))
+    no_wait, holder = backend.client(timeout=0), backend.client(timeout=forever)
+    lock = no_wait.lock("deploy", wait=False)
     assert holder.locks.acquire("report", "a", forever, forever)
     with ThreadPoolExecutor() as threads:
         with holder.concurrency("gpu", lock="deploy", max_hold=forever):
-            slots = threads.submit(hasty.concurrency("gpu", timeout=forever).acquire)
+            slots = threads.submit(no_wait.concurrency("gpu", timeout=forever).acquire)
             locked = threads.submit(lock.acquire, timeout=forever)
-            until(holder, "gpu", 1, 1)
-            until(holder, "deploy", 1, 1)
-        slots.result(SOON).release()
-        assert locked.result(SOON)
+            wait_for_usage(holder, "gpu", 1, 1)
+            wait_for_usage(holder, "deploy", 1, 1)
+        slots.result(TIMEOUT).release()
+        assert locked.result(TIMEOUT)
     lock.release()
     assert holder.locks.release("report", "a")
     assert holder.locks.wait_for("report", forever)
     for _ in range(2):
-        hasty.rate_limit("api", timeout=forever)
+        no_wait.rate_limit("api", timeout=forever)
 
 
 def test_close_waits_for_an_unbounded_timeout(local: sluice.Client) -> None:
@@ -156,13 +156,13 @@ def test_close_waits_for_an_unbounded_timeout(local: sluice.Client) -> None:
 
 def test_acquire_arguments_override_lock_options() -> None:
     with sluice.lock("deploy"):
-        assert not sluice.lock("deploy", timeout=SOON, max_retries=3).acquire(blocking=False)
+        assert not sluice.lock("deploy", timeout=TIMEOUT, max_retries=3).acquire(blocking=False)
 
 
-def test_worker_creates_a_family(stage: Stage, client: sluice.Client) -> None:
-    stage.create({})
+def test_worker_creates_a_family(backend: Backend, client: sluice.Client) -> None:
+    backend.create({})
     with (
-        client.worker("a").concurrency("disk", create=1, timeout=SOON) as first,
+        client.worker("a").concurrency("disk", create=1, timeout=TIMEOUT) as first,
         client.worker("b").concurrency("disk", create=1, timeout=3) as second,
     ):
         assert (first.grants[0].key, second.grants[0].key) == ("disk:a", "disk:b")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import sluice
-from conftest import SOON
+from conftest import TIMEOUT
 from sluice.pytest_plugin import SetLimits
 
 
@@ -46,7 +46,7 @@ def test_with_a_client_of_its_own():
     try:
         sluice.Client(namespace="team").concurrency("gpu").acquire()
     except sluice.SluiceError:
-        pass  # no program hides it
+        pass  # the application cannot suppress the failure
 
 def test_with_a_child():
     with multiprocessing.get_context("spawn").Pool(1) as pool, pytest.raises(sluice.ClientClosed):
@@ -61,21 +61,23 @@ def test_suite_can_require_the_fixture(tmp_path: Path, allowed: bool) -> None:
     command = [sys.executable, "-m", "pytest", "-p", "sluice.pytest_plugin", "-p", "no:cacheprovider", "-q", "-rA"]
     # There is no cluster, and trying to connect to one raises a distinct error.
     environment = {**os.environ, "KUBECONFIG": "/nonexistent"}
-    ended = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=2 * SOON)
-    told = [line.partition(" - ")[0] for line in ended.stdout.splitlines() if line.startswith(("PASSED", "FAILED"))]
-    refused = "this test would acquire slots on a cluster; use the sluice_limits fixture"
+    result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=2 * TIMEOUT)
+    outcomes = [
+        line.partition(" - ")[0] for line in result.stdout.splitlines() if line.startswith(("PASSED", "FAILED"))
+    ]
+    message = "this test would acquire slots on a cluster; use the sluice_limits fixture"
     # The summary repeats each error, truncated to the terminal width unless `CI` is set.
-    failures, _, _ = ended.stdout.partition("short test summary info")
-    assert failures.count(f"Failed: {refused}") == (0 if allowed else 2), ended.stdout
-    assert "PASSED test_suite.py::test_with" in told
-    assert ("PASSED test_suite.py::test_with_a_child" in told) != allowed
-    assert ("PASSED test_suite.py::test_with_a_client_of_its_own" in told) == allowed
+    failures, _, _ = result.stdout.partition("short test summary info")
+    assert failures.count(f"Failed: {message}") == (0 if allowed else 2), result.stdout
+    assert "PASSED test_suite.py::test_with" in outcomes
+    assert ("PASSED test_suite.py::test_with_a_child" in outcomes) != allowed
+    assert ("PASSED test_suite.py::test_with_a_client_of_its_own" in outcomes) == allowed
 
 
 def test_limit_can_be_copied_to_another_client() -> None:
-    here, there = sluice.embedded({"api": sluice.Rate(1, per=10.0), "gpu": 2}), sluice.embedded({})
+    source, target = sluice.embedded({"api": sluice.Rate(1, per=10.0), "gpu": 2}), sluice.embedded({})
     for key in ("api", "gpu"):
-        there._world.pools[key] = here._world.pools[key]
-        assert there.look(key) == here.look(key)
+        target._world.pools[key] = source._world.pools[key]
+        assert target.look(key) == source.look(key)
     with pytest.raises(KeyError):
-        here._world.pools["none"]
+        source._world.pools["none"]

@@ -15,24 +15,24 @@ from pathlib import Path
 
 import pytest
 
-import marks
-from conftest import SOON, Cluster, Stage
+import intervals
+from conftest import TIMEOUT, Backend, Cluster
 
 TESTS = Path(__file__).parent
-ANSWERS = 12
+REQUESTS = 12
 
 
 @pytest.fixture
-def cluster(stage: Stage) -> Cluster:
+def cluster(backend: Backend) -> Cluster:
     """One slot and one lock on a cluster, the only backend that forked children can share."""
-    if not isinstance(stage, Cluster):
-        pytest.skip("embedded limits are one process's")
-    stage.create({"gpu": 1}, ("deploy",))
-    return stage
+    if not isinstance(backend, Cluster):
+        pytest.skip("embedded limits cannot be shared between processes")
+    backend.create({"gpu": 1}, ("deploy",))
+    return backend
 
 
 def environment(cluster: Cluster, path: Path) -> dict[str, str]:
-    found = {**os.environ, marks.FILE: str(path), "NAMESPACE": cluster.namespace}
+    found = {**os.environ, intervals.FILE: str(path), "NAMESPACE": cluster.namespace}
     folders = [os.environ.get("PYTHONPATH"), str(TESTS), str(TESTS / "programs")]
     return {**found, "PYTHONPATH": os.pathsep.join(filter(None, folders)), "PYTHONWARNINGS": "ignore"}
 
@@ -41,25 +41,25 @@ def environment(cluster: Cluster, path: Path) -> dict[str, str]:
 @pytest.mark.parametrize("how", ["forks", "executor", "pool"])
 def test_forked_children_respect_the_limits(cluster: Cluster, tmp_path: Path, how: str, before: str) -> None:
     program = [sys.executable, str(TESTS / "programs/children.py"), cluster.namespace, how, before]
-    ended = subprocess.run(
-        program, env=environment(cluster, tmp_path / "marks"), timeout=2 * SOON, capture_output=True, text=True
+    result = subprocess.run(
+        program, env=environment(cluster, tmp_path / "intervals"), timeout=2 * TIMEOUT, capture_output=True, text=True
     )
-    assert ended.returncode == 0, ended.stderr
+    assert result.returncode == 0, result.stderr
     each = 12 + (3 if before == "hold" else 0)
-    assert marks.judge(tmp_path / "marks", {"gpu": 1, "deploy": 1}) == {"gpu": each, "deploy": each}
+    assert intervals.check(tmp_path / "intervals", {"gpu": 1, "deploy": 1}) == {"gpu": each, "deploy": each}
 
 
 @contextmanager
 def server(cluster: Cluster, path: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a server for the duration of the block, then checks that it exits cleanly."""
     arguments = [sys.executable, "-m", *command]
-    with subprocess.Popen(arguments, env=environment(cluster, path / "marks"), cwd=path) as running:
+    with subprocess.Popen(arguments, env=environment(cluster, path / "intervals"), cwd=path) as running:
         try:
             yield running
         finally:
             running.send_signal(signal.SIGTERM)
             try:
-                running.wait(SOON)
+                running.wait(TIMEOUT)
             finally:
                 running.kill()
 
@@ -68,28 +68,28 @@ def test_gunicorn_workers_respect_the_limit(cluster: Cluster, tmp_path: Path) ->
     path = tmp_path / "socket"
 
     def get(_: int) -> bytes:
-        with socket.socket(socket.AF_UNIX) as sent:
-            sent.settimeout(2 * SOON)
-            sent.connect(str(path))
-            sent.sendall(b"GET / HTTP/1.0\r\n\r\n")
-            return b"".join(iter(lambda: sent.recv(4096), b""))
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(2 * TIMEOUT)
+            connection.connect(str(path))
+            connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            return b"".join(iter(lambda: connection.recv(4096), b""))
 
-    with server(cluster, tmp_path, "gunicorn", "--preload", "-w", "3", "-b", f"unix:{path}", "served:app") as running:
-        end = time.monotonic() + SOON
+    with server(cluster, tmp_path, "gunicorn", "--preload", "-w", "3", "-b", f"unix:{path}", "wsgi_app:app") as running:
+        deadline = time.monotonic() + TIMEOUT
         while not path.exists():
             assert running.poll() is None
-            assert time.monotonic() < end
+            assert time.monotonic() < deadline
             time.sleep(0.01)
-        with ThreadPoolExecutor(ANSWERS) as threads:
-            assert all(answer.endswith(b"worked") for answer in threads.map(get, range(ANSWERS)))
-    assert marks.judge(tmp_path / "marks", {"gpu": 1}) == {"gpu": ANSWERS}
+        with ThreadPoolExecutor(REQUESTS) as threads:
+            assert all(response.endswith(b"worked") for response in threads.map(get, range(REQUESTS)))
+    assert intervals.check(tmp_path / "intervals", {"gpu": 1}) == {"gpu": REQUESTS}
 
 
 def test_celery_children_respect_the_limit(cluster: Cluster, tmp_path: Path) -> None:
     celery = ("celery", "-A", "tasks", "worker", "-P", "prefork", "-c", "3", "-l", "WARNING")
     with server(cluster, tmp_path, *celery) as running:
-        end = time.monotonic() + 2 * SOON
-        while marks.judge(tmp_path / "marks", {"gpu": 1}) != {"gpu": 12}:
+        deadline = time.monotonic() + 2 * TIMEOUT
+        while intervals.check(tmp_path / "intervals", {"gpu": 1}) != {"gpu": 12}:
             assert running.poll() is None
-            assert time.monotonic() < end
+            assert time.monotonic() < deadline
             time.sleep(0.1)

@@ -33,9 +33,9 @@ from prefect.testing.utilities import prefect_test_harness
 from prefect.transactions import IsolationLevel, transaction
 
 import sluice
-from conftest import TRIPWIRE, Interrupted, until
+from conftest import TRIPWIRE, Interrupted, wait_for_usage
 from sluice.prefect import SluiceLockManager, _common, limit_id, sync
-from sluice.prefect import asyncio as theirs_async
+from sluice.prefect import asyncio as drop_in_async
 from sluice.prefect.v1 import asyncio as v1_async
 from sluice.prefect.v1 import sync as v1_sync
 from sluice.pytest_plugin import SetLimits
@@ -50,9 +50,9 @@ def _server() -> Iterator[None]:
 @pytest.fixture
 def events(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, dict[str, str]]]:
     """Captures the events emitted to Prefect."""
-    told: list[tuple[str, dict[str, str]]] = []
-    monkeypatch.setattr(_common, "emit_event", lambda event, resource, **_: told.append((event, resource)))
-    return told
+    emitted: list[tuple[str, dict[str, str]]] = []
+    monkeypatch.setattr(_common, "emit_event", lambda event, resource, **_: emitted.append((event, resource)))
+    return emitted
 
 
 @pytest.mark.parametrize("module", ["sync", "asyncio", "v1.sync", "v1.asyncio"])
@@ -79,8 +79,8 @@ def test_flows_and_tasks_take_slots(sluice_limits: SetLimits, events: list[tuple
 
     @task
     async def read() -> None:
-        await theirs_async.rate_limit("api")
-        async with theirs_async.concurrency(["DB_writes"]):
+        await drop_in_async.rate_limit("api")
+        async with drop_in_async.concurrency(["DB_writes"]):
             pass
 
     @flow
@@ -156,7 +156,7 @@ def test_run_log_records_the_wait_and_the_grant(
             with sync.concurrency("gpu"):
                 pass
         elif kind == "asyncio":
-            async with theirs_async.concurrency("gpu"):
+            async with drop_in_async.concurrency("gpu"):
                 pass
         else:
             # The first call does not wait, and logs nothing.
@@ -174,7 +174,7 @@ def test_run_log_records_the_wait_and_the_grant(
 
 def test_strict_block_raises_when_its_slots_are_lost() -> None:
     async def hold(strict: bool) -> None:
-        async with theirs_async.concurrency("gpu", strict=strict):
+        async with drop_in_async.concurrency("gpu", strict=strict):
             await asyncio.to_thread(sluice.client().close, 0)
             await asyncio.sleep(30 if strict else 0.1)
 
@@ -204,7 +204,7 @@ def test_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> None
         # Prefect retains the exception, and therefore the frames in its traceback.
         with pytest.raises(Interrupted) as retained, block:
             _ = signal.SIGUSR1 in TRIPWIRE
-        until(client, key, 0, 0)
+        wait_for_usage(client, key, 0, 0)
         assert retained.tb
 
 
@@ -216,8 +216,8 @@ def test_collected_block_warns(sluice_limits: SetLimits) -> None:
             yield
 
     async def enter_and_drop() -> None:
-        await theirs_async.concurrency("gpu").__aenter__()
-        await asyncio.to_thread(until, client, "gpu", 0, 0)
+        await drop_in_async.concurrency("gpu").__aenter__()
+        await asyncio.to_thread(wait_for_usage, client, "gpu", 0, 0)
 
     with warnings.catch_warnings(record=True) as warned:
         warnings.simplefilter("always")
@@ -226,7 +226,7 @@ def test_collected_block_warns(sluice_limits: SetLimits) -> None:
         sync.concurrency("gpu", strict=True).__enter__()
         asyncio.run(enter_and_drop())
     assert [it.filename for it in warned if "released gpu=1" in str(it.message)] == [__file__] * 2
-    until(client, "gpu", 0, 0)
+    wait_for_usage(client, "gpu", 0, 0)
 
 
 def test_another_thread_closes_an_exit_stack(sluice_limits: SetLimits) -> None:
@@ -236,7 +236,7 @@ def test_another_thread_closes_an_exit_stack(sluice_limits: SetLimits) -> None:
     with ThreadPoolExecutor() as threads:
         for closed, stack in enumerate(stacks, 1):
             threads.submit(stack.close).result()
-            until(client, "gpu", 2 - closed, 0)
+            wait_for_usage(client, "gpu", 2 - closed, 0)
 
 
 def test_decorator_covers_the_work_or_raises(sluice_limits: SetLimits) -> None:
@@ -251,7 +251,7 @@ def test_decorator_covers_the_work_or_raises(sluice_limits: SetLimits) -> None:
 
     limited = sync.concurrency("gpu")(held)
     assert (limited(), limited(), held()) == (1, 1, 0)
-    assert asyncio.run(theirs_async.concurrency("gpu")(held_async)()) == 1
+    assert asyncio.run(drop_in_async.concurrency("gpu")(held_async)()) == 1
     with pytest.raises(TypeError, match="asynchronous"):
         sync.concurrency("gpu")(held_async)
     with pytest.raises(TypeError, match="after the slots are released"):

@@ -17,16 +17,16 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import SOON, Cluster, Stage, until
-from test_forks import in_a_child
+from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
+from test_forks import run_in_child
 
 PAGE = Path(__file__).parents[2] / "docs/rates.md"
 NEVER = {"slots": 1, "perSeconds": 3600}
 """A rate so slow that at most one slot refills during a test."""
 
 
-def test_next_request_settles_reported_usage(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"llm": {"slots": 10, "decay": NEVER}, "calls": {"slots": 10, "decay": NEVER}})
+def test_next_request_settles_reported_usage(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"llm": {"slots": 10, "decay": NEVER}, "calls": {"slots": 10, "decay": NEVER}})
     # This also works before the client has connected.
     sluice.spent("llm", 1)
     sluice.rate_limit("llm", 2)
@@ -37,35 +37,35 @@ def test_next_request_settles_reported_usage(stage: Stage, client: sluice.Client
             await sluice.arate_limit({"llm": 1, "calls": 1}, timeout=0.3)
         sluice.spent(["llm"], -96)
         waiting = asyncio.create_task(sluice.arate_limit("llm", 4))
-        await asyncio.to_thread(until, client, "llm", 0, 1)
+        await asyncio.to_thread(wait_for_usage, client, "llm", 0, 1)
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting
 
     asyncio.run(main())
     # Neither call consumed anything, so three slots are used and four are owed.
-    sluice.rate_limit("llm", 3, timeout=SOON)
+    sluice.rate_limit("llm", 3, timeout=TIMEOUT)
     with pytest.raises(sluice.NotFree):
         sluice.rate_limit("llm", wait=False)
 
 
-def test_forked_child_inherits_no_debt(stage: Stage, client: sluice.Client) -> None:
-    if not isinstance(stage, Cluster):
-        pytest.skip("embedded limits are one process's")
-    stage.create({"llm": {"slots": 10, "decay": NEVER}})
+def test_forked_child_inherits_no_debt(backend: Backend, client: sluice.Client) -> None:
+    if not isinstance(backend, Cluster):
+        pytest.skip("embedded limits cannot be shared between processes")
+    backend.create({"llm": {"slots": 10, "decay": NEVER}})
     sluice.rate_limit("llm")
     sluice.spent("llm", 8)
 
     def child() -> None:
-        sluice.rate_limit("llm", timeout=SOON)
+        sluice.rate_limit("llm", timeout=TIMEOUT)
         client.close()
 
-    in_a_child(child)
+    run_in_child(child)
     # The parent still owes the slots.
     with pytest.raises(sluice.AcquireTimeout, match="llm=9 "):
         sluice.rate_limit("llm", timeout=0.5)
     sluice.spent("llm", -1)
-    sluice.rate_limit("llm", timeout=SOON)
+    sluice.rate_limit("llm", timeout=TIMEOUT)
 
 
 def test_spent_rejects_invalid_arguments() -> None:
@@ -93,7 +93,7 @@ def test_per_minute_limit_is_never_exceeded(text: str) -> None:
         takes = (("llm", sluice.rate_limit), ("customer", one.rate_limit), ("customer", other.rate_limit))
         for name, take in takes:
             # An unused limit allows the full amount in one burst, and then nothing.
-            take(name, 500, timeout=SOON)
+            take(name, 500, timeout=TIMEOUT)
             with pytest.raises(sluice.NotFree):
                 take(name, wait=False)
         with pytest.raises(sluice.Denied):
@@ -128,25 +128,25 @@ class Provider(BaseHTTPRequestHandler):
         """Suppresses request logging."""
 
     def do_POST(self) -> None:
-        asked = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        request = json.loads(self.rfile.read(int(self.headers["content-length"])))
         if self.path not in self.rejected_at:
             self.rejected_at[self.path] = time.monotonic()
-            return self.answer(429, "application/json", json.dumps({"error": {"message": "later"}}))
+            return self.respond(429, "application/json", json.dumps({"error": {"message": "later"}}))
         if self.path.endswith("/messages"):
             usage: dict[str, Any] = {"input_tokens": 800, "cache_creation_input_tokens": 4000, "output_tokens": 300}
             message = {"id": "1", "type": "message", "role": "assistant", "model": "any", "content": [], "usage": usage}
-            return self.answer(200, "application/json", json.dumps(message))
+            return self.respond(200, "application/json", json.dumps(message))
         usage = {"prompt_tokens": 1800, "completion_tokens": 43, "total_tokens": 1843}
         chat = {"id": "1", "created": 0, "model": "any", "choices": []}
-        if not asked.get("stream"):
-            return self.answer(
+        if not request.get("stream"):
+            return self.respond(
                 200, "application/json", json.dumps({**chat, "object": "chat.completion", "usage": usage})
             )
         pieces = [{**chat, "object": "chat.completion.chunk", "usage": used} for used in (None, usage)]
         lines = [*map(json.dumps, pieces), "[DONE]"]
-        return self.answer(200, "text/event-stream", "".join(f"data: {line}\n\n" for line in lines))
+        return self.respond(200, "text/event-stream", "".join(f"data: {line}\n\n" for line in lines))
 
-    def answer(self, status: int, kind: str, text: str) -> None:
+    def respond(self, status: int, kind: str, text: str) -> None:
         self.send_response(status)
         self.send_header("retry-after", str(self.retry_after))
         self.send_header("content-type", kind)
@@ -174,7 +174,7 @@ def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Provider]]:
     server.server_close()
 
 
-def program(marker: str) -> dict[str, Any]:
+def run_example(marker: str) -> dict[str, Any]:
     """Runs the example of the page that contains `marker`, and returns its globals."""
     [text] = [it for it in re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL) if marker in it]
     names: dict[str, Any] = {"MODEL": "any"}
@@ -202,45 +202,45 @@ def test_documented_limits_match_with_and_without_a_cluster() -> None:
     for key, slots, text in re.findall(r"^sluice create (\S+) --slots (\d+) --decay (\S+)", PAGE.read_text(), re.M):
         rate = sluice.Rate.parse(text)
         created[key] = {"slots": int(slots), "decay": {"slots": rate.slots, "perSeconds": rate.per}}
-    assert created == program("def limits")["limits"](500, 30_000)
+    assert created == run_example("def limits")["limits"](500, 30_000)
     assert set(created) == set(re.findall(r"llm-[a-z]+", PAGE.read_text()))
 
 
 @pytest.mark.parametrize("tokens", [30_000, 1_000_000])
 @pytest.mark.parametrize("library", ["openai", "anthropic"])
 def test_all_workers_wait_for_retry_after(
-    stage: Stage, client: sluice.Client, provider: type[Provider], library: str, tokens: int
+    backend: Backend, client: sluice.Client, provider: type[Provider], library: str, tokens: int
 ) -> None:
     provider.retry_after = 3
-    stage.create(program("def limits")["limits"](500, tokens))
-    other = stage.client()
+    backend.create(run_example("def limits")["limits"](500, tokens))
+    other = backend.client()
     with pytest.raises(sluice.Denied, match="ExceedsLimit"):
         other.rate_limit("llm-tokens", tokens // 20 + 1)
     with ThreadPoolExecutor() as threads:
         # The prompt alone exceeds the burst of the small account.
-        call = threads.submit(ask, program(f"import {library}"), "word " * 1300)
-        deadline = time.monotonic() + SOON
+        call = threads.submit(ask, run_example(f"import {library}"), "word " * 1300)
+        deadline = time.monotonic() + TIMEOUT
         while not (limit := other.look("llm-calls")) or limit.held != limit.slots:
             assert time.monotonic() < deadline, "the back-off never started"
             assert not call.done(), call.exception()
             time.sleep(0.03)
-        other.rate_limit("llm-calls", timeout=SOON)
+        other.rate_limit("llm-calls", timeout=TIMEOUT)
         assert time.monotonic() >= min(provider.rejected_at.values()) + provider.retry_after
-        call.result(SOON)
+        call.result(TIMEOUT)
 
 
-def test_back_offs_stop_queued_calls_and_overlap(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"calls": {"slots": 4, "decay": {"slots": 10}}})
-    busy, granted, done = stage.client(), list[float](), threading.Event()
+def test_back_offs_stop_queued_calls_and_overlap(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"calls": {"slots": 4, "decay": {"slots": 10}}})
+    busy, granted, done = backend.client(), list[float](), threading.Event()
 
     def work() -> None:
         while not done.is_set():
-            busy.rate_limit("calls", priority=-1, timeout=SOON)
+            busy.rate_limit("calls", priority=-1, timeout=TIMEOUT)
             granted.append(time.monotonic())
 
     def wait_for_grants(after: float) -> None:
         while sum(at > after for at in granted) < 10:
-            assert time.monotonic() < after + SOON, "no more calls are granted"
+            assert time.monotonic() < after + TIMEOUT, "no more calls are granted"
             time.sleep(0.03)
 
     with ThreadPoolExecutor(25) as threads:
@@ -263,10 +263,10 @@ def test_examples_charge_the_reported_usage(provider: type[Provider]) -> None:
     limits = {"llm-calls": "1000/s", **{kind: {"slots": 100_000, "decay": NEVER} for kind in kinds}}
     with sluice.embedded(limits) as client:  # type: ignore[arg-type]
         # The first call is rejected once. For the second, the prompt is larger than the usage.
-        ask(program("import openai"), "Why?")
+        ask(run_example("import openai"), "Why?")
         prompt = "word " * 2000
-        ask(program("import openai"), prompt)
-        ask(program("import anthropic"), "Why?")
+        ask(run_example("import openai"), prompt)
+        ask(run_example("import anthropic"), "Why?")
         sluice.rate_limit(kinds)
         used = {kind: limit.coming_back for kind in kinds if (limit := client.look(kind))}
     estimate = len(str([{"role": "user", "content": prompt}])) // 4
@@ -276,10 +276,10 @@ def test_examples_charge_the_reported_usage(provider: type[Provider]) -> None:
 
 def test_last_chunk_of_a_stream_has_the_usage(provider: type[Provider]) -> None:
     async def usage() -> list[int | None]:
-        async with program("import openai")["model"] as model:
+        async with run_example("import openai")["model"] as model:
             options = {"stream": True, "stream_options": {"include_usage": True}}
             stream = await model.chat.completions.create(model="any", messages=[], **options)
             return [chunk.usage and chunk.usage.total_tokens async for chunk in stream]
 
-    with sluice.embedded(program("def limits")["limits"](500, 1_000_000)):
+    with sluice.embedded(run_example("def limits")["limits"](500, 1_000_000)):
         assert asyncio.run(usage()) == [None, 1843]

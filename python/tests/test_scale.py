@@ -6,14 +6,14 @@ import subprocess
 import sys
 from pathlib import Path
 
-from conftest import SOON
+from conftest import TIMEOUT
 
-PROGRAM = Path(__file__).parent / "programs/crowd.py"
+PROGRAM = Path(__file__).parent / "programs/waiting_tasks.py"
 
 
 def cost(tasks: int) -> tuple[float, float]:
     """Returns the peak memory and CPU time of a process with this many waiting tasks."""
-    memory, seconds = subprocess.check_output([sys.executable, str(PROGRAM), str(tasks)], timeout=4 * SOON).split()
+    memory, seconds = subprocess.check_output([sys.executable, str(PROGRAM), str(tasks)], timeout=4 * TIMEOUT).split()
     return float(memory), float(seconds)
 
 

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import sluice
-from conftest import SOON, until
+from conftest import TIMEOUT, wait_for_usage
 
 
 @pytest.fixture
@@ -33,11 +33,11 @@ def test_ctrl_c_cancels_a_wait_without_leaking() -> None:
         with sluice.concurrency("gpu"):
             timer = threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT))
             timer.start()
-            begun = time.monotonic()
+            started = time.monotonic()
             with pytest.raises(KeyboardInterrupt):
                 sluice.concurrency("gpu").acquire()
-            assert time.monotonic() - begun < 5
-        until(client, "gpu", 0, 0)
+            assert time.monotonic() - started < 5
+        wait_for_usage(client, "gpu", 0, 0)
 
 
 def test_async_exception_cancels_a_wait() -> None:
@@ -50,11 +50,11 @@ def test_async_exception_cancels_a_wait() -> None:
                 sluice.concurrency("gpu").acquire()
 
             waiting = threads.submit(wait)
-            until(client, "gpu", 1, 1)
+            wait_for_usage(client, "gpu", 1, 1)
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(ident[0]), ctypes.py_object(TimeoutError))
             with pytest.raises(TimeoutError):
-                waiting.result(SOON)
-        until(client, "gpu", 0, 0)
+                waiting.result(TIMEOUT)
+        wait_for_usage(client, "gpu", 0, 0)
 
 
 def test_waiting_daemon_threads_do_not_block_or_crash_exit() -> None:
@@ -70,14 +70,14 @@ print("ends")
     # Runs them concurrently, so that the CPU is busy while they exit.
     with ThreadPoolExecutor(6) as threads:
         command = [sys.executable, "-c", program]
-        run = functools.partial(subprocess.run, command, capture_output=True, text=True, timeout=SOON)
-        for ended in threads.map(lambda _: run(), range(12)):
-            assert (ended.returncode, ended.stdout, ended.stderr) == (0, "ends\n", "")
+        run = functools.partial(subprocess.run, command, capture_output=True, text=True, timeout=TIMEOUT)
+        for result in threads.map(lambda _: run(), range(12)):
+            assert (result.returncode, result.stdout, result.stderr) == (0, "ends\n", "")
 
 
 def test_import_starts_no_thread() -> None:
     program = "import sluice, os; print(len(os.listdir('/proc/self/task')))"
     if sys.platform != "linux":
         pytest.skip("threads are counted in /proc")
-    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=SOON)
-    assert ended.stdout == "1\n", ended.stderr
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=TIMEOUT)
+    assert result.stdout == "1\n", result.stderr

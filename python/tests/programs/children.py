@@ -8,10 +8,10 @@ import os
 import sys
 
 import sluice
-from marks import work
+from intervals import work
 
 CHILDREN = 4
-EACH = 3
+JOBS_PER_CHILD = 3
 
 
 def job(_: int) -> None:
@@ -27,27 +27,27 @@ def forks() -> None:
         if (child := os.fork()) == 0:
             code = 1
             try:
-                for number in range(EACH):
+                for number in range(JOBS_PER_CHILD):
                     job(number)
                 sluice.client().close()
                 code = 0
             finally:
                 os._exit(code)
         children.append(child)
-    ended = [os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) for child in children]
-    assert ended == [0] * CHILDREN, ended
+    codes = [os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) for child in children]
+    assert codes == [0] * CHILDREN, codes
 
 
 def executor() -> None:
     """Forks with a `concurrent.futures` process pool."""
     with concurrent.futures.ProcessPoolExecutor(CHILDREN, multiprocessing.get_context("fork")) as pool:
-        list(pool.map(job, range(CHILDREN * EACH)))
+        list(pool.map(job, range(CHILDREN * JOBS_PER_CHILD)))
 
 
 def pool() -> None:
     """Forks with a `multiprocessing` pool, and shuts it down as documented."""
     pool = multiprocessing.get_context("fork").Pool(CHILDREN)
-    pool.map(job, range(CHILDREN * EACH), chunksize=1)
+    pool.map(job, range(CHILDREN * JOBS_PER_CHILD), chunksize=1)
     pool.close()
     pool.join()
 

@@ -1,9 +1,9 @@
-"""Greenlets that wait for slots held by others on the same thread: python greenlets.py WHAT [NAMESPACE]
+"""Greenlets that wait for slots held by others on the same thread: python greenlets.py CASE [NAMESPACE]
 
 Nothing here has a timeout, so a wait that blocks the thread instead of the greenlet deadlocks.
 """
 
-# ruff: noqa: E402 - all else is imported after gevent has changed it.
+# ruff: noqa: E402 - the other imports must follow gevent's monkey-patching.
 from __future__ import annotations
 
 from gevent import monkey
@@ -132,7 +132,7 @@ def rates() -> None:
     ticking.kill()
 
 
-def ends() -> None:
+def cancellation() -> None:
     """Terminating a greenlet cancels its wait without leaking anything."""
     with sluice.concurrency("gpu", 2):
         killed = gevent.spawn(GPU.acquire)
@@ -180,12 +180,12 @@ def forks() -> None:
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
 
 
-def main(what: str, namespace: str = "") -> None:
-    """Runs the case named `what`."""
+def main(case: str, namespace: str = "") -> None:
+    """Runs the case named `case`."""
     limits: dict[str, Spec] = {"gpu": 2, "api": "2/s"}
     client = sluice.Client(namespace=namespace, lease=15) if namespace else sluice.embedded(limits, ["deploy"])
     with client:
-        globals()[what]()
+        globals()[case]()
     # Under gevent, threads that import a module concurrently can deadlock.
     later = {name for name in sys.modules if name.startswith("sluice")} - IMPORTED
     assert not later, later

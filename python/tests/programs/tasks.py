@@ -13,12 +13,12 @@ from celery.signals import worker_process_shutdown, worker_ready
 from kombu.transport import filesystem
 
 import sluice
-from marks import work
+from intervals import work
 
 JOBS = 12
 
 
-class Whole(filesystem.Channel):
+class AtomicChannel(filesystem.Channel):
     """Writes messages atomically by renaming, because a worker exits if it reads a partial message."""
 
     def _put(self, queue: str, payload: dict[str, Any], **_: Any) -> None:  # type: ignore[override]
@@ -27,7 +27,7 @@ class Whole(filesystem.Channel):
         part.rename(f"{part.stem}.{queue}.msg")
 
 
-filesystem.Transport.Channel = Whole
+filesystem.Transport.Channel = AtomicChannel
 sluice.use(sluice.Client(namespace=os.environ["NAMESPACE"], lease=15))
 sluice.look("gpu")
 app = Celery("tasks", broker="filesystem://")

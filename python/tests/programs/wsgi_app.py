@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterable
 
 import sluice
-from marks import work
+from intervals import work
 
 sluice.use(sluice.Client(namespace=os.environ["NAMESPACE"], lease=15, timeout=60))
 sluice.look("gpu")

@@ -12,13 +12,13 @@ from contextlib import ExitStack
 import pytest
 
 import sluice
-from conftest import SOON, Cluster, Stage, until
+from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
 from sluice._options import Names
 
 
-def test_slots_are_held_until_released(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 3, "db": 1}, ("deploy",))
-    with sluice.concurrency({"gpu": 2, "db": 1}, lock="deploy", timeout=SOON) as slots:
+def test_slots_are_held_until_released(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 3, "db": 1}, ("deploy",))
+    with sluice.concurrency({"gpu": 2, "db": 1}, lock="deploy", timeout=TIMEOUT) as slots:
         slots.check()
         assert slots.state == "held"
         assert sorted((grant.key, grant.slots, grant.is_lock) for grant in slots.grants) == [
@@ -26,7 +26,7 @@ def test_slots_are_held_until_released(stage: Stage, client: sluice.Client) -> N
             ("deploy", 0, True),
             ("gpu", 2, False),
         ]
-        until(client, "gpu", 2, 0)
+        wait_for_usage(client, "gpu", 2, 0)
     assert repr(slots).endswith("released>")
     with pytest.raises(sluice.SlotsLost, match="have been released"):
         slots.check()
@@ -40,36 +40,36 @@ def test_empty_request_creates_no_claim(client: sluice.Client) -> None:
             assert (slots.grants, slots.claim) == ((), None)
 
 
-def test_tokens_increase(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_tokens_increase(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
     last = 0
     for _ in range(4):
-        with client.concurrency("gpu", timeout=SOON) as slots:
+        with client.concurrency("gpu", timeout=TIMEOUT) as slots:
             token = slots.token("gpu")
             assert token
             assert token > last
             last = token
 
 
-def test_waiters_are_granted_in_order(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_waiters_are_granted_in_order(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
     order = []
 
     def wait(number: int) -> None:
-        with client.concurrency("gpu", timeout=SOON, own_claim=True):
+        with client.concurrency("gpu", timeout=TIMEOUT, own_claim=True):
             order.append(number)
 
     with ThreadPoolExecutor() as threads, client.concurrency("gpu", own_claim=True):
         for number in range(2):
             threads.submit(wait, number)
-            until(client, "gpu", 1, number + 1)
+            wait_for_usage(client, "gpu", 1, number + 1)
             # Server creation timestamps have one-second resolution.
             time.sleep(1.1)
     assert order == [0, 1]
 
 
-def test_timeout_names_the_holders(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_timeout_names_the_holders(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
     with client.concurrency("gpu", holder="run 7 of it"):
         for late in (client.concurrency("gpu", timeout=0.3), client.concurrency("gpu", wait=False)):
             with pytest.raises(sluice.AcquireError, match=r"1 of 1 slots are held.*run 7 of it") as raised:
@@ -85,35 +85,35 @@ def test_timeout_names_the_holders(stage: Stage, client: sluice.Client) -> None:
         assert seen.holders == ("run 7 of it",)
 
 
-def test_timeout_reports_the_queue_position(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_timeout_reports_the_queue_position(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
     with ThreadPoolExecutor() as threads, client.concurrency("gpu", own_claim=True):
-        first = threads.submit(client.concurrency("gpu", own_claim=True, timeout=SOON).acquire)
-        until(client, "gpu", 1, 1)
+        first = threads.submit(client.concurrency("gpu", own_claim=True, timeout=TIMEOUT).acquire)
+        wait_for_usage(client, "gpu", 1, 1)
         # Server creation timestamps have one-second resolution, and the controller reports a wait reason only later.
         time.sleep(1.1)
         with pytest.raises(sluice.AcquireTimeout) as raised:
-            client.concurrency("gpu", own_claim=True, timeout=8 if isinstance(stage, Cluster) else 0.1).acquire()
+            client.concurrency("gpu", own_claim=True, timeout=8 if isinstance(backend, Cluster) else 0.1).acquire()
     assert raised.value.ahead == 1
-    first.result(SOON).release()
+    first.result(TIMEOUT).release()
 
 
-def test_only_latest_supersedes_older_requests(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_only_latest_supersedes_older_requests(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
     with ThreadPoolExecutor() as threads:
         with client.concurrency("gpu", own_claim=True):
-            older = threads.submit(client.concurrency("gpu", only_latest="deploy", timeout=SOON).acquire)
-            until(client, "gpu", 1, 1)
+            older = threads.submit(client.concurrency("gpu", only_latest="deploy", timeout=TIMEOUT).acquire)
+            wait_for_usage(client, "gpu", 1, 1)
             # Server creation timestamps have one-second resolution.
             time.sleep(1.1)
-            newer = threads.submit(client.concurrency("gpu", only_latest="deploy", timeout=SOON).acquire)
+            newer = threads.submit(client.concurrency("gpu", only_latest="deploy", timeout=TIMEOUT).acquire)
             with pytest.raises(sluice.Denied, match="newer"):
-                older.result(SOON)
-        newer.result(SOON).release()
+                older.result(TIMEOUT)
+        newer.result(TIMEOUT).release()
 
 
-def test_missing_limit_is_reported_ignored_or_created(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_missing_limit_is_reported_ignored_or_created(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
     with pytest.raises(LookupError, match=r"none does not exist.*if_missing") as raised:
         sluice.concurrency("none").acquire()
     # The controller's message also suggests a pod annotation, which does not apply to a claim.
@@ -123,14 +123,14 @@ def test_missing_limit_is_reported_ignored_or_created(stage: Stage, client: slui
     with sluice.concurrency("none", if_missing="ignore") as slots:
         assert slots.missing == ("none",)
     for _ in range(2):
-        with sluice.concurrency("none", 2, create=2, timeout=SOON):
+        with sluice.concurrency("none", 2, create=2, timeout=TIMEOUT):
             pass
     assert client.look("none")
     assert client.look("other") is None
 
 
-def test_unsatisfiable_request_is_denied(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 2})
+def test_unsatisfiable_request_is_denied(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 2})
     for never in (sluice.concurrency("gpu", 3), sluice.concurrency("gpu", 0), sluice.concurrency("DB_writes")):
         with pytest.raises(ValueError, match=r"gpu|use db-writes"):
             never.acquire()
@@ -140,9 +140,9 @@ def test_unsatisfiable_request_is_denied(stage: Stage, client: sluice.Client) ->
         client.look("DB_writes")
 
 
-def test_released_slots_cannot_be_reentered(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
-    slots = client.concurrency("gpu", timeout=SOON).acquire()
+def test_released_slots_cannot_be_reentered(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
+    slots = client.concurrency("gpu", timeout=TIMEOUT).acquire()
     with slots:
         pass
     with pytest.raises(sluice.SlotsLost, match="have been released"), slots:
@@ -156,28 +156,28 @@ def test_released_slots_cannot_be_reentered(stage: Stage, client: sluice.Client)
     asyncio.run(main())
 
 
-def test_shared_locks_are_compatible(stage: Stage, client: sluice.Client) -> None:
-    stage.create({}, ("schema",))
+def test_shared_locks_are_compatible(backend: Backend, client: sluice.Client) -> None:
+    backend.create({}, ("schema",))
     with sluice.lock("schema", shared=True), sluice.lock("schema", shared=True):
         assert not sluice.lock("schema").acquire(blocking=False)
-    with sluice.lock("schema", timeout=SOON):
+    with sluice.lock("schema", timeout=TIMEOUT):
         assert not sluice.lock("schema", shared=True).acquire(blocking=False)
 
 
-def test_workers_have_separate_limits(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"disk:*": 1})
+def test_workers_have_separate_limits(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"disk:*": 1})
     one, two = client.worker("w1"), client.worker("w2")
     with pytest.raises(sluice.Denied, match=r"worker\(\)"):
         client.concurrency("disk").acquire()
-    with one.concurrency("disk", timeout=SOON) as slots, two.concurrency("disk", timeout=SOON):
+    with one.concurrency("disk", timeout=TIMEOUT) as slots, two.concurrency("disk", timeout=TIMEOUT):
         assert slots.grants[0].key == "disk:w1"
         with pytest.raises(sluice.NotFree):
             client.concurrency("disk:w1", wait=False).acquire()
 
 
-def test_same_id_takes_over_the_claim(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 2})
-    request = client.concurrency("gpu", id="task-7", timeout=SOON)
+def test_same_id_takes_over_the_claim(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 2})
+    request = client.concurrency("gpu", id="task-7", timeout=TIMEOUT)
     first = request.acquire()
     token = first.token("gpu")
     with ThreadPoolExecutor() as threads:
@@ -187,39 +187,39 @@ def test_same_id_takes_over_the_claim(stage: Stage, client: sluice.Client) -> No
         # The next holder waits until this one has stopped.
         with pytest.raises(sluice.SlotsLost, match="taken over"):
             first.release()
-        second = taking_over.result(SOON)
+        second = taking_over.result(TIMEOUT)
     second.check()
     assert (second.token("gpu") or 0) > (token or 0)
     with pytest.raises(sluice.IdConflict):
-        client.concurrency("gpu", 2, id="task-7", timeout=SOON).acquire()
+        client.concurrency("gpu", 2, id="task-7", timeout=TIMEOUT).acquire()
     second.release()
 
 
-def test_cancelled_task_leaves_the_queue(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
+def test_cancelled_task_leaves_the_queue(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
 
     async def main() -> None:
         async with client.concurrency("gpu"):
             waiting = asyncio.create_task(client.concurrency("gpu").aacquire())
-            await asyncio.to_thread(until, client, "gpu", 1, 1)
+            await asyncio.to_thread(wait_for_usage, client, "gpu", 1, 1)
             waiting.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await waiting
-            await asyncio.to_thread(until, client, "gpu", 1, 0)
+            await asyncio.to_thread(wait_for_usage, client, "gpu", 1, 0)
 
     asyncio.run(main())
-    with client.concurrency("gpu", timeout=SOON) as slots:
+    with client.concurrency("gpu", timeout=TIMEOUT) as slots:
         assert slots.state == "held"
 
 
-def test_block_raises_when_its_slots_are_lost(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 1})
-    request = client.concurrency("gpu", max_hold=1, timeout=SOON)
+def test_block_raises_when_its_slots_are_lost(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
+    request = client.concurrency("gpu", max_hold=1, timeout=TIMEOUT)
 
     async def main() -> None:
         with pytest.raises(sluice.SlotsLost, match="MaxHold") as raised:
             async with request:
-                await asyncio.sleep(SOON)
+                await asyncio.sleep(TIMEOUT)
         assert isinstance(raised.value.__cause__, asyncio.CancelledError)
         task = asyncio.current_task()
         assert task
@@ -239,65 +239,65 @@ def test_block_raises_when_its_slots_are_lost(stage: Stage, client: sluice.Clien
         1 / 0  # noqa: B018
 
 
-def test_requests_and_locks_can_be_pickled(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 2}, ("deploy",))
-    request = pickle.loads(pickle.dumps(sluice.concurrency("gpu", 2, timeout=SOON)))
+def test_requests_and_locks_can_be_pickled(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 2}, ("deploy",))
+    request = pickle.loads(pickle.dumps(sluice.concurrency("gpu", 2, timeout=TIMEOUT)))
     lock = pickle.loads(pickle.dumps(sluice.lock("deploy")))
     with request as slots, lock:
         assert slots.grants[0].slots == 2
         assert sluice.lock("deploy").locked()
 
 
-def test_detached_slots_are_resumed_once(stage: Stage) -> None:
-    stage.create({"gpu": 1})
-    here, there = stage.client(), stage.client()
-    with here.concurrency("gpu") as shared, pytest.raises(ValueError, match="own_claim"):
+def test_detached_slots_are_resumed_once(backend: Backend) -> None:
+    backend.create({"gpu": 1})
+    first, second = backend.client(), backend.client()
+    with first.concurrency("gpu") as shared, pytest.raises(ValueError, match="own_claim"):
         shared.detach()
-    slots = here.concurrency("gpu", own_claim=True, timeout=SOON).acquire()
+    slots = first.concurrency("gpu", own_claim=True, timeout=TIMEOUT).acquire()
     token, text = slots.token("gpu"), slots.detach()
-    with there.resume(text) as resumed:
+    with second.resume(text) as resumed:
         assert resumed.token("gpu") == token
         with pytest.raises(sluice.IdConflict):
-            here.resume(text)
+            first.resume(text)
     with pytest.raises(ValueError, match="detach"):
-        here.resume("anything")
+        first.resume("anything")
 
 
-def test_close_fails_waiting_requests(stage: Stage) -> None:
-    stage.create({"gpu": 1})
-    client, other = stage.client(), stage.client()
+def test_close_fails_waiting_requests(backend: Backend) -> None:
+    backend.create({"gpu": 1})
+    client, other = backend.client(), backend.client()
     with ThreadPoolExecutor() as threads, other.concurrency("gpu"):
         waiting = threads.submit(client.concurrency("gpu").acquire)
-        until(other, "gpu", 1, 1)
+        wait_for_usage(other, "gpu", 1, 1)
         assert client.close() == ()
         with pytest.raises(sluice.ClientClosed):
-            waiting.result(SOON)
+            waiting.result(TIMEOUT)
         with pytest.raises(sluice.ClientClosed):
             client.concurrency("gpu").acquire()
 
 
-def test_close_returns_the_held_claims(stage: Stage) -> None:
-    stage.create({"gpu": 1})
-    client = stage.client()
+def test_close_returns_the_held_claims(backend: Backend) -> None:
+    backend.create({"gpu": 1})
+    client = backend.client()
     kept = client.concurrency("gpu").acquire()
     assert client.close(0.2) == (kept.claim,)
     assert kept.state == "lost"
 
 
-def test_rate_limit_refills(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"api": {"slots": 2, "decay": {"slots": 1, "perSeconds": 1}}, "day": "100/d"})
+def test_rate_limit_refills(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"api": {"slots": 2, "decay": {"slots": 1, "perSeconds": 1}}, "day": "100/d"})
     seen = client.look("api")
     assert seen
     assert seen.decay == (1, 1)
-    begun = time.monotonic()
+    started = time.monotonic()
     sluice.rate_limit({"api": 2, "day": 1})
-    sluice.rate_limit("api", timeout=SOON)
+    sluice.rate_limit("api", timeout=TIMEOUT)
     # The limit uses a separate clock with millisecond resolution.
-    assert time.monotonic() - begun >= 0.9
+    assert time.monotonic() - started >= 0.9
 
 
-def test_exhausted_rate_limit_is_not_free(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"api": "2/h", "gpu": 1})
+def test_exhausted_rate_limit_is_not_free(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"api": "2/h", "gpu": 1})
 
     async def take() -> None:
         await sluice.arate_limit("api", 2)
@@ -314,9 +314,9 @@ def test_exhausted_rate_limit_is_not_free(stage: Stage, client: sluice.Client) -
     sluice.rate_limit("none", if_missing="ignore")
 
 
-def test_threads_never_exceed_the_limit(stage: Stage, client: sluice.Client) -> None:
-    stage.create({"gpu": 3})
-    gpu, guard = sluice.concurrency("gpu", timeout=SOON), threading.Lock()
+def test_threads_never_exceed_the_limit(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 3})
+    gpu, guard = sluice.concurrency("gpu", timeout=TIMEOUT), threading.Lock()
     now, most = 0, 0
 
     def work() -> None:
@@ -332,12 +332,12 @@ def test_threads_never_exceed_the_limit(stage: Stage, client: sluice.Client) -> 
 
     with ThreadPoolExecutor(8) as threads:
         for done in [threads.submit(work) for _ in range(8)]:
-            done.result(SOON)
+            done.result(TIMEOUT)
     assert 1 <= most <= 3
 
 
-def test_lock_behaves_like_threading_lock(stage: Stage, client: sluice.Client) -> None:
-    stage.create({}, ("deploy",))
+def test_lock_behaves_like_threading_lock(backend: Backend, client: sluice.Client) -> None:
+    backend.create({}, ("deploy",))
     lock, other = sluice.lock("deploy"), sluice.lock("deploy")
     assert lock.acquire()
     assert lock.locked()
@@ -345,7 +345,7 @@ def test_lock_behaves_like_threading_lock(stage: Stage, client: sluice.Client) -
     assert not other.acquire(timeout=0.2)
     # Any thread can release the lock.
     with ThreadPoolExecutor() as threads:
-        threads.submit(lock.release).result(SOON)
+        threads.submit(lock.release).result(TIMEOUT)
     with pytest.raises(RuntimeError):
         lock.release()
     with ExitStack() as stack:
@@ -353,37 +353,37 @@ def test_lock_behaves_like_threading_lock(stage: Stage, client: sluice.Client) -
         assert lock.locked()
     with other:
         pass
-    assert lock.acquire(timeout=SOON)
+    assert lock.acquire(timeout=TIMEOUT)
     lock.release()
 
 
-def test_locks_by_key_and_holder(stage: Stage) -> None:
-    stage.create({}, ("report",))
-    here, there = stage.client().locks, stage.client().locks
+def test_locks_by_key_and_holder(backend: Backend) -> None:
+    backend.create({}, ("report",))
+    first, second = backend.client().locks, backend.client().locks
     for key in ("report", "Any Text / at all"):
-        assert here.acquire(key, "a")
+        assert first.acquire(key, "a")
         # The same holder succeeds through either manager; a different holder does not.
-        assert there.acquire(key, "a", 0)
-        assert not there.acquire(key, "b", 0)
-        assert not there.wait_for(key, 0.1)
-        assert there.holder(key) == "a"
-        assert there.is_lock_holder(key, "a")
+        assert second.acquire(key, "a", 0)
+        assert not second.acquire(key, "b", 0)
+        assert not second.wait_for(key, 0.1)
+        assert second.holder(key) == "a"
+        assert second.is_lock_holder(key, "a")
         with pytest.raises(ValueError, match=r"not held by b.*the current holder is .*\(a\)"):
-            there.release(key, "b")
-        assert there.release(key, "a")
-        assert not there.release(key, "a")
-        assert not here.is_locked(key)
-        assert here.holder(key) is None
-        assert here.wait_for(key, 0)
+            second.release(key, "b")
+        assert second.release(key, "a")
+        assert not second.release(key, "a")
+        assert not first.is_locked(key)
+        assert first.holder(key) is None
+        assert first.wait_for(key, 0)
 
 
-def test_lock_expires_after_its_hold_time(stage: Stage, client: sluice.Client) -> None:
-    stage.create({}, ("report",))
+def test_lock_expires_after_its_hold_time(backend: Backend, client: sluice.Client) -> None:
+    backend.create({}, ("report",))
 
     async def main() -> None:
         assert await client.locks.aacquire("report", "a", hold=1)
-        assert await client.locks.await_for("report", SOON)
-        assert await client.locks.aacquire("report", "b", SOON)
+        assert await client.locks.await_for("report", TIMEOUT)
+        assert await client.locks.aacquire("report", "b", TIMEOUT)
         with pytest.raises(sluice.LockNotHeld):
             await client.locks.arelease("report", "a")
         assert await client.locks.arelease("report", "b")

@@ -1,4 +1,4 @@
-"""Prints the peak memory and CPU time of COUNT waiting tasks: python crowd.py COUNT"""
+"""Prints the peak memory and CPU time of COUNT waiting tasks: python waiting_tasks.py COUNT"""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def peak_memory() -> int:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 
 
-async def crowd(holder: sluice.Client, request: sluice.Request, count: int) -> None:
+async def run_waiters(holder: sluice.Client, request: sluice.Request, count: int) -> None:
     """Queues tasks behind a held slot, cancels half of them, and lets the others run."""
 
     async def work() -> None:
@@ -37,7 +37,7 @@ async def crowd(holder: sluice.Client, request: sluice.Request, count: int) -> N
 def main(count: int) -> None:
     started = time.process_time()
     holder = sluice.embedded({"gpu": 1})
-    asyncio.run(crowd(holder, sluice.Client(_embedded=holder).concurrency("gpu"), count))
+    asyncio.run(run_waiters(holder, sluice.Client(_embedded=holder).concurrency("gpu"), count))
     print(peak_memory(), time.process_time() - started)
 
 
