@@ -236,9 +236,9 @@ impl Ledger {
     /// Raises the attempts that block a recount, with bounded concurrency per namespace. Returns
     /// `true` if the recount can proceed.
     ///
-    /// An attempt that cannot be raised delays the recount by at most `RECOUNT_RAISE_TIMEOUT`, because
-    /// one tenant's object must not block a limit. The controller keeps retrying, and does not
-    /// grant the request until the raise succeeds.
+    /// An attempt that cannot be raised delays the recount by at most `RECOUNT_RAISE_TIMEOUT`,
+    /// because one tenant's object must not block a limit. The controller keeps retrying, and does
+    /// not grant the request until the raise succeeds.
     fn raise_attempts(&mut self, key: &LimitKey) -> bool {
         let limit = self.context.limits.get_mut(key);
         let recount = limit.map(|limit| limit.set_recount(RecountPhase::Adopting));
