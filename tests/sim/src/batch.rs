@@ -5,24 +5,24 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::run::{Failure, run};
+use crate::simulation::persistent_faults::PersistentFault;
+use crate::simulation::plan::Plan;
+use crate::simulation::{Counts, SECOND};
 use crate::thread_pool;
-use crate::world::persistent_faults::PersistentFault;
-use crate::world::plan::Plan;
-use crate::world::{Counts, SECOND};
 
-/// Which seeds to run, and how long.
+/// The seeds to run, and their options.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// The first.
+    /// The first seed.
     pub from: u64,
-    /// How many at most.
+    /// The maximum number of seeds.
     pub seeds: u64,
-    /// How long at most.
+    /// The time limit.
     pub at_most: Option<Duration>,
-    /// On how many threads.
+    /// The number of threads.
     pub threads: usize,
-    /// Troubles for every seed, in place of those that its plan has.
-    pub troubles: Option<Vec<PersistentFault>>,
+    /// Overrides the persistent faults of every seed's plan.
+    pub persistent_faults: Option<Vec<PersistentFault>>,
     /// Whether every seed has slot names, or none. By default, a quarter of the seeds has them.
     pub has_names: Option<bool>,
     /// Violations of rules whose names contain one of these are ignored.
@@ -30,11 +30,14 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// The plan of one of its seeds.
+    /// Returns the plan for a seed.
     pub fn plan(&self, seed: u64) -> Plan {
         let plan = Plan::of(seed);
         Plan {
-            troubles: self.troubles.clone().unwrap_or(plan.troubles),
+            persistent_faults: self
+                .persistent_faults
+                .clone()
+                .unwrap_or(plan.persistent_faults),
             has_names: self.has_names.unwrap_or(plan.has_names),
             ignored: self.ignored.clone(),
             ..plan
@@ -45,30 +48,30 @@ impl Batch {
 /// The result of a batch.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Seeds that ran to their end.
+    /// The number of completed seeds.
     pub seeds: u64,
-    /// Events of all of them.
+    /// The total number of events.
     pub events: u64,
-    /// Faults of all of them.
+    /// The total number of faults.
     pub faults: u64,
-    /// The fewest faults of one seed.
+    /// The lowest number of faults in any seed.
     pub faults_least: Option<u64>,
-    /// How long it took.
+    /// The wall time of the batch.
     pub took: Duration,
-    /// What was reached, and how often.
+    /// Coverage counters.
     pub counts: Counts,
-    /// The longest time that each part of the healing took in any seed, in microseconds.
+    /// The maximum duration of each healing step over all seeds, in microseconds.
     pub healing: Counts,
     /// The first seed that failed.
     pub failure: Option<Box<Failure>>,
 }
 
-/// Runs a batch. `tell` is called from time to time with the number of finished seeds.
-pub fn run_many(batch: &Batch, tell: impl Fn(u64) + Sync) -> Summary {
+/// Runs a batch. `progress` is called periodically with the number of finished seeds.
+pub fn run_many(batch: &Batch, progress: impl Fn(u64) + Sync) -> Summary {
     let start = Instant::now();
     let over = AtomicBool::new(false);
     let sum = Mutex::new(Summary::default());
-    thread_pool::work_off(batch.threads, batch.from, |seed| {
+    thread_pool::for_each_number(batch.threads, batch.from, |seed| {
         let late = batch.at_most.is_some_and(|most| start.elapsed() >= most);
         if over.load(Ordering::Relaxed) || late || seed >= batch.from.saturating_add(batch.seeds) {
             return false;
@@ -92,7 +95,7 @@ pub fn run_many(batch: &Batch, tell: impl Fn(u64) + Sync) -> Summary {
                     *longest = (*longest).max(*took);
                 }
                 if sum.seeds.is_multiple_of(1_000) {
-                    tell(sum.seeds);
+                    progress(sum.seeds);
                 }
             }
             Err(failure) => {
@@ -107,121 +110,121 @@ pub fn run_many(batch: &Batch, tell: impl Fn(u64) + Sync) -> Summary {
     sum
 }
 
-/// Everything that a batch of some thousand seeds has to reach: each fault, and each row of the recovery table. If a kind of
-/// fault is not reached any more, the simulation has a gap.
+/// Coverage targets for a batch of a few thousand seeds: each fault, and each row of the recovery table. A missed target
+/// indicates a gap in the simulation.
 pub const MUST_BE_REACHED: [&str; 109] = [
-    "answer: 409",
-    "answer: 422",
-    "answer: 429",
-    "answer: 500",
-    "answer: 503",
-    "claim: a copy of a process runs",
+    "response: 409",
+    "response: 422",
+    "response: 429",
+    "response: 500",
+    "response: 503",
+    "claim: a cloned process started",
     "claim: a late message of a process was applied",
     "claim: a process adopted one",
-    "claim: a process asked",
-    "claim: a process began to work",
+    "claim: a process requested one",
+    "claim: a process started working",
     "claim: a process died, and another one adopts",
     "claim: a process found its name taken",
     "claim: a process gave up waiting",
-    "claim: a process has the session of another one",
+    "claim: a process reused another's session",
     "claim: a process lost its lease",
     "claim: a process released",
     "claim: a process took for a rate",
-    "claim: a process used kept slots",
+    "claim: a process reused idle slots",
     "claim: a renewal was acknowledged",
-    "claim: an odd renew.time",
+    "claim: an unparsable renew.time",
     "claim: attempt raised",
     "claim: deleted by a controller",
     "claim: denied",
     "claim: expired",
     "claim: granted",
-    "claim: held for as long as it may",
+    "claim: reached maxHoldSeconds",
     "claim: lapsed",
-    "claim: processes asked at the same moment",
+    "claim: processes started simultaneously",
     "claim: released",
     "claim: revoked by an operator",
     "claim: timed out",
     "claim: vanished, and was freed",
-    "clock: stands still in suspension",
+    "clock: stopped during suspension",
     "clock: the server's jumps ahead",
-    "clock: the Date of answers is wrong",
+    "clock: wrong Date header",
     "crash",
     "recount: done",
     "freeze",
-    "guard: refused a forgery",
-    "guard: refused an edit",
+    "guard: denied a forgery",
+    "guard: denied an edit",
     "healed",
-    "node: a kubelet refused a pod",
-    "node: PodGC ended a pod that runs",
+    "node: a kubelet rejected a pod",
+    "node: PodGC failed a running pod",
     "node: gone",
     "node: out of service",
     "partition",
-    "people: a pod came past admission",
-    "people: an operator released a holder",
-    "people: changed a decay",
-    "people: changed a mode",
-    "people: changed a worker label",
-    "people: changed labels of a namespace",
-    "people: changed lease and lock delay of a limit",
-    "people: deleted a claim",
-    "people: deleted a derived limit",
-    "people: deleted a limit or lock",
-    "people: deleted a pod",
-    "people: deleted a running pod by force",
-    "people: edited a derived limit",
-    "people: edited a limit without end",
-    "people: ended a quarantine",
-    "people: set a limit or lock aside",
-    "people: edited a request",
-    "people: forged",
-    "people: re-created a limit or lock",
-    "people: removed a foreign gate",
-    "people: removed a gate by hand",
-    "people: replaced a limit or lock",
-    "people: resized a limit",
-    "people: took the name of a derived limit",
-    "people: touched a limit or lock",
+    "users: a pod bypassed admission",
+    "users: an operator released a holder",
+    "users: changed a decay",
+    "users: changed a mode",
+    "users: changed a worker label",
+    "users: changed namespace labels",
+    "users: changed a limit's lease and lock delay",
+    "users: deleted a claim",
+    "users: deleted a derived limit",
+    "users: deleted a limit or lock",
+    "users: deleted a pod",
+    "users: force-deleted a running pod",
+    "users: edited a derived limit",
+    "users: edited a limit continuously",
+    "users: lifted a quarantine",
+    "users: quarantined a limit or lock",
+    "users: edited a request",
+    "users: forged a field",
+    "users: re-created a limit or lock",
+    "users: removed a foreign gate",
+    "users: removed a gate manually",
+    "users: replaced a limit or lock",
+    "users: resized a limit",
+    "users: took the name of a derived limit",
+    "users: touched a limit or lock",
     "pod: attempt raised",
     "pod: bound",
-    "pod: ended",
-    "pod: ended before its containers began",
+    "pod: terminated",
+    "pod: terminated before its containers started",
     "pod: failed for its timeout",
     "pod: opened",
     "policy: denies writes of a limit",
     "policy: denies writes of a pod",
     "limit: adopted a holder",
-    "limit: dropped a lease of a pod that ended",
-    "limit: dropped a lease of a pod that is gone",
+    "limit: dropped the lease of a terminated pod",
+    "limit: dropped the lease of a deleted pod",
     "limit: dropped a void lease",
-    "limit: gave a lease",
-    "limit: gave a lease to a claim",
-    "process: copied",
-    "process: cut off",
+    "limit: granted a lease",
+    "limit: granted a lease to a claim",
+    "process: cloned",
+    "process: partitioned",
     "process: dies",
-    "process: ended by itself",
+    "process: exited",
     "process: hangs",
     "rate: taken",
-    "rate: programs hold parts",
-    "rate: what was used has to come back",
-    "recovery: opened what another controller had begun",
+    "rate: clients hold parts",
+    "rate: used units await refill",
+    "recovery: completed another controller's grant",
     "request: a late one was applied",
-    "request: applied, answer lost",
+    "request: applied, response lost",
     "request: delayed",
     "request: delivered twice",
     "request: lost before the server",
-    "request: unanswered, applied later",
-    "server: away for minutes",
-    "server: a derived limit went with its family",
+    "request: timed out, applied later",
+    "server: unavailable for minutes",
+    "server: a derived limit was garbage-collected",
     "server: restored from a snapshot",
     "server: the Lease is deleted",
     "tenant: a webhook hangs",
-    "tenant: pods take no patch",
-    "watch: compacted, lists anew",
+    "tenant: pod patches are rejected",
+    "watch: compacted, relists",
     "watch: loses an event",
     "watch: silent",
 ];
 
-/// Situations with named slots that a hundred seeds have to reach.
+/// Coverage targets for named slots in a hundred seeds.
 pub const COMMON_WITH_NAMES: [&str; 15] = [
     "names: a holder without names blocked a limit",
     "names: a user added them to a limit",
@@ -240,7 +243,7 @@ pub const COMMON_WITH_NAMES: [&str; 15] = [
     "names: several in one lease",
 ];
 
-/// Situations with holds that a hundred seeds have to reach.
+/// Coverage targets for holds in a hundred seeds.
 pub const COMMON_WITH_HOLDS: [&str; 8] = [
     "hold: a waiter died",
     "hold: an extension came after the expiry",
@@ -252,7 +255,7 @@ pub const COMMON_WITH_HOLDS: [&str; 8] = [
     "hold: released",
 ];
 
-/// Further situations with named slots that a thousand seeds have to reach.
+/// Additional coverage targets for named slots in a thousand seeds.
 const RARE_WITH_NAMES: [&str; 6] = [
     "names: a claim with a paused one was recalled",
     "names: a conflict was recorded",
@@ -263,7 +266,7 @@ const RARE_WITH_NAMES: [&str; 6] = [
 ];
 
 impl Summary {
-    /// What should have been reached but was not.
+    /// Returns the coverage targets that were missed.
     pub fn unreached(&self) -> Vec<&'static str> {
         let missing = |what: &&&'static str| !self.counts.contains_key(**what);
         let with_names = COMMON_WITH_NAMES.iter().chain(&RARE_WITH_NAMES);

@@ -10,38 +10,38 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::check::Violation;
 use crate::rng::Rng;
+use crate::simulation::plan::Plan;
+use crate::simulation::{CrashPoint, Simulation};
 use crate::thread_pool;
-use crate::world::plan::Plan;
-use crate::world::{Point, World};
 
-/// How many workloads there are.
+/// The number of workloads.
 pub const WORKLOADS: u64 = 12;
 /// The seed of the first workload.
 const FIRST_SEED: u64 = 7_000_000;
-/// Events of people and nodes in a workload.
+/// The number of user and node events in a workload.
 const EVENTS: u64 = 150;
-/// Everything that can happen to a write.
-const FATES: [Point; 4] = [
-    Point::Before,
-    Point::After,
-    Point::AppliedButError,
-    Point::ErrorAppliedLate,
+/// All failure modes of a write.
+const FAILURE_MODES: [CrashPoint; 4] = [
+    CrashPoint::Before,
+    CrashPoint::After,
+    CrashPoint::AppliedButError,
+    CrashPoint::ErrorAppliedLate,
 ];
 
-/// The result of a test of all crash points.
+/// The result of testing all crash points.
 #[derive(Debug, Default)]
-pub struct Walk {
+pub struct Report {
     /// Runs by workload.
     pub runs: BTreeMap<String, u64>,
-    /// What went wrong.
+    /// A message for each failed run.
     pub failures: Vec<String>,
 }
 
-/// The plan of a workload: people act, nothing else goes wrong.
+/// Returns the plan of a workload: user activity without faults.
 fn plan(workload: u64) -> Plan {
     let mut plan = Plan::calm(FIRST_SEED + workload);
     plan.events = EVENTS;
-    plan.people_every_ms = 200;
+    plan.user_interval_ms = 200;
     plan.latency_max_us = 5_000;
     plan.lag_max_us = 20_000;
     plan.controllers = if workload.is_multiple_of(3) { 2 } else { 1 };
@@ -49,59 +49,65 @@ fn plan(workload: u64) -> Plan {
 }
 
 /// Runs a workload with these crash points. Returns how many writes were sent.
-fn run(workload: u64, points: BTreeMap<u64, Point>) -> Result<u64, Violation> {
-    let mut world = World::new(plan(workload));
-    world.set_script(points);
-    world.run()?;
-    Ok(world.scripted_writes())
+fn run(workload: u64, points: BTreeMap<u64, CrashPoint>) -> Result<u64, Violation> {
+    let mut sim = Simulation::new(plan(workload));
+    sim.set_script(points);
+    sim.run()?;
+    Ok(sim.scripted_writes())
 }
 
-/// Tests all crash points of the first workloads, and for each of them so many pairs of crash points.
-pub fn walk(workloads: u64, pairs: u64, threads: usize) -> Walk {
-    let walk = Mutex::new(Walk::default());
+/// Tests all crash points of the first `workloads` workloads, and `pairs` pairs of crash points for each.
+pub fn run_all(workloads: u64, pairs: u64, threads: usize) -> Report {
+    let report = Mutex::new(Report::default());
     let mut jobs = Vec::new();
     for workload in 0..workloads {
         match run(workload, BTreeMap::new()) {
             Ok(writes) => jobs.extend(scripts(workload, writes, pairs)),
-            Err(violation) => fail(&walk, workload, &BTreeMap::new(), &violation),
+            Err(violation) => fail(&report, workload, &BTreeMap::new(), &violation),
         }
     }
     thread_pool::each(threads, &jobs, |(workload, points)| {
         if let Err(violation) = run(*workload, points.clone()) {
-            fail(&walk, *workload, points, &violation);
+            fail(&report, *workload, points, &violation);
         }
-        let mut walk = walk.lock().unwrap_or_else(PoisonError::into_inner);
-        let runs = walk
+        let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+        let runs = report
             .runs
             .entry(format!("workload {workload:>2}"))
             .or_default();
         *runs = runs.saturating_add(1);
     });
-    walk.into_inner().unwrap_or_else(PoisonError::into_inner)
+    report.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn fail(walk: &Mutex<Walk>, workload: u64, points: &BTreeMap<u64, Point>, violation: &Violation) {
-    let told = format!(
+fn fail(
+    report: &Mutex<Report>,
+    workload: u64,
+    points: &BTreeMap<u64, CrashPoint>,
+    violation: &Violation,
+) {
+    let message = format!(
         "workload {workload}, points {points:?}: {}: {}",
         violation.rule, violation.what
     );
-    walk.lock()
+    report
+        .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .failures
-        .push(told);
+        .push(message);
 }
 
 /// Every single crash point of a workload, and some pairs.
-fn scripts(workload: u64, writes: u64, pairs: u64) -> Vec<(u64, BTreeMap<u64, Point>)> {
+fn scripts(workload: u64, writes: u64, pairs: u64) -> Vec<(u64, BTreeMap<u64, CrashPoint>)> {
     let mut scripts = Vec::new();
     for write in 0..writes {
-        for fate in FATES {
-            scripts.push((workload, BTreeMap::from([(write, fate)])));
+        for delivery in FAILURE_MODES {
+            scripts.push((workload, BTreeMap::from([(write, delivery)])));
         }
     }
     let mut rng = Rng::new(FIRST_SEED ^ workload);
     for _ in 0..pairs {
-        let [one, two] = [rng.one_of(&FATES), rng.one_of(&FATES)];
+        let [one, two] = [rng.one_of(&FAILURE_MODES), rng.one_of(&FAILURE_MODES)];
         let (first, second) = (rng.roll(writes), rng.roll(writes));
         scripts.push((workload, BTreeMap::from([(first, one), (second, two)])));
     }

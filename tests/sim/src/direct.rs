@@ -1,5 +1,5 @@
-//! A transport that serves every call immediately from the modelled server, without a simulated
-//! world. The contract tests run against both this and a real control plane.
+//! A transport that serves every call immediately from the modelled server, without a simulation.
+//! The contract tests run against both this and a real control plane.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,7 +10,7 @@ use sluice::election::LeaseNews;
 use sluice::ledger::Name;
 
 use crate::server::{Call, Server};
-use crate::transport::{Answer, Way};
+use crate::transport::{Connection, Response};
 
 /// A transport that calls the modelled server directly.
 #[derive(Clone)]
@@ -31,8 +31,8 @@ impl Direct {
     }
 }
 
-impl Way for Direct {
-    async fn ask(&self, call: Call) -> Answer {
+impl Connection for Direct {
+    async fn send(&self, call: Call) -> Response {
         self.server().serve(0, &call)
     }
 
@@ -53,7 +53,7 @@ impl Way for Direct {
                     let event = {
                         let server = own.server();
                         let entry = server.log.get(at)?;
-                        crate::world::shown(&server, kind, scope.as_ref(), &entry.change)
+                        crate::simulation::watch_event(&server, kind, scope.as_ref(), &entry.change)
                     };
                     at += 1;
                     if let Some(event) = event {

@@ -12,27 +12,27 @@ use sluice_sim::batch::{Batch, run_many};
 use sluice_sim::bugs::catch::{self, Caught};
 use sluice_sim::bugs::list::{self, Entry};
 use sluice_sim::run::run;
-use sluice_sim::world::persistent_faults::PersistentFault;
+use sluice_sim::simulation::persistent_faults::PersistentFault;
 use sluice_sim::{bugs as seeded, crash_points, thread_pool};
 
-/// Simulates clusters with Sluice, one for each seed.
+/// Simulate one Sluice cluster per seed.
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
-    command: Option<What>,
-    /// How many seeds at most.
+    command: Option<Command>,
+    /// Maximum number of seeds.
     #[arg(long, default_value_t = 10_000)]
     seeds: u64,
-    /// How many minutes at most.
+    /// Time limit in minutes.
     #[arg(long)]
     minutes: Option<u64>,
-    /// The first seed.
+    /// First seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Threads; all cores without it.
+    /// Number of threads. Defaults to the number of cores.
     #[arg(long)]
     threads: Option<usize>,
-    /// Only these troubles, in every seed, as in `--troubles=kubelets,edits`; `--troubles` alone: none.
+    /// Persistent faults for every seed, such as `--persistent-faults=kubelets,edits`. Without a value, none.
     #[arg(
         long,
         global = true,
@@ -40,52 +40,52 @@ struct Arguments {
         num_args = 0..,
         require_equals = true
     )]
-    troubles: Option<Vec<PersistentFault>>,
+    persistent_faults: Option<Vec<PersistentFault>>,
     /// Whether every seed has slot names, or none. By default, a quarter of the seeds has them.
     #[arg(long, global = true, value_name = "BOOL")]
     names: Option<bool>,
-    /// Passes over violations of rules whose names contain this.
+    /// Ignore violations of rules whose names contain this string.
     #[arg(long, global = true)]
     ignore: Vec<String>,
 }
 
 #[derive(Subcommand)]
-enum What {
-    /// Runs one seed, and tells its story if it fails.
+enum Command {
+    /// Run one seed, and print its history if it fails.
     Replay {
         /// The seed.
         seed: u64,
-        /// Names whose story is told too.
+        /// Additional object names to include in the history.
         #[arg(long)]
         about: Vec<String>,
     },
-    /// Prints a hash of each run: a change that is to change nothing leaves all of them as they are.
+    /// Print a hash of each run. A refactoring must not change any of them.
     Traces {
-        /// The first seed.
+        /// First seed.
         #[arg(long, default_value_t = 1)]
         from: u64,
-        /// How many seeds.
+        /// Number of seeds.
         #[arg(long, default_value_t = 2_000)]
         seeds: u64,
     },
-    /// Shows for each trouble alone the first seed that breaks something.
-    Troubles {
-        /// Seeds for each.
+    /// Enable each persistent fault alone, and print the first seed that fails.
+    PersistentFaults {
+        /// Number of seeds per fault.
         #[arg(long, default_value_t = 100)]
         seeds: u64,
     },
-    /// Runs every seeded bug, and shows what catches it.
+    /// Run every seeded bug, and print the check that catches it.
     Bugs {
-        /// Only those whose name contains this.
+        /// Substring of the bug names to run.
         #[arg(long, default_value = "")]
         only: String,
-        /// In place of what `tests/sim/bugs.txt` names: all directed runs, and so many seeds where none of them catches it.
+        /// Ignore `tests/sim/bugs.txt`: try all directed runs, and this many seeds if none of them catches the bug.
         #[arg(long)]
         search: Option<u64>,
     },
-    /// Lets every write of every workload meet every fate.
+    /// Inject every failure mode at every write of every workload.
     CrashPoints {
-        /// Pairs of points beside the single ones, for each workload.
+        /// Number of crash point pairs per workload, in addition to the single points.
         #[arg(long, default_value_t = 0)]
         pairs: u64,
     },
@@ -108,26 +108,26 @@ fn main() -> ExitCode {
             .minutes
             .map(|minutes| Duration::from_secs(minutes * 60)),
         threads,
-        troubles: arguments.troubles,
+        persistent_faults: arguments.persistent_faults,
         has_names: arguments.names,
         ignored: arguments.ignore,
     };
     match arguments.command {
         None => seeds(&batch),
-        Some(What::Replay { seed, about }) => replay(&batch, seed, &about),
-        Some(What::Traces { from, seeds }) => traces(&Batch {
+        Some(Command::Replay { seed, about }) => replay(&batch, seed, &about),
+        Some(Command::Traces { from, seeds }) => traces(&Batch {
             from,
             seeds,
             ..batch
         }),
-        Some(What::Troubles { seeds }) => troubles(&Batch { seeds, ..batch }),
-        Some(What::Bugs { only, search }) => bugs(&only, search, threads),
-        Some(What::CrashPoints { pairs }) => points(pairs, threads),
+        Some(Command::PersistentFaults { seeds }) => persistent_faults(&Batch { seeds, ..batch }),
+        Some(Command::Bugs { only, search }) => bugs(&only, search, threads),
+        Some(Command::CrashPoints { pairs }) => points(pairs, threads),
     }
 }
 
-fn verdict(is_well: bool) -> ExitCode {
-    if is_well {
+fn verdict(is_ok: bool) -> ExitCode {
+    if is_ok {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -180,28 +180,28 @@ fn traces(batch: &Batch) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn troubles(batch: &Batch) -> ExitCode {
-    let mut is_quiet = true;
-    let each = PersistentFault::ALL.map(|trouble| vec![trouble]);
-    for troubles in [Vec::new()].into_iter().chain(each) {
+fn persistent_faults(batch: &Batch) -> ExitCode {
+    let mut is_ok = true;
+    let each = PersistentFault::ALL.map(|fault| vec![fault]);
+    for persistent_faults in [Vec::new()].into_iter().chain(each) {
         let alone = Batch {
-            troubles: Some(troubles.clone()),
+            persistent_faults: Some(persistent_faults.clone()),
             ..batch.clone()
         };
         let sum = run_many(&alone, |_| {});
         match &sum.failure {
-            None => println!("{troubles:?}: {} seeds, no violation", sum.seeds),
+            None => println!("{persistent_faults:?}: {} seeds, no violation", sum.seeds),
             Some(failure) => {
-                is_quiet = false;
+                is_ok = false;
                 let violation = &failure.violation;
                 println!(
-                    "{troubles:?}: seed {}: {}: {}",
+                    "{persistent_faults:?}: seed {}: {}: {}",
                     failure.seed, violation.rule, violation.what
                 );
             }
         }
     }
-    verdict(is_quiet)
+    verdict(is_ok)
 }
 
 fn bugs(only: &str, search: Option<u64>, threads: usize) -> ExitCode {
@@ -237,7 +237,7 @@ fn bugs(only: &str, search: Option<u64>, threads: usize) -> ExitCode {
 }
 
 fn points(pairs: u64, threads: usize) -> ExitCode {
-    let sum = crash_points::walk(crash_points::WORKLOADS, pairs, threads);
+    let sum = crash_points::run_all(crash_points::WORKLOADS, pairs, threads);
     for (workload, runs) in &sum.runs {
         println!("{runs:>7} runs of {workload}");
     }

@@ -1,5 +1,5 @@
 //! A simulated controller process: the real `controller::run` on a dedicated runtime whose clock
-//! the world advances.
+//! the simulation advances.
 //!
 //! A process executes only inside [`Process::run`], which returns once it is idle at the current
 //! instant. Killing a process drops the runtime, which cancels all of its tasks wherever they are
@@ -18,12 +18,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::bugs::{Bug, FaultyTransport};
-use crate::transport::{Post, Wire};
+use crate::transport::{MailboxConnection, ModelTransport};
 
-/// Capacity of the channel for history lines, which the world drains after every step.
+/// Capacity of the channel for history lines, which the simulation drains after every step.
 const HISTORY_LINES_MAX: usize = 1_024;
 
-/// Notices when a runtime would wait for something to happen.
+/// Detects when a runtime becomes idle.
 #[derive(Default)]
 struct Idle(Mutex<(bool, Option<Waker>)>);
 
@@ -56,8 +56,8 @@ pub struct Process {
     idle: Arc<Idle>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
-    /// What the process sends to the server.
-    pub post: Post,
+    /// The process's connection to the server.
+    pub connection: MailboxConnection,
     /// The history lines that the process logs.
     pub history: Receiver<HistoryLine>,
     /// Its clock, in milliseconds since it started.
@@ -75,8 +75,8 @@ impl Process {
             .on_thread_park(move || hook.parked())
             .build()
             .unwrap_or_else(|error| crate::bug(&format!("no runtime: {error}")));
-        let post = Post::default();
-        let (stop, told) = watch::channel(false);
+        let connection = MailboxConnection::default();
+        let (stop, stopped) = watch::channel(false);
         let config = Config {
             namespaces: namespaces.to_vec(),
             metrics_address: None,
@@ -95,23 +95,23 @@ impl Process {
             }),
             also_ready: None,
         };
-        let way = Wire(FaultyTransport::new(post.clone(), bug));
+        let transport = ModelTransport(FaultyTransport::new(connection.clone(), bug));
         let (lines, history) = sync_channel(HISTORY_LINES_MAX);
         let task = runtime.spawn(async move {
-            let _ = run_with_history(config, way, told, Some(lines)).await;
+            let _ = run_with_history(config, transport, stopped, Some(lines)).await;
         });
         Self {
             runtime,
             idle,
             stop,
             task,
-            post,
+            connection,
             history,
             clock_ms: 0,
         }
     }
 
-    /// Moves the clock to `clock_ms` and lets the process do everything it can do until then.
+    /// Advances the clock to `clock_ms` and runs the process until it is idle.
     pub fn run(&mut self, clock_ms: u64) {
         let ahead = clock_ms.saturating_sub(self.clock_ms);
         self.clock_ms = self.clock_ms.max(clock_ms);
@@ -129,13 +129,13 @@ impl Process {
         self.clock_ms
     }
 
-    /// Tells it to stop, as SIGTERM does.
-    pub fn tell_to_stop(&self) {
+    /// Requests a graceful shutdown, as SIGTERM does.
+    pub fn request_stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// How the process ended, if it ended by itself: well, or with the message of its panic.
-    pub fn take_end(&mut self) -> Option<Result<(), String>> {
+    /// Returns the result of the process if it has exited: `Ok`, or its panic message.
+    pub fn take_exit(&mut self) -> Option<Result<(), String>> {
         if !self.task.is_finished() {
             return None;
         }

@@ -1,76 +1,76 @@
 //! Runs one seed and explains any failure.
 
 use crate::check::Violation;
-use crate::world::plan::Plan;
-use crate::world::{Counts, World};
+use crate::simulation::plan::Plan;
+use crate::simulation::{Counts, Simulation};
 
 /// A seed that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// The seed.
     pub seed: u64,
-    /// Events until the violation was seen: the shortest prefix that fails.
+    /// The number of events up to the violation: the shortest prefix that fails.
     pub events: u64,
-    /// What was violated.
+    /// The violation.
     pub violation: Violation,
-    /// What happened, as text for people.
-    pub story: String,
+    /// A human-readable history of the run.
+    pub history: String,
 }
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// Events.
+    /// Number of events.
     pub events: u64,
     /// Number of faults.
     pub faults: u64,
     /// Hash of the run.
     pub trace: u64,
-    /// What was reached, and how often.
+    /// Coverage counters.
     pub counts: Counts,
-    /// How long each part of the healing took, in microseconds.
+    /// The duration of each healing step, in microseconds.
     pub healing: Counts,
 }
 
-/// The most log entries in a story.
-const STORY_LINES: usize = 400;
+/// The maximum number of log entries in a failure report.
+const REPORT_LINES: usize = 400;
 
-/// Runs a plan to its end.
+/// Runs a plan to completion.
 pub fn run(plan: Plan, about: &[String]) -> Result<Outcome, Box<Failure>> {
-    let mut world = World::new(plan.clone());
-    match world.run() {
-        Ok(()) => Ok(world.outcome),
+    let mut sim = Simulation::new(plan.clone());
+    match sim.run() {
+        Ok(()) => Ok(sim.outcome),
         Err(violation) => Err(Box::new(explain(plan, &violation, about))),
     }
 }
 
-/// Runs a failing plan once more and writes down what happens.
+/// Reruns a failing plan and records its history.
 fn explain(plan: Plan, first: &Violation, about: &[String]) -> Failure {
     let seed = plan.seed;
-    let mut world = World::new(plan);
-    world.tale = Some(Vec::new());
-    let second = world.run().err();
+    let mut sim = Simulation::new(plan);
+    sim.fault_log = Some(Vec::new());
+    let second = sim.run().err();
     let mut violation = second.unwrap_or_else(|| Violation {
         rule: "replay",
         what: format!("the second run of the seed does not fail; the first did: {first:?}"),
         about: Vec::new(),
     });
     violation.about.extend(about.iter().cloned());
-    let tale = world.tale.take().unwrap_or_default();
-    let skip = tale.len().saturating_sub(STORY_LINES);
-    let story = format!(
-        "{:?}\n{}\n{}\nfaults:\n{}\nwhat became durable:\n{}",
-        world.plan,
-        world.describe_replicas(),
-        world.processes.told(world.now()),
-        tale.get(skip..).unwrap_or_default().join("\n"),
-        world.server.transcript(STORY_LINES, &violation.about)
+    let fault_log = sim.fault_log.take().unwrap_or_default();
+    let skip = fault_log.len().saturating_sub(REPORT_LINES);
+    let history = format!(
+        "{:?}\n{}\n{}\nfaults:\n{}\ndurable changes:\n{}",
+        sim.plan,
+        sim.describe_replicas(),
+        sim.processes.describe(sim.now()),
+        fault_log.get(skip..).unwrap_or_default().join("\n"),
+        sim.server.transcript(REPORT_LINES, &violation.about)
     );
     Failure {
         seed,
-        events: world.outcome.events,
+        events: sim.outcome.events,
         violation,
-        story,
+        history,
     }
 }
 
@@ -79,7 +79,7 @@ impl std::fmt::Display for Failure {
         write!(
             formatter,
             "seed {} after {} events: {}: {}\n{}",
-            self.seed, self.events, self.violation.rule, self.violation.what, self.story
+            self.seed, self.events, self.violation.rule, self.violation.what, self.history
         )
     }
 }

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Gives the numbers from `first` on to the threads, in order. A thread stops when `work` returns false.
-pub fn work_off(threads: usize, first: u64, work: impl Fn(u64) -> bool + Sync) {
+/// Distributes the numbers from `first` upwards to the threads, in order. A thread stops when `work` returns false.
+pub fn for_each_number(threads: usize, first: u64, work: impl Fn(u64) -> bool + Sync) {
     let next = AtomicU64::new(first);
     let hand = || while work(next.fetch_add(1, Ordering::Relaxed)) {};
     std::thread::scope(|scope| {
@@ -16,7 +16,7 @@ pub fn work_off(threads: usize, first: u64, work: impl Fn(u64) -> bool + Sync) {
 
 /// Calls `work` for each item of a list.
 pub fn each<Item: Sync>(threads: usize, items: &[Item], work: impl Fn(&Item) + Sync) {
-    work_off(threads, 0, |number| {
+    for_each_number(threads, 0, |number| {
         let index = usize::try_from(number).unwrap_or(usize::MAX);
         let item = items.get(index);
         item.into_iter().for_each(&work);

@@ -1,6 +1,7 @@
 //! The simulated transport: each call posts a message to a mailbox and waits for the response.
 //!
-//! The transport has no logic and no clock. The world drains the mailbox and delivers the messages.
+//! The transport has no logic and no clock. The simulation drains the mailbox and delivers the
+//! messages.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -17,50 +18,50 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::server::{Call, Reply};
 
-/// How a call ended.
-pub type Answer = Result<Reply, Failure>;
+/// The result of a call.
+pub type Response = Result<Reply, Failure>;
 
-/// A call on its way out.
+/// An outgoing call.
 pub struct Outgoing {
-    /// What is asked.
+    /// The request.
     pub call: Call,
-    /// Where the answer goes.
-    pub back: oneshot::Sender<Answer>,
+    /// The channel for the response.
+    pub reply_to: oneshot::Sender<Response>,
 }
 
-/// Where the events of a watch go.
+/// The channel for a watch's events.
 pub enum Feed {
-    /// Of objects.
+    /// For a watch of objects.
     Objects(mpsc::UnboundedSender<Watched>),
-    /// Of the Lease.
+    /// For a watch of the Lease.
     Lease(mpsc::UnboundedSender<LeaseNews>),
 }
 
 /// A watch that was opened.
 pub struct OpenedWatch {
-    /// Of what.
+    /// The watched kind.
     pub kind: Kind,
-    /// Where.
+    /// The namespace, or `None` for all.
     pub scope: Option<Name>,
-    /// Where its events go.
+    /// The channel for its events.
     pub feed: Feed,
 }
 
-/// What a process has sent and the world has not taken out yet.
+/// Messages that a process has sent and the simulation has not collected yet.
 #[derive(Default)]
 pub struct Mailbox {
     /// Calls, in order.
     pub calls: Vec<Outgoing>,
     /// Watches, in order.
     pub watches: Vec<OpenedWatch>,
-    /// The server's clock, as far as this process has heard of it.
+    /// This process's estimate of the server's clock.
     pub server_micros: u64,
 }
 
-/// A way to the modelled server.
-pub trait Way: Send + Sync + 'static {
-    /// Sends a call and returns its answer.
-    fn ask(&self, call: Call) -> impl Future<Output = Answer> + Send;
+/// A connection to the modelled server.
+pub trait Connection: Send + Sync + 'static {
+    /// Sends a call and returns its response.
+    fn send(&self, call: Call) -> impl Future<Output = Response> + Send;
 
     /// Opens a watch.
     fn watch(&self, kind: Kind, scope: Option<Name>) -> BoxStream<'static, Watched>;
@@ -68,33 +69,33 @@ pub trait Way: Send + Sync + 'static {
     /// Opens a watch of the Lease.
     fn watch_lease(&self) -> BoxStream<'static, LeaseNews>;
 
-    /// The server's clock, as far as this side has heard of it.
+    /// Returns this client's estimate of the server's clock.
     fn server_micros(&self) -> u64;
 }
 
-/// The transport of a controller over a [`Way`]. Each method sends a call and unpacks the answer, which has to be of its
-/// kind.
+/// A controller's transport over a [`Connection`]. Each method sends a call and unpacks the reply, whose variant must match
+/// the call.
 #[derive(Clone, Default)]
-pub struct Wire<W>(pub W);
+pub struct ModelTransport<W>(pub W);
 
-/// The way of one process. Its calls go into a mailbox.
+/// The connection of one simulated process. Its calls are queued in a mailbox.
 #[derive(Clone, Default)]
-pub struct Post {
+pub struct MailboxConnection {
     mailbox: Arc<Mutex<Mailbox>>,
 }
 
-impl Post {
-    /// What was sent.
+impl MailboxConnection {
+    /// Locks and returns the mailbox.
     pub fn mailbox(&self) -> MutexGuard<'_, Mailbox> {
         self.mailbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Way for Post {
-    async fn ask(&self, call: Call) -> Answer {
-        let (back, answer) = oneshot::channel();
-        self.mailbox().calls.push(Outgoing { call, back });
-        answer
+impl Connection for MailboxConnection {
+    async fn send(&self, call: Call) -> Response {
+        let (reply_to, response) = oneshot::channel();
+        self.mailbox().calls.push(Outgoing { call, reply_to });
+        response
             .await
             .unwrap_or_else(|_| Err(Failure::Unknown("the connection is gone".to_owned())))
     }
@@ -131,24 +132,24 @@ fn stream<T: Send + 'static>(received: mpsc::UnboundedReceiver<T>) -> BoxStream<
     .boxed()
 }
 
-/// Panics, because an answer is of another kind than its call.
-fn astray<T>(reply: Reply) -> T {
-    crate::bug(&format!("an answer went astray: {reply:?}"))
+/// Panics because a reply does not match its call.
+fn mismatched<T>(reply: Reply) -> T {
+    crate::bug(&format!("reply does not match its call: {reply:?}"))
 }
 
 #[async_trait]
-impl<W: Way> Transport for Wire<W> {
+impl<W: Connection> Transport for ModelTransport<W> {
     async fn get(&self, at: &Address) -> Result<Option<Object>, Failure> {
-        match self.0.ask(Call::Get(at.clone())).await? {
+        match self.0.send(Call::Get(at.clone())).await? {
             Reply::Found(found) => Ok(found),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
-        match self.0.ask(Call::List(kind, namespace.cloned())).await? {
+        match self.0.send(Call::List(kind, namespace.cloned())).await? {
             Reply::Listed(objects) => Ok(objects),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
@@ -157,16 +158,16 @@ impl<W: Way> Transport for Wire<W> {
     }
 
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {
-        match self.0.ask(Call::Child(Box::new(write.clone()))).await? {
+        match self.0.send(Call::Child(Box::new(write.clone()))).await? {
             Reply::Child(object) => Ok(object),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
     async fn replace_status(&self, write: &StatusWrite) -> Result<Object, Failure> {
-        match self.0.ask(Call::Status(Box::new(write.clone()))).await? {
+        match self.0.send(Call::Status(Box::new(write.clone()))).await? {
             Reply::Written(object) => Ok(object),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
@@ -177,23 +178,23 @@ impl<W: Way> Transport for Wire<W> {
         operations: &[PatchOperation],
     ) -> Result<Object, Failure> {
         let call = Call::Patch(at.clone(), part, operations.to_vec());
-        match self.0.ask(call).await? {
+        match self.0.send(call).await? {
             Reply::Written(object) => Ok(object),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
     async fn delete_claim(&self, deletion: &ClaimDeletion) -> Result<(), Failure> {
-        match self.0.ask(Call::DeleteClaim(deletion.clone())).await? {
+        match self.0.send(Call::DeleteClaim(deletion.clone())).await? {
             Reply::Done => Ok(()),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure> {
-        match self.0.ask(Call::Event(event.clone())).await? {
+        match self.0.send(Call::Event(event.clone())).await? {
             Reply::Done => Ok(()),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
@@ -202,23 +203,23 @@ impl<W: Way> Transport for Wire<W> {
         namespace: Option<&Name>,
         _after: Option<String>,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
-        match self.0.ask(Call::Page(namespace.cloned())).await? {
+        match self.0.send(Call::Page(namespace.cloned())).await? {
             Reply::Page(pods) => Ok((pods, None)),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
     async fn get_lease(&self, _at: &Address) -> Result<Option<LeaseObject>, Failure> {
-        match self.0.ask(Call::GetLease).await? {
+        match self.0.send(Call::GetLease).await? {
             Reply::Lease(lease) => Ok(lease),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
     async fn create_lease(&self, _at: &Address, record: &Record) -> Result<LeaseObject, Failure> {
-        match self.0.ask(Call::PutLease(None, record.clone())).await? {
+        match self.0.send(Call::PutLease(None, record.clone())).await? {
             Reply::Lease(Some(lease)) => Ok(lease),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 
@@ -229,9 +230,9 @@ impl<W: Way> Transport for Wire<W> {
         record: &Record,
     ) -> Result<LeaseObject, Failure> {
         let call = Call::PutLease(Some(base.version), record.clone());
-        match self.0.ask(call).await? {
+        match self.0.send(call).await? {
             Reply::Lease(Some(lease)) => Ok(lease),
-            other => astray(other),
+            other => mismatched(other),
         }
     }
 

@@ -19,8 +19,8 @@ fn threads() -> usize {
 #[test]
 fn every_directed_run_passes_without_a_bug() {
     let failures = Mutex::new(Vec::new());
-    thread_pool::each(threads(), directed::ALL, |(name, order)| {
-        if let Err(violation) = directed::run(*order, None) {
+    thread_pool::each(threads(), directed::ALL, |(name, directed_run)| {
+        if let Err(violation) = directed::run(*directed_run, None) {
             failures.lock().unwrap().push((*name, violation));
         }
     });
@@ -29,12 +29,12 @@ fn every_directed_run_passes_without_a_bug() {
 }
 
 #[test]
-fn every_story_passes_without_a_bug() {
+fn every_scenario_passes_without_a_bug() {
     let failures = Mutex::new(Vec::new());
-    let stories = scenarios::all();
-    assert!(stories.len() >= 15, "only {} stories", stories.len());
-    thread_pool::each(threads(), &stories, |story| {
-        if let Err(violation) = scenarios::run(story, None) {
+    let scenarios = scenarios::all();
+    assert!(scenarios.len() >= 15, "only {} scenarios", scenarios.len());
+    thread_pool::each(threads(), &scenarios, |scenario| {
+        if let Err(violation) = scenarios::run(scenario, None) {
             failures.lock().unwrap().push(violation);
         }
     });
@@ -54,19 +54,19 @@ fn every_seeded_bug_is_caught() {
         }
     });
     let survivors = survivors.into_inner().unwrap();
-    assert!(survivors.is_empty(), "survive: {survivors:?}");
+    assert!(survivors.is_empty(), "not caught: {survivors:?}");
 }
 
 #[test]
-fn the_list_has_every_bug_once() {
+fn list_has_every_bug_once() {
     let entries = entries().unwrap();
     let listed: BTreeSet<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-    assert_eq!(listed.len(), entries.len(), "one is there twice");
+    assert_eq!(listed.len(), entries.len(), "a bug is listed twice");
     let unlisted: Vec<_> = bugs::all().filter(|it| !listed.contains(it.name)).collect();
     assert!(unlisted.is_empty(), "{unlisted:?}");
 }
 
-/// The text of all Rust files below a folder.
+/// Appends the contents of all Rust files below a directory to `text`.
 fn sources(folder: &Path, text: &mut String) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -79,21 +79,21 @@ fn sources(folder: &Path, text: &mut String) {
 }
 
 #[test]
-fn every_bug_of_the_core_has_a_directed_test() {
+fn every_core_bug_has_a_directed_test() {
     let mut text = String::new();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     sources(&root.join("crates/core/src"), &mut text);
     for Entry { name, check, .. } in entries().unwrap() {
         match check {
             _ if bugs::named(&name).is_some() => {}
-            Check::Order(order) => {
+            Check::Run(run_name) => {
                 let is_there =
-                    directed::named(&order).is_some() || scenarios::named(&order).is_some();
-                assert!(is_there, "{name}: there is no run {order}");
+                    directed::named(&run_name).is_some() || scenarios::named(&run_name).is_some();
+                assert!(is_there, "{name}: there is no run {run_name}");
             }
             Check::Test(test) if test.ends_with(".txt") => {
-                let story = root.join("tests/scenarios").join(&test);
-                assert!(story.exists(), "{name}: there is no story {test}");
+                let scenario = root.join("tests/scenarios").join(&test);
+                assert!(scenario.exists(), "{name}: there is no scenario {test}");
             }
             Check::Test(test) => {
                 let function = format!("fn {test}()");

@@ -2,39 +2,39 @@
 
 use sluice::controller::{HistoryEntry, HistoryLine};
 use sluice::ledger::{Micros, Transition, TransitionKind};
-use sluice_sim::world::World;
-use sluice_sim::world::plan::Plan;
+use sluice_sim::simulation::Simulation;
+use sluice_sim::simulation::plan::Plan;
 
-/// How many seeds every test run tries. `SLUICE_SEEDS` sets another number, `SLUICE_SEED` another first seed.
+/// The default number of seeds. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
 const SEEDS: u64 = 8;
 
 /// Runs a seed with one controller, a fast network and no faults. Users also delete and disable limits.
-fn run(seed: u64) -> World {
-    let mut world = World::new(Plan {
-        people_every_ms: 500,
+fn run(seed: u64) -> Simulation {
+    let mut sim = Simulation::new(Plan {
+        user_interval_ms: 500,
         has_names: seed.is_multiple_of(3),
         has_holds: true,
         is_orderly: true,
         ..Plan::quiet(seed)
     });
-    if let Err(violation) = world.run() {
-        let story = world.server.transcript(60, &violation.about);
-        panic!("seed {seed}: {violation:?}\n{story}");
+    if let Err(violation) = sim.run() {
+        let transcript = sim.server.transcript(60, &violation.about);
+        panic!("seed {seed}: {violation:?}\n{transcript}");
     }
-    world
+    sim
 }
 
 #[test]
-fn the_log_equals_the_lease_intervals() {
+fn log_equals_lease_intervals() {
     let first = crate::seeds::number("SLUICE_SEED", 1);
     let seeds = crate::seeds::number("SLUICE_SEEDS", SEEDS);
     let mut intervals = 0;
     for seed in first..first + seeds {
-        let world = run(seed);
-        let compared = world.checker.compare_history(&world.history);
+        let sim = run(seed);
+        let compared = sim.checker.compare_history(&sim.history);
         intervals += compared.unwrap_or_else(|violation| {
-            let story = world.server.transcript(60, &violation.about);
-            panic!("seed {seed}: {}\n{story}", violation.what)
+            let transcript = sim.server.transcript(60, &violation.about);
+            panic!("seed {seed}: {}\n{transcript}", violation.what)
         }) as u64;
     }
     assert!(intervals >= 20 * seeds, "only {intervals} intervals");
@@ -42,21 +42,21 @@ fn the_log_equals_the_lease_intervals() {
 }
 
 #[test]
-fn an_incorrect_log_is_reported() {
-    let world = run(1);
+fn incorrect_log_is_reported() {
+    let sim = run(1);
     let is_reported = |edit: fn(&mut Transition)| {
-        let mut lines: Vec<HistoryLine> = world.history.clone();
+        let mut lines: Vec<HistoryLine> = sim.history.clone();
         for line in &mut lines {
             if let HistoryEntry::Lease(transition) = &mut line.entry {
                 edit(transition);
             }
         }
-        world.checker.compare_history(&lines).is_err()
+        sim.checker.compare_history(&lines).is_err()
     };
     assert!(!is_reported(|_| {}));
     assert!(is_reported(|it| it.at = Micros(it.at.0 + 5_000_000)));
     assert!(is_reported(|it| it.kind = TransitionKind::Granted));
     assert!(is_reported(|it| it.lease.token.0 += 1));
-    let truncated = &world.history[..world.history.len() / 2];
-    assert!(world.checker.compare_history(truncated).is_err());
+    let truncated = &sim.history[..sim.history.len() / 2];
+    assert!(sim.checker.compare_history(truncated).is_err());
 }

@@ -4,17 +4,17 @@
 use sluice_sim::batch::{Batch, COMMON_WITH_HOLDS, COMMON_WITH_NAMES, run_many};
 use sluice_sim::crash_points;
 use sluice_sim::run::run;
-use sluice_sim::world::plan::{EVENTS, Plan};
+use sluice_sim::simulation::plan::{EVENTS, Plan};
 
-/// How many seeds every test run tries. `SLUICE_SEEDS` sets another number, `SLUICE_SEED` another first seed.
+/// The default number of seeds. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
 const SEEDS: u64 = 100;
-/// Of how many workloads every test run tries all crash points.
+/// The default number of workloads whose crash points are tested.
 const WORKLOADS: u64 = 1;
-/// With at least so many seeds, everything has to be reached, and the crash points of all workloads are tried.
+/// With at least this many seeds, all coverage targets must be reached, and the crash points of all workloads are tested.
 const SEEDS_FOR_ALL: u64 = 1_000;
-/// One of so many seeds is run twice.
+/// One in this many seeds is run twice.
 const REPEATED: u64 = 10;
-/// The fewest faults of a seed on average.
+/// The minimum average number of faults per seed.
 const FAULTS: u64 = 20;
 
 pub(crate) fn number(name: &str, otherwise: u64) -> u64 {
@@ -28,7 +28,7 @@ fn threads() -> usize {
 }
 
 #[test]
-fn no_seed_breaks_a_rule() {
+fn no_seed_violates_an_invariant() {
     let batch = Batch {
         from: number("SLUICE_SEED", 1),
         seeds: number("SLUICE_SEEDS", SEEDS),
@@ -52,7 +52,7 @@ fn no_seed_breaks_a_rule() {
 }
 
 #[test]
-fn a_seed_repeats_exactly() {
+fn seed_is_deterministic() {
     for seed in 1..=number("SLUICE_SEEDS", SEEDS).div_ceil(REPEATED) {
         let once = run(Plan::of(seed), &[]).unwrap();
         let twice = run(Plan::of(seed), &[]).unwrap();
@@ -72,9 +72,9 @@ fn every_crash_point_heals() {
     } else {
         WORKLOADS
     };
-    let walk = crash_points::walk(workloads, 2, threads());
-    assert!(walk.failures.is_empty(), "{:#?}", walk.failures);
-    let runs: u64 = walk.runs.values().sum();
-    assert_eq!(walk.runs.len() as u64, workloads);
-    assert!(runs >= 80 * workloads, "{:#?}", walk.runs);
+    let report = crash_points::run_all(workloads, 2, threads());
+    assert!(report.failures.is_empty(), "{:#?}", report.failures);
+    let runs: u64 = report.runs.values().sum();
+    assert_eq!(report.runs.len() as u64, workloads);
+    assert!(runs >= 80 * workloads, "{:#?}", report.runs);
 }

@@ -16,7 +16,7 @@ use sluice::ledger::{
 use sluice_client::{Clock, Stamp};
 use sluice_sim::rng::Rng;
 use sluice_sim::server::{Call, Change, Server, Setup};
-use sluice_sim::transport::{Answer, Way, Wire};
+use sluice_sim::transport::{Connection, ModelTransport, Response};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -75,7 +75,7 @@ impl Cluster {
                 busy_until: started,
             }),
         }));
-        let transport = Wire(cluster.clone());
+        let transport = ModelTransport(cluster.clone());
         tokio::spawn(async move {
             let (_stop, stopped) = watch::channel(false);
             // A controller that exits makes the run miss its deadline.
@@ -195,8 +195,8 @@ impl Clock for Cluster {
     }
 }
 
-impl Way for Cluster {
-    async fn ask(&self, call: Call) -> Answer {
+impl Connection for Cluster {
+    async fn send(&self, call: Call) -> Response {
         self.request(call.is_write(), move |server| server.serve(0, &call))
             .await
     }
@@ -208,7 +208,7 @@ impl Way for Cluster {
             .chain(listed.into_iter().map(Watched::Listed))
             .chain([Watched::ListEnd]);
         let changes = self.changes(move |server, change| {
-            sluice_sim::world::shown(server, kind, scope.as_ref(), change)
+            sluice_sim::simulation::watch_event(server, kind, scope.as_ref(), change)
         });
         futures::stream::iter(list).chain(changes).boxed()
     }

@@ -178,7 +178,7 @@ impl Generator {
         processes
     }
 
-    /// One process starts all its tasks at once, as `asyncio.gather` does.
+    /// One process starts all its tasks concurrently, as `asyncio.gather` does.
     fn burst(&mut self) -> Vec<Process> {
         match self.rng.one_in(2) {
             true => self.add_semaphores(),

@@ -33,7 +33,7 @@ pub struct Options {
     pub bug: Option<SeededBug>,
 }
 
-/// What the tasks of one process share.
+/// The state shared by the tasks of one process.
 struct Context {
     cluster: Cluster,
     client: Client,

@@ -43,7 +43,7 @@ fn generated_workloads_are_safe_fast_cheap_and_leak_nothing() {
 }
 
 #[test]
-fn a_seed_replays_exactly() {
+fn seed_replays_exactly() {
     for seed in 1..=20 {
         let workload = generate(seed);
         let [once, twice] = [(); 2].map(|()| run(&workload, Options::default()).history());

@@ -3,16 +3,16 @@
 use super::Bug;
 use super::list::Check;
 use crate::check::Violation;
-use crate::world::World;
-use crate::world::plan::Plan;
+use crate::simulation::Simulation;
+use crate::simulation::plan::Plan;
 use crate::{directed, scenarios};
 
-/// What noticed a bug, and how.
+/// The detection of a seeded bug.
 #[derive(Clone, Debug)]
 pub struct Caught {
     /// The name of a seed or of a directed run.
     pub by: String,
-    /// What was violated.
+    /// The reported violation.
     pub violation: Violation,
 }
 
@@ -29,15 +29,15 @@ pub fn by_seed(bug: &'static Bug, seed: u64) -> Option<Caught> {
         bug: Some(bug),
         ..Plan::of(seed)
     };
-    let violation = World::new(plan).run().err()?;
+    let violation = Simulation::new(plan).run().err()?;
     let by = format!("seed {seed}");
     Some(Caught { by, violation })
 }
 
-/// Runs the directed run or the story of a name with a bug.
-pub fn by_order(bug: &'static Bug, name: &str) -> Option<Caught> {
+/// Runs the named directed run or scenario with a bug.
+pub fn by_run(bug: &'static Bug, name: &str) -> Option<Caught> {
     let ran = match directed::named(name) {
-        Some(order) => directed::run(order, Some(bug)),
+        Some(run) => directed::run(run, Some(bug)),
         None => scenarios::run(&scenarios::named(name)?, Some(bug)),
     };
     let violation = ran.err()?;
@@ -45,23 +45,24 @@ pub fn by_order(bug: &'static Bug, name: &str) -> Option<Caught> {
     Some(Caught { by, violation })
 }
 
-/// Runs the seeds, the directed run or the story that the list names for a bug, until one of them notices it.
+/// Runs the seeds, directed run or scenario listed for a bug, until one detects it.
 pub fn as_listed(bug: &'static Bug, check: &Check) -> Option<Caught> {
     match check {
         Check::Seeds(seeds) => seeds.iter().find_map(|seed| by_seed(bug, *seed)),
-        Check::Order(name) => by_order(bug, name),
+        Check::Run(name) => by_run(bug, name),
         Check::Test(_) => None,
     }
 }
 
-/// Finds candidates for the list: all directed runs and stories that notice a bug. If there are none, the seeds that do.
+/// Finds candidates for the list: all directed runs and scenarios that detect a bug or, if there are none, the seeds that
+/// do.
 pub fn search(bug: &'static Bug, seeds: u64) -> Vec<Caught> {
-    let stories = scenarios::all().into_iter().map(|story| story.name);
+    let scenarios = scenarios::all().into_iter().map(|scenario| scenario.name);
     let names = directed::ALL
         .iter()
         .map(|it| it.0.to_owned())
-        .chain(stories);
-    let caught: Vec<Caught> = names.filter_map(|name| by_order(bug, &name)).collect();
+        .chain(scenarios);
+    let caught: Vec<Caught> = names.filter_map(|name| by_run(bug, &name)).collect();
     if !caught.is_empty() {
         return caught;
     }

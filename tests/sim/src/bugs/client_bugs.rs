@@ -1,41 +1,41 @@
 //! Seeded bugs in claim holders: incorrect rules that clients once followed or plausibly could.
 //!
-//! The controllers are unmodified. The world queries each bug by name with
-//! [`World::has_bug`](crate::world::World::has_bug).
+//! The controllers are unmodified. The simulation queries each bug by name with
+//! [`Simulation::has_bug`](crate::simulation::Simulation::has_bug).
 
 use super::Bug;
 use super::mutation::IDENTITY;
 
-const fn habit(name: &'static str) -> Bug {
+const fn client_bug(name: &'static str) -> Bug {
     let mutation = IDENTITY;
     Bug { name, mutation }
 }
 
-/// A claim that exists with the session of a process counts as its own.
-pub const SESSION_IS_PROOF: Bug = habit("SessionIsProof");
-/// A process releases each claim of its session that it does not follow.
-pub const STRAYS_ARE_RELEASED: Bug = habit("StraysAreReleased");
-/// Names and sessions come from the clock.
-pub const NAMES_FROM_THE_CLOCK: Bug = habit("NamesFromTheClock");
-/// The slots that a silent process keeps are released for it, as if it had ended.
-pub const SILENCE_IS_END: Bug = habit("SilenceIsEnd");
-/// Copies of a process send the same renewals: their numbers rise by one, and nothing else tells them apart.
-pub const COPIES_COUNT_ALIKE: Bug = habit("CopiesCountAlike");
-/// A renewal does not test the last number that its process knows.
-pub const RENEWS_UNTESTED: Bug = habit("RenewsUntested");
-/// A release does not test the last number that its process knows.
-pub const RELEASES_UNTESTED: Bug = habit("ReleasesUntested");
+/// A process treats any existing claim with its session as its own.
+pub const SESSION_IS_PROOF: Bug = client_bug("SessionIsProof");
+/// A process releases every untracked claim with its session.
+pub const STRAYS_ARE_RELEASED: Bug = client_bug("StraysAreReleased");
+/// Names and sessions derive from the clock.
+pub const NAMES_FROM_THE_CLOCK: Bug = client_bug("NamesFromTheClock");
+/// The idle slots of an unresponsive process are released as if it had exited.
+pub const SILENCE_IS_EXIT: Bug = client_bug("SilenceIsExit");
+/// Clones of a process send identical renewals: consecutive sequence numbers, and nothing else that distinguishes them.
+pub const CLONES_RENEW_IDENTICALLY: Bug = client_bug("ClonesRenewIdentically");
+/// A renewal does not test the last known sequence number.
+pub const RENEWS_UNTESTED: Bug = client_bug("RenewsUntested");
+/// A release does not test the last known sequence number.
+pub const RELEASES_UNTESTED: Bug = client_bug("ReleasesUntested");
 
-/// A process that takes a claim over has the token of the holder before it.
-pub const TAKEOVER_KEEPS_TOKEN: Bug = habit("TakeoverKeepsToken");
+/// A process that takes over a claim reuses the previous holder's token.
+pub const TAKEOVER_KEEPS_TOKEN: Bug = client_bug("TakeoverKeepsToken");
 
-/// All bugs of this file.
+/// The bugs in this module.
 pub(super) const BUGS: &[Bug] = &[
     SESSION_IS_PROOF,
     STRAYS_ARE_RELEASED,
     NAMES_FROM_THE_CLOCK,
-    SILENCE_IS_END,
-    COPIES_COUNT_ALIKE,
+    SILENCE_IS_EXIT,
+    CLONES_RENEW_IDENTICALLY,
     RENEWS_UNTESTED,
     RELEASES_UNTESTED,
     TAKEOVER_KEEPS_TOKEN,

@@ -13,21 +13,21 @@ use sluice::election::LeaseNews;
 use sluice::ledger::{Guard, Micros, Name, StatusWrite};
 
 use super::Bug;
-use super::memory::{Memory, place_of};
-use super::mutation::Delivery;
+use super::memory::{Memory, address_of};
+use super::mutation::WriteMode;
 use super::responses::acknowledged;
 use crate::server::{Call, Reply};
-use crate::transport::{Answer, Way};
+use crate::transport::{Connection, Response};
 
-/// A transport that lies, if there is a bug.
+/// A connection that applies a seeded bug, if one is set.
 pub struct FaultyTransport<W> {
-    way: W,
+    connection: W,
     bug: Option<&'static Bug>,
     memory: Arc<Mutex<Memory>>,
 }
 
-/// The objects in an answer.
-fn shown(reply: &mut Reply) -> Vec<&mut Object> {
+/// Returns the objects in a reply.
+fn objects_in(reply: &mut Reply) -> Vec<&mut Object> {
     match reply {
         Reply::Found(found) | Reply::Child(found) => found.as_mut().into_iter().collect(),
         Reply::Listed(objects) => objects.iter_mut().collect(),
@@ -40,36 +40,43 @@ fn lock(memory: &Mutex<Memory>) -> MutexGuard<'_, Memory> {
     memory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl<W: Way> FaultyTransport<W> {
-    /// Wraps `way` with this bug, or with none.
-    pub fn new(way: W, bug: Option<&'static Bug>) -> Self {
+impl<W: Connection> FaultyTransport<W> {
+    /// Wraps `connection` with an optional bug.
+    pub fn new(connection: W, bug: Option<&'static Bug>) -> Self {
         let memory = Arc::default();
-        Self { way, bug, memory }
+        Self {
+            connection,
+            bug,
+            memory,
+        }
     }
 
-    /// Sends a call. Statuses are written as `delivery` says.
-    async fn deliver(&self, call: &Call, delivery: Delivery) -> Answer {
+    /// Sends a call. `write_mode` determines how a status is written.
+    async fn deliver(&self, call: &Call, write_mode: WriteMode) -> Response {
         let Call::Status(write) = call else {
-            return self.way.ask(call.clone()).await;
+            return self.connection.send(call.clone()).await;
         };
-        match delivery {
-            Delivery::Plain => self.way.ask(call.clone()).await,
-            Delivery::Unawaited => {
-                self.way.ask(Call::GetLease).await?;
-                // The call is sent as soon as it is polled once. Its answer is ignored.
-                let _ = self.way.ask(call.clone()).now_or_never();
-                let made_up = acknowledged(call, &lock(&self.memory));
-                made_up.ok_or_else(|| Failure::NotFound(write.limit.to_string()))
+        match write_mode {
+            WriteMode::Plain => self.connection.send(call.clone()).await,
+            WriteMode::Unawaited => {
+                self.connection.send(Call::GetLease).await?;
+                // The first poll sends the call. Its response is ignored.
+                let _ = self.connection.send(call.clone()).now_or_never();
+                let fabricated = acknowledged(call, &lock(&self.memory));
+                fabricated.ok_or_else(|| Failure::NotFound(write.limit.to_string()))
             }
-            Delivery::Insistent => match self.way.ask(call.clone()).await {
-                Err(Failure::Conflict(why)) => self.insist(write, why).await,
-                answer => answer,
+            WriteMode::RetryOnConflict => match self.connection.send(call.clone()).await {
+                Err(Failure::Conflict(why)) => self.retry_on_fresh_version(write, why).await,
+                response => response,
             },
         }
     }
 
-    async fn insist(&self, write: &StatusWrite, why: String) -> Answer {
-        let found = self.way.ask(Call::Get(place_of(&write.limit))).await?;
+    async fn retry_on_fresh_version(&self, write: &StatusWrite, why: String) -> Response {
+        let found = self
+            .connection
+            .send(Call::Get(address_of(&write.limit)))
+            .await?;
         let Reply::Found(Some(Object::Limit(fresh))) = found else {
             return Err(Failure::Conflict(why));
         };
@@ -78,52 +85,52 @@ impl<W: Way> FaultyTransport<W> {
             guard: Guard::Version(fresh.version),
             ..write.clone()
         };
-        self.way.ask(Call::Status(Box::new(again))).await
+        self.connection.send(Call::Status(Box::new(again))).await
     }
 }
 
-impl<W: Way + Clone> Way for FaultyTransport<W> {
-    async fn ask(&self, mut call: Call) -> Answer {
-        let Some(Bug { mutation: lie, .. }) = self.bug else {
-            return self.way.ask(call).await;
+impl<W: Connection + Clone> Connection for FaultyTransport<W> {
+    async fn send(&self, mut call: Call) -> Response {
+        let Some(Bug { mutation, .. }) = self.bug else {
+            return self.connection.send(call).await;
         };
-        let made_up = {
+        let fabricated = {
             let memory = lock(&self.memory);
-            (lie.sends)(&mut call, &memory);
-            (lie.answers)(&call, &memory)
+            (mutation.on_call)(&mut call, &memory);
+            (mutation.respond)(&call, &memory)
         };
-        if let Some(reply) = made_up {
-            self.way.ask(Call::GetLease).await?;
+        if let Some(reply) = fabricated {
+            self.connection.send(Call::GetLease).await?;
             return Ok(reply);
         }
-        let mut answer = self.deliver(&call, lie.delivery).await;
+        let mut response = self.deliver(&call, mutation.write_mode).await;
         let mut memory = lock(&self.memory);
-        memory.server_time = Micros(self.way.server_micros());
-        (lie.hears)(&call, &mut answer, &memory);
+        memory.server_time = Micros(self.connection.server_micros());
+        (mutation.on_response)(&call, &mut response, &memory);
         if let Call::Status(write) = &call {
-            memory.note_write(write);
+            memory.record_write(write);
         }
-        for object in answer.as_mut().map(shown).unwrap_or_default() {
-            memory.learn(object);
-            (lie.shows)(object, &memory);
+        for object in response.as_mut().map(objects_in).unwrap_or_default() {
+            memory.observe(object);
+            (mutation.on_object)(object, &memory);
         }
-        answer
+        response
     }
 
     fn watch(&self, kind: Kind, scope: Option<Name>) -> BoxStream<'static, Watched> {
-        let events = self.way.watch(kind, scope.clone());
-        let Some(Bug { mutation: lie, .. }) = self.bug else {
+        let events = self.connection.watch(kind, scope.clone());
+        let Some(Bug { mutation, .. }) = self.bug else {
             return events;
         };
-        let (memory, way) = (Arc::clone(&self.memory), self.way.clone());
+        let (memory, connection) = (Arc::clone(&self.memory), self.connection.clone());
         let altered = events.map(move |mut event| {
             let mut memory = lock(&memory);
-            memory.server_time = Micros(way.server_micros());
+            memory.server_time = Micros(connection.server_micros());
             memory.watch(kind, scope.as_ref(), &event);
             if let Watched::Listed(object) | Watched::Seen(object) | Watched::Gone(object) =
                 &mut event
             {
-                (lie.shows)(object, &memory);
+                (mutation.on_object)(object, &memory);
             }
             event
         });
@@ -131,11 +138,11 @@ impl<W: Way + Clone> Way for FaultyTransport<W> {
     }
 
     fn watch_lease(&self) -> BoxStream<'static, LeaseNews> {
-        self.way.watch_lease()
+        self.connection.watch_lease()
     }
 
     fn server_micros(&self) -> u64 {
-        let micros = self.way.server_micros();
+        let micros = self.connection.server_micros();
         self.bug.map_or(micros, |bug| (bug.mutation.clock)(micros))
     }
 }

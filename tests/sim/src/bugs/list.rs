@@ -1,26 +1,26 @@
 //! Parses `tests/sim/bugs.txt`, which describes every seeded bug and the check that catches it.
 
-/// Where the list is. It is read at run time, so a change of it needs no build.
+/// The path of the list. It is read at run time, so editing it needs no rebuild.
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bugs.txt");
 
 /// A seeded bug in the list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its name: that of a [`Bug`](super::Bug), or of a bug that only the core itself can have.
+    /// The name of a [`Bug`](super::Bug), or of a bug that can exist only inside the core.
     pub name: String,
-    /// What it does wrong.
+    /// A description of the incorrect behaviour.
     pub what: String,
-    /// What catches it.
+    /// The check that catches the bug.
     pub check: Check,
 }
 
-/// What catches a bug.
+/// The check that catches a bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Check {
-    /// Each of these seeds.
+    /// Any of these seeds.
     Seeds(Vec<u64>),
-    /// The directed run of this name.
-    Order(String),
+    /// The directed run or scenario with this name.
+    Run(String),
     /// The directed test of this name, which failed while the core had the bug.
     Test(String),
 }
@@ -33,14 +33,14 @@ impl Check {
                 let seeds = which.split(", ").map(str::parse);
                 Some(Self::Seeds(seeds.collect::<Result<_, _>>().ok()?))
             }
-            "run" => Some(Self::Order(which.to_owned())),
+            "run" => Some(Self::Run(which.to_owned())),
             "test" => Some(Self::Test(which.to_owned())),
             _ => None,
         }
     }
 }
 
-/// The list, or why it cannot be read.
+/// Reads and parses the list.
 pub fn entries() -> Result<Vec<Entry>, String> {
     let text = std::fs::read_to_string(PATH).map_err(|error| format!("{PATH}: {error}"))?;
     let lines = text

@@ -9,30 +9,30 @@ use sluice::ledger::{
     StatusWrite, Uid,
 };
 
-/// How a watch lost sight of an object.
+/// How an object disappeared from a watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Lost {
-    /// The watch showed a deletion.
+    /// The watch delivered a deletion.
     Deleted,
-    /// The object was missing in a new list.
+    /// The object was missing from a relist.
     Missing,
 }
 
-/// What the transport has carried.
+/// State derived from the traffic through the transport.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// The controller's estimate of the server's clock.
     pub(super) server_time: Micros,
-    /// That estimate when each object was first carried.
+    /// That estimate when each object was first observed.
     first_seen: BTreeMap<Uid, Micros>,
     /// The newest version of each limit, lock, pod and claim.
     objects: BTreeMap<Address, Object>,
-    /// Where the objects are that a watch shows now.
+    /// The addresses of the objects that are currently visible to a watch.
     watched: BTreeSet<Address>,
     /// The uid of the first object that had each name.
     first: BTreeMap<Address, Uid>,
     lost: BTreeMap<Address, Lost>,
-    /// The lists that are being shown, with the objects that they have shown so far.
+    /// The lists in progress, with the objects delivered so far.
     lists: BTreeMap<(Kind, Option<Name>), BTreeSet<Address>>,
     /// Limits and locks whose status this controller has written.
     written: BTreeSet<LimitKey>,
@@ -40,8 +40,8 @@ pub(super) struct Memory {
     first_sent_names: BTreeMap<(LimitKey, Uid), LeaseSlotNames>,
 }
 
-/// Where a limit or lock is.
-pub(super) fn place_of(key: &LimitKey) -> Address {
+/// Returns the address of a limit or lock.
+pub(super) fn address_of(key: &LimitKey) -> Address {
     Address {
         kind: match key.kind {
             LimitKind::Limit => Kind::Limit,
@@ -55,7 +55,7 @@ pub(super) fn place_of(key: &LimitKey) -> Address {
 /// The address, the version and the uid of an object.
 fn identity(object: &Object) -> Option<(Address, u128, &Uid)> {
     match object {
-        Object::Limit(limit) => Some((place_of(&limit.key), limit.version.0, &limit.uid)),
+        Object::Limit(limit) => Some((address_of(&limit.key), limit.version.0, &limit.uid)),
         Object::Request(view) => {
             let kind = match view.kind() {
                 HolderKind::Pod => Kind::Pod,
@@ -74,14 +74,14 @@ fn identity(object: &Object) -> Option<(Address, u128, &Uid)> {
 }
 
 impl Memory {
-    /// The newest version that was carried of the object at this address.
+    /// Returns the newest observed version of the object at this address.
     pub(super) fn object(&self, at: &Address) -> Option<&Object> {
         self.objects.get(at)
     }
 
     /// A limit or lock.
     pub(super) fn limit(&self, key: &LimitKey) -> Option<&LimitObject> {
-        match self.objects.get(&place_of(key))? {
+        match self.objects.get(&address_of(key))? {
             Object::Limit(limit) => Some(limit),
             _ => None,
         }
@@ -95,7 +95,7 @@ impl Memory {
         }
     }
 
-    /// All objects of a kind that a watch shows, in one namespace or in all.
+    /// Returns all watched objects of a kind, in one namespace or in all.
     pub(super) fn watched(&self, kind: Kind, scope: Option<&Name>) -> Vec<Object> {
         let is_there = |at: &Address| {
             at.kind == kind
@@ -106,12 +106,12 @@ impl Memory {
         objects.map(|(_, object)| object.clone()).collect()
     }
 
-    /// How the watch lost sight of the object at this address, if it has.
+    /// Returns how the object at this address disappeared from the watch, if it did.
     pub(super) fn lost(&self, at: &Address) -> Option<Lost> {
         self.lost.get(at).copied()
     }
 
-    /// Whether the watch has lost sight of this object.
+    /// Returns `true` if this object has disappeared from the watch.
     pub(super) fn has_lost(&self, object: &Object) -> bool {
         identity(object).is_some_and(|(at, ..)| self.lost.contains_key(&at))
     }
@@ -137,7 +137,7 @@ impl Memory {
     }
 
     /// Records a status write that was sent.
-    pub(super) fn note_write(&mut self, write: &StatusWrite) {
+    pub(super) fn record_write(&mut self, write: &StatusWrite) {
         self.written.insert(write.limit.clone());
         for lease in &write.status.leases {
             if let Some(names) = &lease.slot_names {
@@ -148,8 +148,8 @@ impl Memory {
         }
     }
 
-    /// Notes an object that was carried.
-    pub(super) fn learn(&mut self, object: &Object) {
+    /// Records an observed object.
+    pub(super) fn observe(&mut self, object: &Object) {
         let Some((at, version, uid)) = identity(object) else {
             return;
         };
@@ -163,7 +163,7 @@ impl Memory {
         }
     }
 
-    /// Notes an event of a watch.
+    /// Records a watch event.
     pub(super) fn watch(&mut self, kind: Kind, scope: Option<&Name>, event: &Watched) {
         let list = (kind, scope.cloned());
         match event {
@@ -171,7 +171,7 @@ impl Memory {
                 self.lists.insert(list, BTreeSet::new());
             }
             Watched::Listed(object) | Watched::Seen(object) => {
-                self.learn(object);
+                self.observe(object);
                 if let Some((at, ..)) = identity(object) {
                     self.lost.remove(&at);
                     self.watched.insert(at.clone());
@@ -191,7 +191,7 @@ impl Memory {
                 }
             }
             Watched::Gone(object) => {
-                self.learn(object);
+                self.observe(object);
                 if let Some((at, ..)) = identity(object) {
                     self.lose(at, Lost::Deleted);
                 }
@@ -200,7 +200,7 @@ impl Memory {
         }
     }
 
-    /// Forgets a limit or lock that is gone. Of a pod or a claim the last version is kept.
+    /// Forgets a deleted limit or lock. The last version of a pod or claim is retained.
     fn lose(&mut self, at: Address, how: Lost) {
         if matches!(at.kind, Kind::Limit | Kind::Lock) {
             self.objects.remove(&at);

@@ -38,7 +38,7 @@ impl std::fmt::Debug for Bug {
     }
 }
 
-/// All bugs that a transport or a process with a claim can cause.
+/// Returns all bugs that can be seeded in a transport or a claim holder.
 pub fn all() -> impl Iterator<Item = &'static Bug> {
     let of_controllers = observed::BUGS
         .iter()
@@ -48,7 +48,7 @@ pub fn all() -> impl Iterator<Item = &'static Bug> {
     of_controllers.chain(client_bugs::BUGS)
 }
 
-/// The bug of this name, unless only the core itself can have it.
+/// Returns the bug with this name, unless it can exist only inside the core.
 pub fn named(name: &str) -> Option<&'static Bug> {
     all().find(|bug| bug.name == name)
 }

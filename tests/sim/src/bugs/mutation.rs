@@ -7,43 +7,43 @@ use sluice::ledger::{ClaimView, LimitKey, LimitSpec, LimitState, Parsed, Request
 
 use super::memory::Memory;
 use crate::server::{Call, Reply};
-use crate::transport::Answer;
+use crate::transport::Response;
 
-/// What a bug alters between a controller and the server. [`HONEST`] alters nothing.
+/// How a bug alters the traffic between a controller and the server. [`IDENTITY`] alters nothing.
 pub(super) struct Mutation {
-    /// Alters an object that the controller sees in an answer or a watch.
-    pub(super) shows: fn(&mut Object, &Memory),
-    /// Alters a call on its way out.
-    pub(super) sends: fn(&mut Call, &Memory),
-    /// Answers in place of the server, which does not receive the call.
-    pub(super) answers: fn(&Call, &Memory) -> Option<Reply>,
-    /// Alters the server's answer.
-    pub(super) hears: fn(&Call, &mut Answer, &Memory),
+    /// Alters an object in a response or watch event.
+    pub(super) on_object: fn(&mut Object, &Memory),
+    /// Alters an outgoing call.
+    pub(super) on_call: fn(&mut Call, &Memory),
+    /// Responds in place of the server, which does not receive the call.
+    pub(super) respond: fn(&Call, &Memory) -> Option<Reply>,
+    /// Alters the server's response.
+    pub(super) on_response: fn(&Call, &mut Response, &Memory),
     /// Alters the controller's reading of the server's clock, in microseconds.
     pub(super) clock: fn(u64) -> u64,
     /// How statuses are written.
-    pub(super) delivery: Delivery,
+    pub(super) write_mode: WriteMode,
 }
 
 /// How a status is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Delivery {
-    /// The status is written once, and the server's answer is returned.
+pub(super) enum WriteMode {
+    /// The status is written once, and the server's response is returned.
     Plain,
     /// The status is acknowledged as soon as it is sent.
     Unawaited,
     /// After a conflict the same status is sent again, on the newest version.
-    Insistent,
+    RetryOnConflict,
 }
 
 /// Alters nothing.
 pub(super) const IDENTITY: Mutation = Mutation {
-    shows: |_, _| {},
-    sends: |_, _| {},
-    answers: |_, _| None,
-    hears: |_, _, _| {},
+    on_object: |_, _| {},
+    on_call: |_, _| {},
+    respond: |_, _| None,
+    on_response: |_, _, _| {},
     clock: |micros| micros,
-    delivery: Delivery::Plain,
+    write_mode: WriteMode::Plain,
 };
 
 /// Changes the spec of a limit or lock.
@@ -80,7 +80,7 @@ pub(super) fn claim(object: &mut Object, change: impl FnOnce(&mut ClaimView)) {
     });
 }
 
-/// Changes a status on its way to the server.
+/// Changes the status in an outgoing write.
 pub(super) fn written(call: &mut Call, change: impl FnOnce(&LimitKey, &mut LimitState)) {
     if let Call::Status(write) = call {
         change(&write.limit, Arc::make_mut(&mut write.status));

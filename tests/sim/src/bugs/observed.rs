@@ -9,12 +9,12 @@ use sluice::ledger::{
 
 use super::Bug;
 use super::mutation::{IDENTITY, Mutation, claim, request, spec, status, untested, written};
-use crate::world::SECOND;
+use crate::simulation::SECOND;
 
 /// Longer than any run lasts.
 const NEVER: Span = Span::seconds(1_000_000_000);
 const HOUR: Span = Span::seconds(3_600);
-/// What a kubelet says when all containers have ended.
+/// The status that a kubelet reports once all containers have terminated.
 const PROVEN: Progress = Progress {
     phase: PodPhase::Terminal,
     containers: Containers::AllTerminated,
@@ -22,25 +22,25 @@ const PROVEN: Progress = Progress {
     stall: None,
 };
 
-const fn sees(name: &'static str, shows: fn(&mut Object, &super::memory::Memory)) -> Bug {
-    let lie = Mutation { shows, ..IDENTITY };
-    Bug {
-        name,
-        mutation: lie,
-    }
+const fn object_bug(name: &'static str, on_object: fn(&mut Object, &super::memory::Memory)) -> Bug {
+    let mutation = Mutation {
+        on_object,
+        ..IDENTITY
+    };
+    Bug { name, mutation }
 }
 
-/// All bugs of this file.
+/// The bugs in this module.
 pub(super) const BUGS: &[Bug] = &[
-    // Of limits and locks.
-    sees("PresumedAtOnce", |object, _| {
+    // Limits and locks.
+    object_bug("PresumedWithoutSettling", |object, _| {
         spec(object, |spec| {
             if let ReleasePolicy::Presumed { settle } = &mut spec.release {
                 *settle = Span(0);
             }
         });
     }),
-    sees("ConfirmedByTime", |object, _| {
+    object_bug("ConfirmedByTime", |object, _| {
         spec(object, |spec| {
             if spec.release == ReleasePolicy::Confirmed {
                 let settle = Span::seconds(15);
@@ -48,22 +48,22 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sees("IgnoresNamespaces", |object, _| {
+    object_bug("IgnoresNamespaces", |object, _| {
         spec(object, |spec| spec.admits = Admits::All);
     }),
-    sees("GrantBeyondCapacity", |object, _| {
+    object_bug("GrantBeyondCapacity", |object, _| {
         spec(object, |spec| {
             spec.capacity = spec.capacity.saturating_add(1)
         });
     }),
-    sees("NoReservation", |object, _| {
+    object_bug("NoReservation", |object, _| {
         spec(object, |spec| {
             if let Order::Backfill { reserve_after } = &mut spec.order {
                 *reserve_after = NEVER;
             }
         });
     }),
-    sees("StrictIsBackfill", |object, _| {
+    object_bug("StrictIsBackfill", |object, _| {
         spec(object, |spec| {
             if spec.order == Order::Strict {
                 let reserve_after = NEVER;
@@ -71,48 +71,48 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sees("SharingIgnored", |object, _| {
+    object_bug("SharingIgnored", |object, _| {
         spec(object, |spec| spec.sharing = Sharing::FirstCome);
     }),
-    sees("TooManyWorkers", |object, _| {
+    object_bug("TooManyWorkers", |object, _| {
         spec(object, |spec| {
             if let Some(family) = &mut spec.family {
                 family.workers_max = 1_000;
             }
         });
     }),
-    sees("TakenWithoutDecay", |object, _| {
+    object_bug("TakenWithoutDecay", |object, _| {
         spec(object, |spec| {
             let slots = 1;
             let period = Span::seconds(1);
             spec.decay.get_or_insert(Decay { slots, period });
         });
     }),
-    sees("OperatorIgnored", |object, _| {
+    object_bug("OperatorIgnored", |object, _| {
         if let Object::Limit(limit) = object {
             limit.released.clear();
         }
     }),
-    sees("ReportIgnored", |object, _| {
+    object_bug("ReportIgnored", |object, _| {
         if let Object::Limit(limit) = object {
             limit.outside = None;
         }
     }),
-    // The story reports 2 first, and then less.
-    sees("ReportForGood", |object, _| {
+    // The scenario reports 2 first, and then less.
+    object_bug("ReportNeverDecreases", |object, _| {
         if let Object::Limit(limit) = object
             && let Some(outside) = &mut limit.outside
         {
             outside.units = outside.units.max(2);
         }
     }),
-    sees("NoRecount", |object, _| {
+    object_bug("NoRecount", |object, _| {
         status(object, |status| status.fenced = true);
     }),
-    sees("LevelForgotten", |object, _| {
+    object_bug("LevelForgotten", |object, _| {
         status(object, |status| status.level = None);
     }),
-    sees("FractionLost", |object, _| {
+    object_bug("FractionLost", |object, _| {
         status(object, |status| {
             if let Some(level) = &mut status.level {
                 let whole = level.parts.checked_div(level.parts_per_slot).unwrap_or(0);
@@ -123,7 +123,7 @@ pub(super) const BUGS: &[Bug] = &[
     Bug {
         name: "OpenWithoutMark",
         mutation: Mutation {
-            shows: |object, _| {
+            on_object: |object, _| {
                 let Object::Limit(limit) = &*object else {
                     return;
                 };
@@ -134,7 +134,7 @@ pub(super) const BUGS: &[Bug] = &[
                     });
                 }
             },
-            sends: |call, _| {
+            on_call: |call, _| {
                 written(call, |_, status| {
                     if status.open {
                         (status.open, status.fenced) = (false, true);
@@ -144,57 +144,57 @@ pub(super) const BUGS: &[Bug] = &[
             ..IDENTITY
         },
     },
-    // Of pods.
-    sees("PriorityIgnored", |object, _| {
+    // Pods.
+    object_bug("PriorityIgnored", |object, _| {
         request(object, |view| view.priority = 0);
     }),
     // The order is the same, but a blocked request reserves only after `reserveAfterSeconds`.
-    sees("LowerPriorityOvertakes", |object, _| {
+    object_bug("LowerPriorityOvertakes", |object, _| {
         request(object, |view| {
             if view.priority < 0 {
                 (view.priority, view.arrival) = (0, view.arrival.after(HOUR));
             }
         });
     }),
-    sees("OutdatedWaits", |object, _| {
+    object_bug("OutdatedWaits", |object, _| {
         request(object, |view| {
             if let Ask::Wants(wants) = &mut view.ask {
                 wants.only_latest = None;
             }
         });
     }),
-    sees("IgnoresForeignGates", |object, _| {
+    object_bug("IgnoresForeignGates", |object, _| {
         request(object, |view| view.gates.others = false);
     }),
-    sees("ReleaseOnDeletionTimestamp", |object, _| {
+    object_bug("ReleaseOnDeletionTimestamp", |object, _| {
         request(object, |view| {
             if view.deleting && view.claim.is_none() {
                 view.progress = PROVEN;
             }
         });
     }),
-    sees("TerminalIsProof", |object, _| {
+    object_bug("TerminalIsProof", |object, _| {
         request(object, |view| {
             if view.progress.phase == PodPhase::Terminal {
                 view.progress = PROVEN;
             }
         });
     }),
-    sees("LateEditCounts", |object, _| {
+    object_bug("LateEditCounts", |object, _| {
         request(object, |view| {
             if view.claim.is_none() {
                 view.granted = None;
             }
         });
     }),
-    // Of claims.
-    sees("HoldsWithoutEnd", |object, _| {
+    // Claims.
+    object_bug("MaxHoldIgnored", |object, _| {
         claim(object, |claim| claim.hold_max = None);
     }),
-    sees("EveryRevokeIsExpiry", |object, _| {
+    object_bug("EveryRevokeIsExpiry", |object, _| {
         claim(object, |claim| claim.expired = true);
     }),
-    sees("LockDelayIgnored", |object, _| {
+    object_bug("LockDelayIgnored", |object, _| {
         claim(object, |claim| {
             if let Some(terms) = &mut claim.terms {
                 terms.lock_delay = Span(0);
@@ -208,7 +208,7 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sees("VanishedClaimFreesAtOnce", |object, memory| {
+    object_bug("VanishedClaimFreesImmediately", |object, memory| {
         let vanished = memory.has_lost(object);
         claim(object, |claim| {
             if vanished || claim.phase == ClaimPhase::Revoked {
@@ -222,7 +222,7 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sees("ExpiryWithoutGuard", |object, _| {
+    object_bug("ExpiryWithoutGuard", |object, _| {
         claim(object, |claim| {
             if let Some(terms) = &mut claim.terms {
                 // A controller waits for 5 % longer than the lease.
@@ -230,7 +230,7 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sees("FreesWhatItAsksFor", |object, _| {
+    object_bug("RecallShrinksLease", |object, _| {
         request(object, |view| {
             let reuse = view.claim.as_mut().and_then(|claim| claim.reuse.as_mut());
             let (Some(reuse), Some(granted)) = (reuse, &mut view.granted) else {
@@ -247,19 +247,19 @@ pub(super) const BUGS: &[Bug] = &[
             granted.leases = leases.into();
         });
     }),
-    sees("ReleaseUnheard", |object, _| {
+    object_bug("ReleaseIgnored", |object, _| {
         claim(object, |claim| claim.release = false);
     }),
     Bug {
-        name: "RenewalUnseen",
+        name: "RenewalIgnored",
         mutation: Mutation {
-            shows: |object, _| claim(object, |claim| claim.seq = 0),
-            sends: |call, _| untested(call, &["/spec/renew/seq"]),
+            on_object: |object, _| claim(object, |claim| claim.seq = 0),
+            on_call: |call, _| untested(call, &["/spec/renew/seq"]),
             ..IDENTITY
         },
     },
-    // Of holds.
-    sees("HoldCountsFromFirstSight", |object, memory| {
+    // Holds.
+    object_bug("HoldCountsFromFirstObservation", |object, memory| {
         request(object, |view| {
             let first_seen = memory.first_seen(&view.uid).unwrap_or_default();
             let age = first_seen.since(view.arrival);
@@ -269,7 +269,7 @@ pub(super) const BUGS: &[Bug] = &[
         });
     }),
     // A lease of zero makes the controller revoke immediately.
-    sees("WrongDateSkipsGrace", |object, memory| {
+    object_bug("WrongDateSkipsGrace", |object, memory| {
         claim(object, |claim| {
             let is_long_past = |until| memory.server_time.since(until) > HOUR;
             if let Some(terms) = &mut claim.terms
@@ -279,21 +279,21 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sees("HoldEndsEarly", |object, _| {
+    object_bug("HoldEndsEarly", |object, _| {
         claim(object, |claim| {
             claim.until = claim
                 .until
                 .map(|it| Micros(it.0.saturating_sub(2 * SECOND)));
         });
     }),
-    sees("DeletedHoldEndsAtOnce", |object, memory| {
+    object_bug("DeletedHoldEndsImmediately", |object, memory| {
         if memory.has_lost(object) {
             claim(object, |claim| {
                 claim.until = claim.until.and(Some(memory.server_time))
             });
         }
     }),
-    // Of the server's clock.
+    // The server's clock.
     Bug {
         name: "TokenIgnoresClock",
         mutation: Mutation {

@@ -12,15 +12,12 @@ use super::memory::{Lost, Memory};
 use super::mutation::{IDENTITY, Mutation, request, untested};
 use crate::server::{ATTEMPT, Call, Reply};
 
-const fn answers(name: &'static str, answers: fn(&Call, &Memory) -> Option<Reply>) -> Bug {
-    let lie = Mutation {
-        answers,
+const fn respond(name: &'static str, respond: fn(&Call, &Memory) -> Option<Reply>) -> Bug {
+    let mutation = Mutation {
+        respond,
         ..IDENTITY
     };
-    Bug {
-        name,
-        mutation: lie,
-    }
+    Bug { name, mutation }
 }
 
 /// The version after this one.
@@ -28,7 +25,7 @@ fn next(version: Version) -> Version {
     Version(version.0.saturating_add(1))
 }
 
-/// The answer that the server would give if it applied this write to the last version that the transport carried.
+/// Returns the reply that the server would send if it applied this write to the last observed version.
 pub(super) fn acknowledged(call: &Call, memory: &Memory) -> Option<Reply> {
     let object = match call {
         Call::Status(write) => {
@@ -63,7 +60,7 @@ pub(super) fn acknowledged(call: &Call, memory: &Memory) -> Option<Reply> {
     Some(Reply::Written(object))
 }
 
-/// Why a patch revokes a claim, if it does.
+/// Returns the reason if this patch revokes a claim.
 fn revokes(call: &Call) -> Option<&str> {
     let is_revoke = call
         .sets("/status/phase")
@@ -72,7 +69,7 @@ fn revokes(call: &Call) -> Option<&str> {
     reason.and_then(serde_json::Value::as_str)
 }
 
-/// A live read of a limit or lock.
+/// Returns the address if this call is a live read of a limit or lock.
 fn read_of_limit(call: &Call) -> Option<&Address> {
     match call {
         Call::Get(at) if matches!(at.kind, Kind::Limit | Kind::Lock) => Some(at),
@@ -80,48 +77,48 @@ fn read_of_limit(call: &Call) -> Option<&Address> {
     }
 }
 
-/// Says that a limit or lock is absent, if the watch does not show it.
+/// Reports a limit or lock as absent if the watch has not delivered it.
 fn absent_from_cache(call: &Call, memory: &Memory) -> Option<Reply> {
     let at = read_of_limit(call)?;
     let absent = memory.object(at).is_none();
     absent.then_some(Reply::Found(None))
 }
 
-/// Says that a pod is gone, if the watch has lost sight of it in this way.
+/// Reports a pod as gone if it disappeared from the watch in this way.
 fn gone(call: &Call, memory: &Memory, how: Lost) -> Option<Reply> {
     let Call::Get(at) = call else { return None };
     let lost = at.kind == Kind::Pod && memory.lost(at) == Some(how);
     lost.then_some(Reply::Found(None))
 }
 
-/// All bugs of this file.
+/// The bugs in this module.
 pub(super) const BUGS: &[Bug] = &[
-    // Writes that are taken for applied.
+    // Writes that are assumed to be applied.
     Bug {
         name: "UnknownIsApplied",
         mutation: Mutation {
-            hears: |call, answer, memory| {
-                if let (Call::Status(_), Err(Failure::Unknown(_))) = (call, &*answer)
+            on_response: |call, response, memory| {
+                if let (Call::Status(_), Err(Failure::Unknown(_))) = (call, &*response)
                     && let Some(reply) = acknowledged(call, memory)
                 {
-                    *answer = Ok(reply);
+                    *response = Ok(reply);
                 }
             },
             ..IDENTITY
         },
     },
-    answers("RollbackWithoutAbort", |call, memory| {
+    respond("RollbackWithoutAbort", |call, memory| {
         call.sets(ATTEMPT)?;
         acknowledged(call, memory)
     }),
     Bug {
         name: "TimeoutWithoutAbort",
         mutation: Mutation {
-            answers: |call, memory| {
+            respond: |call, memory| {
                 let gives_up = call.sets(ATTEMPT)? == names::TIMED_OUT;
                 acknowledged(call, memory).filter(|_| gives_up)
             },
-            sends: |call, _| {
+            on_call: |call, _| {
                 if call.sets("/status/phase").is_some() {
                     untested(call, &[ATTEMPT]);
                 }
@@ -129,19 +126,19 @@ pub(super) const BUGS: &[Bug] = &[
             ..IDENTITY
         },
     },
-    answers("FreedBeforeRevoke", |call, memory| {
+    respond("FreedBeforeRevoke", |call, memory| {
         revokes(call).filter(|reason| *reason != "ReleasedByOperator")?;
         acknowledged(call, memory)
     }),
-    answers("OperatorFreesUntold", |call, memory| {
+    respond("OperatorFreesBeforeRevoke", |call, memory| {
         revokes(call).filter(|reason| *reason == "ReleasedByOperator")?;
         acknowledged(call, memory)
     }),
-    answers("EndedClaimStays", |call, _| {
+    respond("EndedClaimStays", |call, _| {
         matches!(call, Call::DeleteClaim(_)).then_some(Reply::Done)
     }),
-    // Live reads that are answered from what the watch has shown.
-    answers("OpenWithoutLook", |call, memory| {
+    // Live reads that are served from the watch cache.
+    respond("OpenWithoutLiveRead", |call, memory| {
         let known = memory.object(read_of_limit(call)?)?;
         let Object::Limit(limit) = known else {
             return None;
@@ -149,23 +146,23 @@ pub(super) const BUGS: &[Bug] = &[
         let disabled = limit.spec.read()?.mode == Mode::Disabled;
         disabled.then(|| Reply::Found(Some(known.clone())))
     }),
-    answers("AbsentWithoutLook", absent_from_cache),
-    answers("DeniesFromCache", absent_from_cache),
-    answers("ReleaseOnWatchDeleted", |call, memory| {
+    respond("AbsentWithoutLiveRead", absent_from_cache),
+    respond("DeniesFromCache", absent_from_cache),
+    respond("ReleaseOnWatchDeleted", |call, memory| {
         gone(call, memory, Lost::Deleted)
     }),
-    answers("ReleaseOnRelist", |call, memory| {
+    respond("ReleaseOnRelist", |call, memory| {
         gone(call, memory, Lost::Missing)
     }),
-    answers("RecountFromCache", |call, memory| match call {
+    respond("RecountFromCache", |call, memory| match call {
         Call::List(kind, scope) => Some(Reply::Listed(memory.watched(*kind, scope.as_ref()))),
         _ => None,
     }),
     Bug {
         name: "SameNameIsSame",
         mutation: Mutation {
-            hears: |call, answer, memory| {
-                if let (Call::Get(at), Ok(Reply::Found(Some(object)))) = (call, answer)
+            on_response: |call, response, memory| {
+                if let (Call::Get(at), Ok(Reply::Found(Some(object)))) = (call, response)
                     && let Some(first) = memory.first(at)
                 {
                     request(object, |view| view.uid = first.clone());
@@ -175,10 +172,10 @@ pub(super) const BUGS: &[Bug] = &[
         },
     },
     Bug {
-        name: "RestoredPodsDisbelieved",
+        name: "RestoredPodsIgnored",
         mutation: Mutation {
-            hears: |call, answer, memory| {
-                if let (Call::Get(at), Ok(Reply::Found(Some(object)))) = (call, answer)
+            on_response: |call, response, memory| {
+                if let (Call::Get(at), Ok(Reply::Found(Some(object)))) = (call, response)
                     && let Some(known) = memory.request(at)
                 {
                     request(object, |view| {

@@ -5,10 +5,10 @@ use sluice::ledger::{Amount, Lease, Level, LimitState, Token};
 
 use super::Bug;
 use super::memory::Memory;
-use super::mutation::{Delivery, IDENTITY, Mutation, untested, written};
+use super::mutation::{IDENTITY, Mutation, WriteMode, untested, written};
 use crate::server::{ATTEMPT, Call};
 
-/// Where a pod says what it asks for.
+/// The paths of a pod's request annotations.
 const REQUEST: [&str; 4] = [
     "/metadata/annotations/sluice.dev~1slots",
     "/metadata/annotations/sluice.dev~1locks",
@@ -16,48 +16,48 @@ const REQUEST: [&str; 4] = [
     "/metadata/annotations/sluice.dev~1if-missing",
 ];
 
-const fn sends(name: &'static str, sends: fn(&mut Call, &Memory)) -> Bug {
-    let lie = Mutation { sends, ..IDENTITY };
-    Bug {
-        name,
-        mutation: lie,
-    }
+const fn on_call(name: &'static str, on_call: fn(&mut Call, &Memory)) -> Bug {
+    let mutation = Mutation {
+        on_call,
+        ..IDENTITY
+    };
+    Bug { name, mutation }
 }
 
-/// Whether this status ends the recount of a new limit.
+/// Returns `true` if this status completes the recount of a new limit.
 fn ends_recount(before: Option<&LimitState>, status: &LimitState) -> bool {
     status.fenced && before.is_some_and(|before| !before.fenced)
 }
 
-/// All bugs of this file.
+/// The bugs in this module.
 pub(super) const BUGS: &[Bug] = &[
     // Patches.
-    sends("OpenGateUntestedAttempt", |call, _| {
+    on_call("OpenGateUntestedAttempt", |call, _| {
         if call.opens_gate() {
             untested(call, &[ATTEMPT]);
         }
     }),
-    sends("OpenGateUntestedRequest", |call, _| {
+    on_call("OpenGateUntestedRequest", |call, _| {
         if call.opens_gate() {
             untested(call, &REQUEST);
         }
     }),
-    sends("OpenGateUntestedWorker", |call, _| {
+    on_call("OpenGateUntestedWorker", |call, _| {
         if call.opens_gate() {
             untested(call, &["/metadata/labels/"]);
         }
     }),
-    sends("AbortUntestedGate", |call, _| {
+    on_call("AbortUntestedGate", |call, _| {
         if call.is_abort() {
             untested(call, &["/spec/schedulingGates/"]);
         }
     }),
-    sends("AbortUntestedAttempt", |call, _| {
+    on_call("AbortUntestedAttempt", |call, _| {
         if call.is_abort() {
             untested(call, &[ATTEMPT]);
         }
     }),
-    sends("ClaimGrantUntestedAttempt", |call, _| {
+    on_call("ClaimGrantUntestedAttempt", |call, _| {
         if call
             .sets("/status")
             .is_some_and(|status| status["phase"] == "Granted")
@@ -65,31 +65,31 @@ pub(super) const BUGS: &[Bug] = &[
             untested(call, &["/status/attempt"]);
         }
     }),
-    sends("RevokeUntestedSeq", |call, _| {
+    on_call("RevokeUntestedSeq", |call, _| {
         untested(call, &["/spec/renew/seq"]);
     }),
     // Statuses.
-    sends("FirstLeaseLostAtStart", |call, memory| {
+    on_call("FirstLeaseLostAtStart", |call, memory| {
         written(call, |key, status| {
             if !memory.has_written(key) && !status.leases.is_empty() {
                 status.leases.remove(0);
             }
         });
     }),
-    sends("ShrinkEvicts", |call, memory| {
+    on_call("ShrinkEvicts", |call, memory| {
         written(call, |key, status| {
             let spec = memory.limit(key).and_then(|limit| limit.spec.read());
             let capacity = spec.map_or(0, |spec| spec.capacity);
             while status.units() > capacity && status.leases.pop().is_some() {}
         });
     }),
-    sends("AdoptTwice", |call, _| {
+    on_call("AdoptTwice", |call, _| {
         written(call, |_, status| {
             let again = status.entries().next().cloned();
             status.leases.extend(again);
         });
     }),
-    sends("RecountAdoptsNobody", |call, memory| {
+    on_call("RecountSkipsAdoption", |call, memory| {
         written(call, |key, status| {
             let before = memory.limit(key).and_then(|limit| limit.status.read());
             if ends_recount(before.map(AsRef::as_ref), status) {
@@ -98,22 +98,22 @@ pub(super) const BUGS: &[Bug] = &[
             }
         });
     }),
-    sends("FloorOverCapacity", |call, _| {
+    on_call("FloorOverCapacity", |call, _| {
         written(call, |_, status| {
             if !status.fenced {
                 status.last_token = Token(status.last_token.0.saturating_add(1));
             }
         });
     }),
-    sends("LingerNotWritten", |call, _| {
+    on_call("LingerNotWritten", |call, _| {
         written(call, |_, status| {
             status.leases.iter_mut().for_each(|it| it.linger = None);
         });
     }),
-    sends("TakeComesBackAtOnce", |call, _| {
+    on_call("TakeRefillsImmediately", |call, _| {
         written(call, |_, status| status.level = None);
     }),
-    sends("UsedTwice", |call, _| {
+    on_call("UsedTwice", |call, _| {
         written(call, |_, status| {
             status.level = status.level.map(|level| Level {
                 parts: level.parts.saturating_mul(2),
@@ -121,7 +121,7 @@ pub(super) const BUGS: &[Bug] = &[
             });
         });
     }),
-    sends("AbortedTakeCounts", |call, memory| {
+    on_call("AbortedTakeCounts", |call, memory| {
         written(call, |key, status| {
             let before = memory.limit(key).and_then(|limit| limit.status.read());
             let Some(before) = before else { return };
@@ -144,14 +144,14 @@ pub(super) const BUGS: &[Bug] = &[
     Bug {
         name: "OpenGateBeforeDurable",
         mutation: Mutation {
-            delivery: Delivery::Unawaited,
+            write_mode: WriteMode::Unawaited,
             ..IDENTITY
         },
     },
     Bug {
         name: "RetryOnFreshVersion",
         mutation: Mutation {
-            delivery: Delivery::Insistent,
+            write_mode: WriteMode::RetryOnConflict,
             ..IDENTITY
         },
     },

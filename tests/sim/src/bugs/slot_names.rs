@@ -8,12 +8,12 @@ use super::Bug;
 use super::memory::Memory;
 use super::mutation::{IDENTITY, Mutation, status, written};
 
-/// All bugs of this file.
+/// The bugs in this module.
 pub(super) const BUGS: &[Bug] = &[
     Bug {
         name: "AssignmentIgnoresUnconfirmedAdoptions",
         mutation: Mutation {
-            sends: |call, memory| {
+            on_call: |call, memory| {
                 written(call, |key, status| assign_from_status(key, status, memory));
             },
             ..IDENTITY
@@ -22,7 +22,7 @@ pub(super) const BUGS: &[Bug] = &[
     Bug {
         name: "AdoptionDropsNames",
         mutation: Mutation {
-            sends: |call, memory| {
+            on_call: |call, memory| {
                 written(call, |key, status| {
                     for lease in status.leases.iter_mut().chain(&mut status.adopted) {
                         if is_added(key, lease, memory) && is_running_pod(lease, memory) {
@@ -37,14 +37,14 @@ pub(super) const BUGS: &[Bug] = &[
     Bug {
         name: "ReusedClaimKeepsPausedName",
         mutation: Mutation {
-            shows: |object, _| hide_pauses_of_claims(object),
+            on_object: |object, _| hide_pauses_of_claims(object),
             ..IDENTITY
         },
     },
     Bug {
         name: "NamesFromUnappliedWrite",
         mutation: Mutation {
-            shows: |object, memory| {
+            on_object: |object, memory| {
                 let Object::Limit(limit) = &*object else {
                     return;
                 };

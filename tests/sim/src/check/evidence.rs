@@ -4,13 +4,13 @@
 use sluice::ledger::{Admits, LimitKey, LimitObject, LimitSpec, ReleasePolicy, Uid};
 
 use super::{Checker, is_gate_open};
-use crate::world::nodes::Nodes;
+use crate::simulation::nodes::Nodes;
 
-/// A presumed end settles for at least this percentage of the time in the spec: clocks are up to 5 % too fast or too slow.
+/// A presumed termination settles for at least this percentage of the specified time, because clocks drift by up to 5%.
 const SETTLE_TOLERANCE_PERCENT: u64 = 90;
 
 impl Checker {
-    /// Why the lease of this holder has to stay, if it has to.
+    /// Returns the reason why this holder's lease must not be removed, if there is one.
     pub(super) fn must_stay(
         &self,
         key: &LimitKey,
@@ -19,7 +19,7 @@ impl Checker {
         now: u64,
         nodes: &Nodes,
     ) -> Option<&'static str> {
-        if self.excused.contains(uid) || self.released.contains(&(key.clone(), uid.clone())) {
+        if self.exempted.contains(uid) || self.released.contains(&(key.clone(), uid.clone())) {
             return None;
         }
         match self.pods.get(uid) {
@@ -27,7 +27,7 @@ impl Checker {
             Some(seen) if !seen.pod.phase.is_terminal() => {
                 // The server binds no pod that is being deleted: this one will never run.
                 let is_bound = seen.pod.node.is_some();
-                return (is_bound || !seen.pod.deleting).then_some("it runs");
+                return (is_bound || !seen.pod.deleting).then_some("it is running");
             }
             _ if !nodes.runs(uid) || !self.opened.contains(uid) => return None,
             _ => {}
@@ -36,14 +36,14 @@ impl Checker {
             ReleasePolicy::Presumed { settle } => {
                 let since = self.ended.get(uid).copied().unwrap_or(now);
                 let least = settle.0.saturating_mul(10 * SETTLE_TOLERANCE_PERCENT);
-                // A pod may lose our label before it has a node, and be gone when the controller reads it. The watch shows
-                // that exactly as it shows a deletion.
+                // A pod may lose our label before it has a node, and be gone when the controller reads it. To the watch,
+                // that is indistinguishable from a deletion.
                 let like_deleted = self.unlabelled.contains(uid);
                 let settled = now.saturating_sub(since) >= least || like_deleted;
-                (!settled).then_some("its presumed end has not settled")
+                (!settled).then_some("its presumed termination has not settled")
             }
             // `nodes` has no containers of nodes that are off or removed, so these containers really run.
-            ReleasePolicy::Confirmed => Some("its containers run"),
+            ReleasePolicy::Confirmed => Some("its containers are running"),
         }
     }
 

@@ -10,7 +10,7 @@ use sluice::ledger::{Transition, TransitionKind};
 use sluice_checker::{LeaseInterval, ObjectRef};
 
 use super::invariants::limits::{amount, number, object_ref, slot_names};
-use super::{Checker, Violation, broken};
+use super::{Checker, Violation, violation_of};
 
 const RULE: &str = "history: the log differs from the leases";
 /// Maximum distance between a line's time and the corresponding status write, in milliseconds.
@@ -26,7 +26,7 @@ impl Checker {
         let mut logged: BTreeMap<Key, Vec<&Transition>> = BTreeMap::new();
         for (line, sequence) in lines.iter().zip(1..) {
             if line.sequence != sequence {
-                broken(RULE, format!("line {sequence} is {line:?}"), Vec::new())?;
+                violation_of(RULE, format!("line {sequence} is {line:?}"), Vec::new())?;
             }
             if let HistoryEntry::Lease(it) = &line.entry {
                 let (uid, token) = (it.lease.uid.to_string(), number(it.lease.token.0));
@@ -43,10 +43,10 @@ impl Checker {
         for key in keys {
             let lines = logged.get(key).map_or(&[][..], Vec::as_slice);
             let intervals = stored.get(key).map_or(&[][..], Vec::as_slice);
-            let is_judged = self.is_clean(&key.1.as_str().into());
-            if is_judged && !agree(lines, intervals) {
+            let is_checked = self.is_clean(&key.1.as_str().into());
+            if is_checked && !agree(lines, intervals) {
                 let what = format!("logged {lines:?}\nstored {intervals:?}");
-                broken(RULE, what, vec![key.1.clone(), key.0.name.clone()])?;
+                violation_of(RULE, what, vec![key.1.clone(), key.0.name.clone()])?;
             }
         }
         Ok(stored.values().map(Vec::len).sum())

@@ -15,25 +15,24 @@ use sluice_checker::{
     Assumptions, HistoryChecker, Invariant, Kind, LeaseInterval, ObjectRef, Scope, Write,
 };
 
-use self::limits::object_ref as limit_place;
+use self::limits::object_ref as limit_ref;
 use super::Violation;
 use crate::server::{Change, Entry, Pod, Server, Writer, pod};
 
-/// Clocks of controllers are up to 5 % too fast or too slow. The rest is room for whole milliseconds.
+/// Controller clocks drift by up to 5%. The rest is a margin for rounding to milliseconds.
 const CLOCKS_DIFFER_PERCENT: i64 = 6;
 
-/// The judge, and what it has to know that is not in the log.
+/// The history checker, and the context that it needs beyond the log.
 #[derive(Debug)]
 pub(super) struct Invariants {
     checker: HistoryChecker,
     revision: i64,
     nodes: BTreeMap<Name, bool>,
-    /// The server's clock at the last restore, in microseconds. Tokens up to this value may have been given before the
+    /// The server's clock at the last restore, in microseconds. Tokens up to this value may have been issued before the
     /// restore.
     restored_at: u64,
-    /// Until this moment of true time, in microseconds, a controller may believe a wrong time, and make wrong tokens from
-    /// it.
-    tokens_doubted_until: u64,
+    /// Until this true time, in microseconds, a controller may have a wrong server time and derive wrong tokens from it.
+    tokens_unchecked_until: u64,
 }
 
 impl Default for Invariants {
@@ -55,7 +54,7 @@ impl Invariants {
             revision: 0,
             nodes: BTreeMap::new(),
             restored_at: 0,
-            tokens_doubted_until: 0,
+            tokens_unchecked_until: 0,
         }
     }
 
@@ -75,24 +74,24 @@ impl Invariants {
         self.checker.exempt(uid.as_str());
     }
 
-    pub(super) fn doubt_tokens(&mut self, until: u64) {
-        self.tokens_doubted_until = self.tokens_doubted_until.max(until);
+    pub(super) fn suspend_token_check(&mut self, until: u64) {
+        self.tokens_unchecked_until = self.tokens_unchecked_until.max(until);
     }
 
-    /// Judges an entry of the log. What people write by hand is not judged, but what follows from it is.
+    /// Checks a log entry. Manual writes by users are not checked, but their consequences are.
     pub(super) fn entry(&mut self, server: &Server, entry: &Entry) -> Result<(), Violation> {
         let at_ms = milliseconds(entry.at);
         let ahead_ms = limits::number(server.clock_ahead.div_ceil(1_000));
         self.checker.set_clock_ahead(ahead_ms);
-        self.show_nodes(server, at_ms);
-        let (place, write) = match &entry.change {
+        self.sync_nodes(server, at_ms);
+        let (reference, write) = match &entry.change {
             Change::Limit { key, now, .. } => {
                 let limit = now.as_deref().map(limits::limit);
-                (limit_place(key), Write::Limit(limit))
+                (limit_ref(key), Write::Limit(limit))
             }
             Change::Pod { before, now } => {
                 let seen = now.as_ref().or(before.as_ref());
-                let Some(place) = seen.map(|seen| pod_place(&seen.pod)) else {
+                let Some(reference) = seen.map(|seen| pod_ref(&seen.pod)) else {
                     return Ok(());
                 };
                 let was_managed = before.as_ref().is_some_and(|it| it.pod.is_managed());
@@ -104,16 +103,16 @@ impl Invariants {
                     self.exempt(&now.pod.uid);
                 }
                 let object = now.as_ref().map(|seen| seen.pod.manifest());
-                (place.clone(), Write::read(&place, object.as_ref()))
+                (reference.clone(), Write::read(&reference, object.as_ref()))
             }
             Change::Claim { before, now } => {
                 let seen = now.as_ref().or(before.as_ref());
                 let Some(claim) = seen.map(|seen| &seen.claim) else {
                     return Ok(());
                 };
-                let place = place(Kind::Claim, &claim.namespace, &claim.name);
+                let reference = reference(Kind::Claim, &claim.namespace, &claim.name);
                 let object = now.as_ref().map(|seen| seen.claim.manifest());
-                (place.clone(), Write::read(&place, object.as_ref()))
+                (reference.clone(), Write::read(&reference, object.as_ref()))
             }
             Change::Namespace(_) | Change::Lease(_) => return Ok(()),
             Change::Restored => {
@@ -123,15 +122,15 @@ impl Invariants {
             }
         };
         let revision = self.next_revision();
-        let found = self.checker.write(revision, place, write, at_ms);
-        if entry.by == Writer::Person {
+        let found = self.checker.write(revision, reference, write, at_ms);
+        if entry.by == Writer::User {
             return Ok(());
         }
         let last_token = match &entry.change {
             Change::Limit { now: Some(now), .. } => last_token(now),
             _ => 0,
         };
-        let tokens_count = entry.at > self.tokens_doubted_until && last_token > self.restored_at;
+        let tokens_count = entry.at > self.tokens_unchecked_until && last_token > self.restored_at;
         let mut found = found
             .into_iter()
             .filter(|it| it.invariant != Invariant::Token || tokens_count);
@@ -150,8 +149,8 @@ impl Invariants {
         self.revision
     }
 
-    /// Tells the judge which nodes have changed, because the log has no entries about nodes.
-    fn show_nodes(&mut self, server: &Server, at_ms: i64) {
+    /// Reports node changes to the history checker, because the log has no entries about nodes.
+    fn sync_nodes(&mut self, server: &Server, at_ms: i64) {
         if self.nodes == *server.nodes() {
             return;
         }
@@ -162,17 +161,17 @@ impl Invariants {
         {
             let revision = self.next_revision();
             let gone = Write::Node(false);
-            self.checker.write(revision, node_place(name), gone, at_ms);
+            self.checker.write(revision, node_ref(name), gone, at_ms);
         }
         for (name, is_off) in server.nodes() {
             let revision = self.next_revision();
             let node = Write::Node(!is_off);
-            self.checker.write(revision, node_place(name), node, at_ms);
+            self.checker.write(revision, node_ref(name), node, at_ms);
         }
     }
 }
 
-/// True time in milliseconds since 1970, as the judge counts it.
+/// Converts true time to the history checker's milliseconds since 1970.
 fn milliseconds(micros: u64) -> i64 {
     i64::try_from(pod::EPOCH_SECONDS * 1_000 + micros / 1_000).unwrap_or(i64::MAX)
 }
@@ -183,54 +182,54 @@ fn last_token(object: &LimitObject) -> u64 {
 
 /// All objects that exist now.
 fn objects(server: &Server) -> Vec<(ObjectRef, Write)> {
-    let json = |place: ObjectRef, object: &Value| {
-        let write = Write::read(&place, Some(object));
-        (place, write)
+    let json = |reference: ObjectRef, object: &Value| {
+        let write = Write::read(&reference, Some(object));
+        (reference, write)
     };
     let nodes = server.nodes().iter();
-    let nodes = nodes.map(|(name, is_off)| (node_place(name), Write::Node(!is_off)));
+    let nodes = nodes.map(|(name, is_off)| (node_ref(name), Write::Node(!is_off)));
     let limits = server
         .limits()
-        .map(|it| (limit_place(&it.key), Write::Limit(Some(limits::limit(it)))));
+        .map(|it| (limit_ref(&it.key), Write::Limit(Some(limits::limit(it)))));
     let pods = server
         .pods()
-        .map(|it| json(pod_place(&it.pod), &it.pod.manifest()));
+        .map(|it| json(pod_ref(&it.pod), &it.pod.manifest()));
     let claims = server.claims().map(|it| {
         let claim = &it.claim;
-        let place = place(Kind::Claim, &claim.namespace, &claim.name);
-        json(place, &claim.manifest())
+        let reference = reference(Kind::Claim, &claim.namespace, &claim.name);
+        json(reference, &claim.manifest())
     });
     nodes.chain(pods).chain(claims).chain(limits).collect()
 }
 
-fn place(kind: Kind, namespace: &Name, name: &Name) -> ObjectRef {
+fn reference(kind: Kind, namespace: &Name, name: &Name) -> ObjectRef {
     ObjectRef::new(kind, namespace.as_str(), name.as_str())
 }
 
-fn pod_place(pod: &Pod) -> ObjectRef {
-    place(Kind::Pod, &pod.namespace, &pod.name)
+fn pod_ref(pod: &Pod) -> ObjectRef {
+    reference(Kind::Pod, &pod.namespace, &pod.name)
 }
 
-fn node_place(name: &Name) -> ObjectRef {
+fn node_ref(name: &Name) -> ObjectRef {
     ObjectRef::new(Kind::Node, "", name.as_str())
 }
 
-/// The simulation's name for a broken invariant.
+/// Returns the simulation's name for a violated invariant.
 fn rule(invariant: Invariant) -> &'static str {
     match invariant {
-        Invariant::Capacity => "1: more than the slots",
-        Invariant::OneLease => "2: a holder twice",
-        Invariant::OpenGate => "3: told without a lease",
-        Invariant::Release => "4: a lease goes without evidence",
-        Invariant::Token => "5: a token that does not grow",
-        Invariant::OpenGateOnce => "6: told twice",
-        Invariant::Physical => "7: more run than may",
-        Invariant::Recount => "8: a grant before the recount, or an attempt that goes back",
-        Invariant::BatchChain => "9: a write that does not follow the one before",
-        Invariant::Epoch => "11: an epoch that goes back",
-        Invariant::ClaimLife => "12: a claim that goes back, or ends too early",
-        Invariant::Rate => "14: more than the rate",
-        Invariant::Isolation => "15: a namespace that is not served",
+        Invariant::Capacity => "1: capacity exceeded",
+        Invariant::OneLease => "2: duplicate lease",
+        Invariant::OpenGate => "3: granted without a lease",
+        Invariant::Release => "4: lease removed without evidence",
+        Invariant::Token => "5: token does not increase",
+        Invariant::OpenGateOnce => "6: granted twice",
+        Invariant::Physical => "7: too many running holders",
+        Invariant::Recount => "8: grant before the recount, or attempt decreases",
+        Invariant::BatchChain => "9: broken batch chain",
+        Invariant::Epoch => "11: epoch decreases",
+        Invariant::ClaimLife => "12: claim regresses or finishes too early",
+        Invariant::Rate => "14: rate exceeded",
+        Invariant::Isolation => "15: namespace is not served",
         Invariant::Names => "16: a name that is not free, or differs between lease and record",
         Invariant::Priority => "17: a lower priority overtakes",
         _ => "another invariant",

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use sluice::ledger::{Lease, LimitKey, LimitObject, LimitState, Uid};
 
-use super::{Checker, Truth, Violation, broken, is_gate_open, is_take};
+use super::{Checker, GroundTruth, Violation, is_gate_open, is_take, violation_of};
 use crate::server::{Entry, Writer};
-use crate::world::{Counts, reach};
+use crate::simulation::{Counts, reach};
 
 impl Checker {
     pub(super) fn limit(
@@ -15,7 +15,7 @@ impl Checker {
         before: Option<&LimitObject>,
         now: Option<&Arc<LimitObject>>,
         entry: &Entry,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let Some(now) = now else {
@@ -58,8 +58,8 @@ impl Checker {
             .is_some_and(|status| status.entries().next().is_some());
         if matches!(by, Writer::Controller(_)) && held {
             let what = format!("{key} is deleted while it is held");
-            return broken(
-                "family: a worker's limit goes while held",
+            return violation_of(
+                "family: worker limit deleted while held",
                 what,
                 vec![key.to_string()],
             );
@@ -67,7 +67,7 @@ impl Checker {
         Ok(())
     }
 
-    /// A pod whose gate is closed may get a lease only if no other gate holds the pod.
+    /// Checks that a gated pod receives a lease only if no other gate blocks it.
     fn grants(
         &mut self,
         key: &LimitKey,
@@ -91,19 +91,15 @@ impl Checker {
             if Self::is_of_claim(lease) && !self.opened.contains(&lease.uid) {
                 if lease.linger.is_none() && !is_take(lease.amount) {
                     let what = format!("{key}: lease of {}", lease.name);
-                    return broken(
-                        "claim: a lease that does not say how long it stays",
-                        what,
-                        about,
-                    );
+                    return violation_of("claim: lease without a linger", what, about);
                 }
-                reach(counts, "limit: gave a lease to a claim");
+                reach(counts, "limit: granted a lease to a claim");
             }
             if running || self.opened.contains(&lease.uid) {
                 reach(counts, "limit: adopted a holder");
                 continue;
             }
-            reach(counts, "limit: gave a lease");
+            reach(counts, "limit: granted a lease");
             self.lease_writers.insert(lease.uid.clone(), by);
             let others = self.pods.get(&lease.uid).is_some_and(|seen| {
                 seen.pod
@@ -111,16 +107,16 @@ impl Checker {
                     .iter()
                     .any(|gate| gate != sluice::api::names::GATE)
             });
-            // A restore may bring back a gate that had been removed.
+            // A restore may reinstate a gate that had been removed.
             if others && self.is_clean(&lease.uid) {
                 let what = format!("{key} grants {} while another gate holds it", lease.name);
-                return broken("order: not the last gate", what, about);
+                return violation_of("order: not the last gate", what, about);
             }
         }
         Ok(())
     }
 
-    /// Counts units that were taken for rates, and units that have to come back.
+    /// Counts takes from rate limits, and used units that await refill.
     fn count_rates(
         &self,
         now: &LimitObject,
@@ -136,7 +132,7 @@ impl Checker {
             is_used && (decays || is_take(lease.amount))
         };
         if old.entries().any(comes_back) {
-            reach(counts, "rate: what was used has to come back");
+            reach(counts, "rate: used units await refill");
         }
         let is_taken = |lease: &&Lease| is_take(lease.amount) && is_missing_in(old, lease);
         let taken = new.entries().filter(is_taken).count() as u64;
@@ -144,17 +140,17 @@ impl Checker {
             *counts.entry("rate: taken").or_default() += taken;
         }
         if new.entries().any(|lease| lease.comes_back.is_some()) {
-            reach(counts, "rate: programs hold parts");
+            reach(counts, "rate: clients hold parts");
         }
     }
 
-    /// Invariant 4, judged by what really runs, by what processes believe, and by the true time.
+    /// Checks invariant 4 against the running containers, the processes' lease state and the true time.
     fn removals(
         &self,
         now: &LimitObject,
         (old, new): (&LimitState, &LimitState),
         at: u64,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let key = &now.key;
@@ -174,8 +170,8 @@ impl Checker {
                 lease.uid.to_string(),
                 key.to_string(),
             ];
-            // The attempt was raised after this lease, so the gate was never opened with it. (If a person opens a gate by
-            // hand, the controller finds the running pod and counts it.)
+            // The attempt was raised after this lease, so the gate was never opened with it. (If a user opens a gate
+            // manually, the controller finds the running pod and counts it.)
             let last = self.pods.get(&lease.uid).or(self.gone.get(&lease.uid));
             let void = last.is_some_and(|seen| {
                 let opened = seen.view.granted.as_ref().map(|it| it.attempt);
@@ -183,24 +179,24 @@ impl Checker {
                     .or(seen.view.attempt)
                     .is_some_and(|attempt| attempt > lease.attempt)
             });
-            // Units that were taken for a rate have no holder whose end must be proven.
+            // A take from a rate limit has no holder whose termination must be proven.
             let holds = !is_take(lease.amount);
             if holds
                 && !void
                 && let Some(why) = self.must_stay(key, now, &lease.uid, at, truth.nodes)
             {
                 let what = format!("{key} drops {} ({}), but {why}", lease.name, lease.uid);
-                return broken("4: a lease goes without evidence", what, about);
+                return violation_of("4: lease removed without evidence", what, about);
             }
             let Some(seen) = self.pods.get(&lease.uid) else {
-                reach(counts, "limit: dropped a lease of a pod that is gone");
+                reach(counts, "limit: dropped the lease of a deleted pod");
                 continue;
             };
             let live = seen.pod.is_gated() && !seen.pod.phase.is_terminal();
             let what = if live {
                 "limit: dropped a void lease"
             } else {
-                "limit: dropped a lease of a pod that ended"
+                "limit: dropped the lease of a terminated pod"
             };
             reach(counts, what);
         }

@@ -21,71 +21,71 @@ use sluice::api::names;
 use sluice::ledger::{Amount, LimitKey, LimitObject, Uid};
 
 pub use self::claims::Stability;
-use self::claims::{Life, Room};
+use self::claims::{Capacity, ClaimTimes};
 use self::invariants::Invariants;
-use crate::server::{Change, Entry, Seen, SeenClaim, Server, Writer};
-use crate::world::nodes::Nodes;
-use crate::world::processes::Processes;
-use crate::world::{Counts, reach};
+use crate::server::{Change, Entry, SeenClaim, SeenPod, Server, Writer};
+use crate::simulation::nodes::Nodes;
+use crate::simulation::processes::Processes;
+use crate::simulation::{Counts, reach};
 
-/// Something that must never happen.
+/// A violated invariant.
 #[derive(Clone, Debug)]
 pub struct Violation {
-    /// The rule that was broken.
+    /// The name of the rule.
     pub rule: &'static str,
-    /// What was found.
+    /// The details.
     pub what: String,
-    /// Names of objects. The log entries about them explain the violation.
+    /// The names of the objects whose log entries explain the violation.
     pub about: Vec<String>,
 }
 
-fn broken(rule: &'static str, what: String, about: Vec<String>) -> Result<(), Violation> {
+fn violation_of(rule: &'static str, what: String, about: Vec<String>) -> Result<(), Violation> {
     Err(Violation { rule, what, about })
 }
 
-/// What is judged: the server, and the true state of the world, whatever the server's objects say.
+/// The input of the checks: the server, and the actual state of the simulation regardless of API objects.
 #[derive(Clone, Copy)]
-pub struct Truth<'a> {
+pub struct GroundTruth<'a> {
     /// The server with its log.
     pub server: &'a Server,
-    /// Which containers run.
+    /// The running containers.
     pub nodes: &'a Nodes,
-    /// Which processes believe to hold.
+    /// The claim holders and their lease state.
     pub processes: &'a Processes,
 }
 
-/// Judges a log from its beginning.
+/// Checks the server's log from the beginning.
 #[derive(Debug, Default)]
 pub struct Checker {
     invariants: Invariants,
     read: usize,
-    refusals_read: usize,
+    rejections_read: usize,
     limits: BTreeMap<LimitKey, Arc<LimitObject>>,
-    pods: BTreeMap<Uid, Arc<Seen>>,
+    pods: BTreeMap<Uid, Arc<SeenPod>>,
     /// The last version of each pod that is gone.
-    gone: BTreeMap<Uid, Arc<Seen>>,
-    /// When a pod was first seen ended or gone, in microseconds of true time.
+    gone: BTreeMap<Uid, Arc<SeenPod>>,
+    /// When a pod was first observed terminated or gone, in microseconds of true time.
     ended: BTreeMap<Uid, u64>,
     /// All pods whose gate was ever open, and all claims that were ever granted.
     opened: BTreeSet<Uid>,
-    /// Pods and claims that are not judged any more, because people forged their annotations or a restore changed their
-    /// past.
-    excused: BTreeSet<Uid>,
+    /// Pods and claims that are no longer checked, because users forged their annotations or a restore changed their
+    /// history.
+    exempted: BTreeSet<Uid>,
     /// Pods that lost our label for a while. A limit that is fenced in that time learns of them later, from the sweep.
     unlabelled: BTreeSet<Uid>,
     /// Holders that an operator released, each with its limit.
     released: BTreeSet<(LimitKey, Uid)>,
-    /// Holders for whose end a person has vouched, each with its limit.
+    /// Holders whose termination a user has vouched for, each with its limit.
     vouched: BTreeSet<(LimitKey, Uid)>,
     /// The last writer of each request's leases.
     lease_writers: BTreeMap<Uid, Writer>,
     claims: BTreeMap<Uid, Arc<SeenClaim>>,
     /// The last version of each claim that is gone.
     gone_claims: BTreeMap<Uid, Arc<SeenClaim>>,
-    /// When things happened to claims.
-    lives: BTreeMap<Uid, Life>,
-    /// How much room each limit and lock had, and since when.
-    rooms: BTreeMap<LimitKey, Vec<(u64, Option<Room>)>>,
+    /// The transition times of each claim.
+    claim_times: BTreeMap<Uid, ClaimTimes>,
+    /// The capacity history of each limit and lock.
+    capacities: BTreeMap<LimitKey, Vec<(u64, Option<Capacity>)>>,
 }
 
 impl Checker {
@@ -107,33 +107,33 @@ impl Checker {
         self.invariants.watch_gap();
     }
 
-    /// Stops judging a pod or claim whose state does not come from the controllers alone, for example because a person
-    /// forged it.
+    /// Stops checking a pod or claim whose state does not come from the controllers alone, for example because a user forged
+    /// it.
     pub fn exempt(&mut self, uid: &Uid) {
-        self.excused.insert(uid.clone());
+        self.exempted.insert(uid.clone());
         self.invariants.exempt(uid);
     }
 
-    /// Until this moment of true time, in microseconds, a controller may believe a wrong time. A limit that was created
-    /// again has no older tokens to compare with, so its tokens may be smaller than those of the limit before.
-    pub fn doubt_tokens(&mut self, until: u64) {
-        self.invariants.doubt_tokens(until);
+    /// Suspends the token check until this true time, in microseconds, because a controller may have a wrong server time. A
+    /// re-created limit has no older tokens to compare with, so its tokens may be smaller than its predecessor's.
+    pub fn suspend_token_check(&mut self, until: u64) {
+        self.invariants.suspend_token_check(until);
     }
 
-    /// Whether this pod or claim is still judged.
+    /// Returns `true` if this pod or claim is still checked.
     pub fn is_clean(&self, uid: &Uid) -> bool {
-        !self.excused.contains(uid)
+        !self.exempted.contains(uid)
     }
 
-    /// Judges all new entries of the log.
-    pub fn check(&mut self, truth: Truth<'_>, counts: &mut Counts) -> Result<(), Violation> {
+    /// Checks all new log entries.
+    pub fn check(&mut self, truth: GroundTruth<'_>, counts: &mut Counts) -> Result<(), Violation> {
         let server = truth.server;
-        while let Some(refusal) = server.refusals.get(self.refusals_read) {
-            self.refusals_read = self.refusals_read.saturating_add(1);
-            reach(counts, "rule: refused a write");
-            if refusal.is_bug {
-                let about = vec![refusal.name.to_string()];
-                return broken("refused by a rule", refusal.what.clone(), about);
+        while let Some(rejection) = server.rejections.get(self.rejections_read) {
+            self.rejections_read = self.rejections_read.saturating_add(1);
+            reach(counts, "rule: rejected a write");
+            if rejection.is_bug {
+                let about = vec![rejection.name.to_string()];
+                return violation_of("rejected by a rule", rejection.what.clone(), about);
             }
         }
         while let Some(entry) = server.log.get(self.read) {
@@ -146,14 +146,14 @@ impl Checker {
     fn entry(
         &mut self,
         entry: &Entry,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         self.invariants.entry(truth.server, entry)?;
         self.slot_names(entry, counts)?;
         match &entry.change {
             Change::Limit { key, before, now } => {
-                self.note_room(key, now.as_deref(), entry.at);
+                self.record_capacity(key, now.as_deref(), entry.at);
                 self.limit(key, before.as_deref(), now.as_ref(), entry, truth, counts)
             }
             Change::Pod { before, now } => {
@@ -170,40 +170,46 @@ impl Checker {
         }
     }
 
-    /// After a restore, reads all objects from the server again. What is known of tokens stays.
+    /// Reloads all objects from the server after a restore. Token history is retained.
     fn restored(&mut self, server: &Server) {
         self.limits = server
             .limits()
             .map(|limit| (limit.key.clone(), Arc::new(limit.clone())))
             .collect();
-        self.excused.extend(self.pods.keys().cloned());
+        self.exempted.extend(self.pods.keys().cloned());
         self.pods = server
             .pods()
             .map(|seen| (seen.pod.uid.clone(), Arc::clone(seen)))
             .collect();
-        self.excused.extend(self.pods.keys().cloned());
-        self.excused.extend(self.claims.keys().cloned());
+        self.exempted.extend(self.pods.keys().cloned());
+        self.exempted.extend(self.claims.keys().cloned());
         // A controller that has started since does not know of a claim that had vanished, once no lease names the claim.
-        self.excused.extend(self.gone_claims.keys().cloned());
+        self.exempted.extend(self.gone_claims.keys().cloned());
         self.claims = server
             .claims()
             .map(|seen| (seen.claim.uid.clone(), Arc::clone(seen)))
             .collect();
-        self.excused.extend(self.claims.keys().cloned());
+        self.exempted.extend(self.claims.keys().cloned());
         let limits = self.limits.clone();
-        let keys: BTreeSet<LimitKey> = self.rooms.keys().chain(limits.keys()).cloned().collect();
+        let keys: BTreeSet<LimitKey> = self
+            .capacities
+            .keys()
+            .chain(limits.keys())
+            .cloned()
+            .collect();
         for key in keys {
-            self.note_room(&key, limits.get(&key).map(AsRef::as_ref), server.now);
+            self.record_capacity(&key, limits.get(&key).map(AsRef::as_ref), server.now);
         }
     }
 }
 
-/// Whether these units are taken for a rate, and so never held.
+/// Returns `true` if these units are taken from a rate limit, and therefore never held.
 fn is_take(amount: Amount) -> bool {
     matches!(amount, Amount::Rate(_))
 }
 
 /// Whether a pod uses Sluice and our gate does not hold it.
-pub(crate) fn is_gate_open(seen: &Seen) -> bool {
-    !seen.pod.is_gated() && (seen.pod.asks() || seen.pod.annotations.contains_key(names::GRANTED))
+pub(crate) fn is_gate_open(seen: &SeenPod) -> bool {
+    !seen.pod.is_gated()
+        && (seen.pod.has_request() || seen.pod.annotations.contains_key(names::GRANTED))
 }

@@ -8,17 +8,17 @@ use sluice::ledger::{
 };
 
 use super::claims::CLOCK_PERCENT;
-use super::{Checker, Truth, Violation, broken, is_gate_open, is_take};
-use crate::server::{Entry, Seen, Writer};
-use crate::world::{Counts, reach};
+use super::{Checker, GroundTruth, Violation, is_gate_open, is_take, violation_of};
+use crate::server::{Entry, SeenPod, Writer};
+use crate::simulation::{Counts, reach};
 
 impl Checker {
     pub(super) fn pod(
         &mut self,
-        before: Option<&Seen>,
-        now: Option<&Arc<Seen>>,
+        before: Option<&SeenPod>,
+        now: Option<&Arc<SeenPod>>,
         entry: &Entry,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let Some(now) = now else {
@@ -35,7 +35,7 @@ impl Checker {
         if now.pod.phase.is_terminal() {
             self.ended.entry(uid.clone()).or_insert(entry.at);
         }
-        let by_hand = entry.by == Writer::Person;
+        let by_user = entry.by == Writer::User;
         if is_gate_open(now) {
             self.opened.insert(uid.clone());
         }
@@ -45,7 +45,7 @@ impl Checker {
         if before.pod.is_managed() && !now.pod.is_managed() {
             self.unlabelled.insert(uid.clone());
         }
-        if by_hand {
+        if by_user {
             if before.pod.is_gated() && !now.pod.is_gated() {
                 self.vouch(&uid);
             }
@@ -61,10 +61,10 @@ impl Checker {
         if fails && controller && before.view.attempt != Some(sluice::ledger::Attempt::TimedOut) {
             let name = now.pod.name.to_string();
             let what = format!(
-                "{name} is failed while its attempt {:?} stands",
+                "{name} is failed while its attempt is still {:?}",
                 before.view.attempt
             );
-            return broken(
+            return violation_of(
                 "abort: failed before the attempt is raised",
                 what,
                 vec![name],
@@ -81,9 +81,9 @@ impl Checker {
                 .get(&uid)
                 .is_some_and(|writer| *writer != entry.by)
             {
-                reach(counts, "recovery: opened what another controller had begun");
+                reach(counts, "recovery: completed another controller's grant");
             }
-            // The gate of a pod that ended without a node may still be opened: its containers will never run.
+            // The gate of a pod that terminated without a node may still be opened: its containers will never run.
             let over = before.pod.phase.is_terminal() && before.pod.node.is_none();
             return if over {
                 Ok(())
@@ -94,8 +94,8 @@ impl Checker {
         Ok(())
     }
 
-    /// A person has opened this gate by hand, and so vouches for the end of the pod (docs/internals/design.md 5.3). This
-    /// concerns limits that have already recorded its lease and rely on our finalizer.
+    /// Records that a user opened this gate manually, and thereby vouches for the pod's termination
+    /// (docs/internals/design.md 5.3). This concerns limits that have already recorded its lease and rely on our finalizer.
     fn vouch(&mut self, uid: &Uid) {
         let relies_on_finalizer = |limit: &&Arc<LimitObject>| {
             let is_it = |lease: &Lease| lease.uid == *uid && lease.linger == Some(Span(0));
@@ -109,9 +109,9 @@ impl Checker {
         self.vouched.extend(vouched);
     }
 
-    /// A pod may fail for its timeout only when it has waited for that long by the server's real clock, whatever an answer
-    /// said.
-    fn is_failed_in_time(&self, now: &Seen, server_clock: u64) -> Result<(), Violation> {
+    /// Checks that a pod is failed only after its timeout has passed on the server's actual clock, regardless of any `Date`
+    /// header.
+    fn is_failed_in_time(&self, now: &SeenPod, server_clock: u64) -> Result<(), Violation> {
         let Ask::Wants(wants) = &now.view.ask else {
             return Ok(());
         };
@@ -124,8 +124,8 @@ impl Checker {
             return Ok(());
         }
         let name = now.pod.name.to_string();
-        broken(
-            "timeout: a pod is failed before its time",
+        violation_of(
+            "timeout: pod failed too early",
             format!("{name} after {waited} us of {} ms", timeout.0),
             vec![name],
         )
@@ -133,18 +133,18 @@ impl Checker {
 
     fn open_gate(
         &self,
-        before: &Seen,
-        now: &Seen,
-        truth: Truth<'_>,
+        before: &SeenPod,
+        now: &SeenPod,
+        truth: GroundTruth<'_>,
         at: u64,
     ) -> Result<(), Violation> {
         let name = now.pod.name.to_string();
         let uid = &now.pod.uid;
-        if self.excused.contains(uid) {
+        if self.exempted.contains(uid) {
             return Ok(());
         }
         if !now.pod.gates.is_empty() || before.pod.gates.len() > 1 {
-            return broken("3: our gate was not the last", name.clone(), vec![name]);
+            return violation_of("3: our gate was not the last", name.clone(), vec![name]);
         }
         for lease in now.view.granted.iter().flat_map(|it| it.leases.iter()) {
             self.physical(lease, &name, truth, at)?;
@@ -152,13 +152,13 @@ impl Checker {
         Ok(())
     }
 
-    /// Everything that really runs with slots of this limit has to fit into it. That is checked only while the limit governs
-    /// its holders: it is fenced, it is not Disabled, and it was not created again since the grant.
+    /// Checks that all running holders of this limit fit into it. This applies only while the limit governs its holders: it
+    /// is fenced, not Disabled, and has not been re-created since the grant.
     pub(super) fn physical(
         &self,
         newcomer: &GrantedLease,
         name: &str,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
         at: u64,
     ) -> Result<(), Violation> {
         let key = &newcomer.limit;
@@ -171,7 +171,7 @@ impl Checker {
         let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {
             return Ok(());
         };
-        let lease_of = |seen: &Seen| {
+        let lease_of = |seen: &SeenPod| {
             let mut leases = seen.view.granted.as_ref()?.leases.iter();
             let lease = leases.find(|it| it.limit == *key)?;
             Some(lease.amount.units())
@@ -187,11 +187,11 @@ impl Checker {
             .values()
             .filter(|seen| {
                 let runs = proof && truth.nodes.runs(&seen.pod.uid);
-                // The server binds no pod whose deletion was asked for.
+                // The server does not bind a pod that is being deleted.
                 let never = seen.pod.deleting && seen.pod.node.is_none();
                 is_gate_open(seen) && !never && (runs || !seen.pod.phase.is_terminal())
             })
-            .filter(|seen| !self.excused.contains(&seen.pod.uid))
+            .filter(|seen| !self.exempted.contains(&seen.pod.uid))
             .filter(|seen| {
                 let counted = status.entries().any(|it| it.uid == seen.pod.uid);
                 counted || !self.unlabelled.contains(&seen.pod.uid)
@@ -202,8 +202,8 @@ impl Checker {
         let running = running.saturating_add(self.claimed(key, truth.processes, at));
         if running > spec.capacity && running > LimitState::units(status) {
             let what = format!("{key} runs {running} of {} with {name}", spec.capacity);
-            return broken(
-                "physical: more run than may",
+            return violation_of(
+                "physical: too many running holders",
                 what,
                 vec![name.to_owned(), key.to_string()],
             );

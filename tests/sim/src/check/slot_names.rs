@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use sluice::ledger::{HolderKind, Lease, LimitObject, LimitSpec, LimitState, Name};
 
-use super::{Checker, Violation, broken};
-use crate::server::{Change, Entry, Seen, SeenClaim, Writer};
-use crate::world::{Counts, reach};
+use super::{Checker, Violation, violation_of};
+use crate::server::{Change, Entry, SeenClaim, SeenPod, Writer};
+use crate::simulation::{Counts, reach};
 
 /// The prefix of the annotation with a pod's names. The first segment of the limit's key follows.
 pub(crate) const ANNOTATION_PREFIX: &str = "sluice.dev/slot-names.";
@@ -97,7 +97,7 @@ fn count_grant(limit: &LimitObject, spec: &LimitSpec, lease: &Lease, counts: &mu
 
 /// Checks that a pod whose gate was just opened has exactly the names of its record in its
 /// annotations.
-fn check_annotations(seen: &Seen) -> Result<(), Violation> {
+fn check_annotations(seen: &SeenPod) -> Result<(), Violation> {
     let mut recorded: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for lease in seen.view.granted.iter().flat_map(|it| it.leases.iter()) {
         let key = lease.limit.name.as_str();
@@ -121,7 +121,7 @@ fn check_annotations(seen: &Seen) -> Result<(), Violation> {
     }
     let name = seen.pod.name.to_string();
     let what = format!("{name} is annotated with {annotated:?}, but its record has {recorded:?}");
-    broken(
+    violation_of(
         "names: annotations differ from the record",
         what,
         vec![name],

@@ -7,84 +7,82 @@ use sluice::ledger::Mode;
 use sluice::ledger::testing::server::limit;
 
 use crate::check::Violation;
-use crate::directed::{create, pod, recreate, spec_of, wait, wrong};
+use crate::directed::{create, fail, pod, recreate, spec_of, wait};
 use crate::server::Pod;
-use crate::world::{SECOND, World};
+use crate::simulation::{SECOND, Simulation};
 
-/// Stops the controller that sees the change. Only the other one acts, whose watch does not show the change.
-fn only_the_blind_one_acts(world: &mut World, seeing: usize) {
-    world.freeze(seeing, 20 * SECOND);
+/// Freezes the controller that observed the change, so that only the one with the stale watch acts.
+fn freeze_up_to_date_controller(sim: &mut Simulation, up_to_date: usize) {
+    sim.freeze(up_to_date, 20 * SECOND);
 }
 
-/// `db` is Disabled for a while. When it blocks again, only one of two controllers sees that.
-pub(crate) fn blocks_again(world: &mut World) -> Result<(), Violation> {
-    let seeing = world.add_controller();
-    wait(world, 5)?;
-    let mode = |world: &mut World, mode| {
-        world
-            .server
-            .edit_spec(&limit("db"), |spec| spec.mode = mode);
+/// `db` is Disabled for a while. When it becomes Active again, only one of two controllers observes that.
+pub(crate) fn reactivated(sim: &mut Simulation) -> Result<(), Violation> {
+    let up_to_date = sim.add_controller();
+    wait(sim, 5)?;
+    let mode = |sim: &mut Simulation, mode| {
+        sim.server.edit_spec(&limit("db"), |spec| spec.mode = mode);
     };
-    mode(world, Mode::Disabled);
-    wait(world, 2)?;
-    create(world, "first", "db");
-    wait(world, 2)?;
-    world.silence(0, Kind::Limit, 60 * SECOND);
-    mode(world, Mode::Active);
-    wait(world, 8)?;
-    only_the_blind_one_acts(world, seeing);
-    create(world, "second", "db");
-    wait(world, 5)
+    mode(sim, Mode::Disabled);
+    wait(sim, 2)?;
+    create(sim, "first", "db");
+    wait(sim, 2)?;
+    sim.silence(0, Kind::Limit, 60 * SECOND);
+    mode(sim, Mode::Active);
+    wait(sim, 8)?;
+    freeze_up_to_date_controller(sim, up_to_date);
+    create(sim, "second", "db");
+    wait(sim, 5)
 }
 
-/// A pod that ignores missing limits asks for `gpu`. Only one of two controllers sees that `gpu` exists again.
-pub(crate) fn there_unseen(world: &mut World) -> Result<(), Violation> {
-    let seeing = world.add_controller();
-    wait(world, 5)?;
-    let spec = spec_of(world, "gpu");
-    world.server.delete_limit(&limit("gpu"));
-    wait(world, 5)?;
-    world.silence(0, Kind::Limit, 60 * SECOND);
-    world.server.create_limit(&limit("gpu"), spec);
-    wait(world, 8)?;
-    only_the_blind_one_acts(world, seeing);
+/// A pod that ignores missing limits requests `gpu`. Only one of two controllers observes that `gpu` exists again.
+pub(crate) fn stale_absence(sim: &mut Simulation) -> Result<(), Violation> {
+    let up_to_date = sim.add_controller();
+    wait(sim, 5)?;
+    let spec = spec_of(sim, "gpu");
+    sim.server.delete_limit(&limit("gpu"));
+    wait(sim, 5)?;
+    sim.silence(0, Kind::Limit, 60 * SECOND);
+    sim.server.create_limit(&limit("gpu"), spec);
+    wait(sim, 8)?;
+    freeze_up_to_date_controller(sim, up_to_date);
     let mut careless = pod("careless", "gpu");
-    careless.note(names::IF_MISSING, "Ignore");
-    world.server.create_pod(careless, false);
-    wait(world, 5)
+    careless.annotate(names::IF_MISSING, "Ignore");
+    sim.server.create_pod(careless, false);
+    wait(sim, 5)
 }
 
-/// A limit is deleted and created again while a pod holds it. The controller that recounts it has seen neither that pod nor
-/// the status that named it.
-pub(crate) fn holder_unseen(world: &mut World) -> Result<(), Violation> {
-    let seeing = world.add_controller();
-    wait(world, 5)?;
-    world.silence(0, Kind::Pod, 60 * SECOND);
-    world.silence(0, Kind::Limit, 4 * SECOND);
-    create(world, "one", "gpu");
-    wait(world, 2)?;
-    only_the_blind_one_acts(world, seeing);
-    recreate(world, "gpu");
-    world.strike_watches(0);
-    wait(world, 10)
+/// A limit is re-created while a pod holds it. The controller that recounts it has observed neither that pod nor the status
+/// with its lease.
+pub(crate) fn unobserved_holder(sim: &mut Simulation) -> Result<(), Violation> {
+    let up_to_date = sim.add_controller();
+    wait(sim, 5)?;
+    sim.silence(0, Kind::Pod, 60 * SECOND);
+    sim.silence(0, Kind::Limit, 4 * SECOND);
+    create(sim, "one", "gpu");
+    wait(sim, 2)?;
+    freeze_up_to_date_controller(sim, up_to_date);
+    recreate(sim, "gpu");
+    sim.disconnect_watches(0);
+    wait(sim, 10)
 }
 
-/// A holder of `db` is deleted and a pod that asks for nothing takes its name, while the watch begins anew.
-pub(crate) fn replaced(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
-    let first = create(world, "one", "db");
-    wait(world, 2)?;
-    world.server.force_delete_pod(&first);
+/// During a relist, a holder of `db` is deleted and a pod without a request takes its name.
+pub(crate) fn replaced(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
+    let first = create(sim, "one", "db");
+    wait(sim, 2)?;
+    sim.server.force_delete_pod(&first);
     let other = Pod {
         gates: vec!["example.com/never".to_owned()],
         ..Pod::new("ns".into(), "one".into())
     };
-    world.server.create_pod(other, false);
-    world.strike_watches(0);
-    let next = create(world, "two", "db");
-    wait(world, 60)?;
-    if world.server.is_gated(&next) {
-        return wrong("the slot of a pod that is gone is not free".to_owned());
+    sim.server.create_pod(other, false);
+    sim.disconnect_watches(0);
+    let next = create(sim, "two", "db");
+    wait(sim, 60)?;
+    if sim.server.is_gated(&next) {
+        return fail("the slot of a deleted pod was not freed".to_owned());
     }
     Ok(())
 }

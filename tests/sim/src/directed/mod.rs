@@ -7,7 +7,7 @@
 
 mod cache;
 mod claim;
-mod copy;
+mod clones;
 mod holds;
 mod late;
 mod slot_names;
@@ -19,53 +19,50 @@ use sluice::ledger::{LimitSpec, Uid};
 use crate::bugs::Bug;
 use crate::check::Violation;
 use crate::server::Pod;
-use crate::world::plan::Plan;
-use crate::world::{SECOND, World};
+use crate::simulation::plan::Plan;
+use crate::simulation::{SECOND, Simulation};
 
 /// A directed run.
-pub type Run = fn(&mut World) -> Result<(), Violation>;
+pub type Run = fn(&mut Simulation) -> Result<(), Violation>;
 
 /// All directed runs, by name.
 pub const ALL: &[(&str, Run)] = &[
     (
-        "a large request is granted although small ones keep coming",
+        "small requests do not starve a large one",
         large_among_small,
     ),
+    ("a rate limit grants a burst and then its refill rate", pace),
     (
-        "a limit grants a burst and then as much as comes back",
-        pace,
+        "a pod that bypassed admission during a recount is adopted",
+        bypass_admission,
     ),
     (
-        "who came past admission while a limit was fenced is counted",
-        past_admission,
-    ),
-    (
-        "a pod whose worker changes at the last moment does not go with the slot of the other one",
+        "a last-moment worker change prevents the gate from opening",
         late::worker_changes,
     ),
     (
-        "a pod whose request changes at the last moment does not go with what it asked for before",
+        "a last-moment request change prevents the gate from opening",
         late::request_changes,
     ),
     (
-        "a pod that is edited and edited back at the last moment does not go with its former attempt",
+        "an edit that is reverted at the last moment invalidates the old attempt",
         late::edited_back,
     ),
     (
-        "what an aborted grant has taken for a rate is there again at once",
+        "an aborted take is refunded immediately",
         late::take_aborted,
     ),
     (
-        "the attempt of a pod whose gate was opened at the last moment is not raised",
+        "an abort does not raise the attempt after the gate has opened",
         late::gate_opens,
     ),
-    ("the attempt of a pod never goes back", late::attempt_rises),
+    ("a pod's attempt never decreases", late::attempt_rises),
     (
-        "a pod does not go before the status with its lease is known to be written",
-        late::unanswered,
+        "a gate opens only after the status write is acknowledged",
+        late::outcome_unknown,
     ),
     (
-        "a claim whose attempt rises at the last moment is not granted with the former one",
+        "a claim is not granted with an outdated attempt",
         late::claim_attempt_rises,
     ),
     (
@@ -74,35 +71,35 @@ pub const ALL: &[(&str, Run)] = &[
     ),
     ("a pod without our label holds its slot", unlabelled),
     (
-        "a pod that lost our label while the watch began anew holds its slot",
+        "a pod that lost our label during a relist holds its slot",
         missing_in_list,
     ),
     (
-        "the slot of a pod that was deleted by force is not free while its containers run, where proof is asked for",
+        "a Confirmed limit retains a force-deleted pod's slot while its containers run",
         proven,
     ),
     (
-        "everybody who waits to hear that a limit is absent hears it",
+        "all requests waiting for the live read of an absent limit are granted",
         absent,
     ),
     (
-        "a limit that blocks again is not passed on the word of a cache",
-        cache::blocks_again,
+        "a reactivated limit is not bypassed because of a stale cache",
+        cache::reactivated,
     ),
     (
-        "a limit is not taken for absent on the word of a cache",
-        cache::there_unseen,
+        "a limit is not treated as absent because of a stale cache",
+        cache::stale_absence,
     ),
     (
-        "a new limit counts a holder that the watch does not show",
-        cache::holder_unseen,
+        "a new limit adopts a holder that the watch has not delivered",
+        cache::unobserved_holder,
     ),
     (
-        "a pod that has taken the name of another one holds nothing of its slots",
+        "a pod that reuses a name does not inherit its slots",
         cache::replaced,
     ),
     (
-        "a pod that a backup brings back to its queue is granted again",
+        "a pod that a restore returns to the queue is granted again",
         restored,
     ),
     (
@@ -111,53 +108,53 @@ pub const ALL: &[(&str, Run)] = &[
     ),
     (
         "a claim is revoked before an operator frees its slot",
-        late::released_by_hand,
+        late::released_manually,
     ),
     (
-        "a released claim gives its slot back at once, and goes after it",
+        "a released claim frees its slot immediately and is then deleted",
         claim::released,
     ),
     (
-        "a claim that is held for longer than it may is revoked",
+        "a claim is revoked after maxHoldSeconds",
         claim::held_too_long,
     ),
     (
-        "a claim is not refused for a limit that the watch does not show yet",
-        claim::made_unseen,
+        "a claim is not denied for a limit that the watch has not delivered",
+        claim::unobserved_limit,
     ),
     (
-        "a grant that another controller hears of late is not taken from its holder",
-        claim::heard_late,
+        "a controller that observes a grant late does not revoke it",
+        claim::grant_observed_late,
     ),
     (
-        "a process does not hold by the claim of another one that has its name and its session",
-        copy::same_name,
+        "a process does not use another's claim with the same name and session",
+        clones::same_name,
     ),
     (
-        "a process does not release what another one with its session has claimed",
-        copy::same_session,
+        "a process does not release another's claim with the same session",
+        clones::same_session,
     ),
     (
-        "processes that begin at the same moment hold one after the other",
-        copy::same_moment,
-    ),
-    ("what a stopped process keeps is not free", copy::stopped),
-    (
-        "of two copies of a process, one has lost after a lease",
-        copy::copied,
+        "processes that start simultaneously hold one after the other",
+        clones::same_moment,
     ),
     (
-        "a copy that has lost does not release the claim of the other one",
-        copy::copy_returns,
+        "the idle slots of a stopped process are not freed",
+        clones::stopped,
     ),
     (
-        "a program has the slots that it uses until it gives them back",
-        copy::asked_back,
+        "one of two clones loses the claim within a lease",
+        clones::cloned,
     ),
     (
-        "a process that takes a claim over has a higher token",
-        copy::taken_over,
+        "the losing clone does not release the other's claim",
+        clones::clone_returns,
     ),
+    (
+        "a client holds recalled slots until it releases them",
+        clones::recalled,
+    ),
+    ("a takeover yields a higher token", clones::taken_over),
     (
         "a name is not reassigned while the adoption of its holder is unconfirmed",
         slot_names::lease_erased,
@@ -221,46 +218,46 @@ pub const ALL: &[(&str, Run)] = &[
     ),
 ];
 
-/// The longest time that a pod with a free slot may take to run, in seconds.
+/// The maximum time until a pod with a free slot is running, in seconds.
 const START_SECONDS: u32 = 20;
 
-/// How often each directed run is repeated, with other latencies each time.
+/// How often each directed run is repeated, each time with different latencies.
 pub(crate) const TIMES: u64 = 12;
 
 /// The directed run of this name.
 pub fn named(name: &str) -> Option<Run> {
     let found = ALL.iter().find(|(it, _)| *it == name);
-    found.map(|(_, order)| *order)
+    found.map(|(_, directed_run)| *directed_run)
 }
 
-/// Runs a directed run, with a bug or without.
-pub fn run(order: Run, bug: Option<&'static Bug>) -> Result<(), Violation> {
+/// Executes a directed run with an optional bug.
+pub fn run(directed_run: Run, bug: Option<&'static Bug>) -> Result<(), Violation> {
     for time in 0..TIMES {
-        let mut world = World::new(Plan {
+        let mut sim = Simulation::new(Plan {
             bug,
             ..Plan::quiet(time)
         });
-        order(&mut world)?;
+        directed_run(&mut sim)?;
     }
     Ok(())
 }
 
 pub(crate) fn pod(name: &str, slots: &str) -> Pod {
     let mut pod = Pod::new("ns".into(), name.into());
-    pod.note(names::SLOTS, slots);
+    pod.annotate(names::SLOTS, slots);
     pod
 }
 
-pub(crate) fn create(world: &mut World, name: &str, slots: &str) -> Uid {
-    match world.server.create_pod(pod(name, slots), false) {
+pub(crate) fn create(sim: &mut Simulation, name: &str, slots: &str) -> Uid {
+    match sim.server.create_pod(pod(name, slots), false) {
         Some(uid) => uid,
-        None => crate::bug("a pod of that name is there"),
+        None => crate::bug("a pod with that name already exists"),
     }
 }
 
 /// The spec of a limit.
-pub(crate) fn spec_of(world: &World, name: &str) -> LimitSpec {
-    let limit = world.server.limit(&limit(name));
+pub(crate) fn spec_of(sim: &Simulation, name: &str) -> LimitSpec {
+    let limit = sim.server.limit(&limit(name));
     match limit.and_then(|limit| limit.spec.read()) {
         Some(spec) => spec.clone(),
         None => crate::bug("there is no such limit"),
@@ -268,165 +265,165 @@ pub(crate) fn spec_of(world: &World, name: &str) -> LimitSpec {
 }
 
 /// Deletes a limit and creates it again with the same spec.
-pub(crate) fn recreate(world: &mut World, name: &str) {
-    let spec = spec_of(world, name);
-    world.server.delete_limit(&limit(name));
-    world.server.create_limit(&limit(name), spec);
+pub(crate) fn recreate(sim: &mut Simulation, name: &str) {
+    let spec = spec_of(sim, name);
+    sim.server.delete_limit(&limit(name));
+    sim.server.create_limit(&limit(name), spec);
 }
 
-pub(crate) fn wait(world: &mut World, seconds: u64) -> Result<(), Violation> {
-    let end = world.now().saturating_add(seconds * SECOND);
-    while world.now() < end {
-        world.step()?;
+pub(crate) fn wait(sim: &mut Simulation, seconds: u64) -> Result<(), Violation> {
+    let end = sim.now().saturating_add(seconds * SECOND);
+    while sim.now() < end {
+        sim.step()?;
     }
     Ok(())
 }
 
-pub(crate) fn wrong(what: String) -> Result<(), Violation> {
+pub(crate) fn fail(what: String) -> Result<(), Violation> {
     let about = Vec::new();
     Err(Violation {
-        rule: "order",
+        rule: "directed run",
         what,
         about,
     })
 }
 
 /// `net` has three slots, and reserves for requests that have waited for twenty seconds.
-fn large_among_small(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
+fn large_among_small(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
     for number in 0..3 {
-        create(world, &format!("early-{number}"), "net");
+        create(sim, &format!("early-{number}"), "net");
     }
-    wait(world, 2)?;
-    let large = create(world, "large", "net=3");
+    wait(sim, 2)?;
+    let large = create(sim, "large", "net=3");
     for number in 0..240 {
-        create(world, &format!("small-{number}"), "net");
-        wait(world, 1)?;
-        if !world.server.is_gated(&large) {
+        create(sim, &format!("small-{number}"), "net");
+        wait(sim, 1)?;
+        if !sim.server.is_gated(&large) {
             return Ok(());
         }
     }
-    wrong("large waited for four minutes while small ones passed".to_owned())
+    fail("large waited for four minutes while small ones passed".to_owned())
 }
 
 /// Pods of a low priority keep `net` full, and more are queued. The history checker reports any that overtakes `high`.
-fn high_among_low(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
+fn high_among_low(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
     for number in 0..12 {
         let mut low = pod(&format!("low-{number}"), "net");
         low.priority = -10;
-        world.server.create_pod(low, false);
+        sim.server.create_pod(low, false);
     }
-    wait(world, 2)?;
-    let high = create(world, "high", "net=3");
+    wait(sim, 2)?;
+    let high = create(sim, "high", "net=3");
     for _ in 0..120 {
-        wait(world, 1)?;
-        if !world.server.is_gated(&high) {
+        wait(sim, 1)?;
+        if !sim.server.is_gated(&high) {
             return Ok(());
         }
     }
-    wrong("high waited for two minutes".to_owned())
+    fail("high waited for two minutes".to_owned())
 }
 
-/// Pods come past admission. The controller finds and labels them while the limits of a new cluster are being fenced.
-fn past_admission(world: &mut World) -> Result<(), Violation> {
+/// Pods bypass admission. The controller finds and labels them while the limits of a new cluster are being fenced.
+fn bypass_admission(sim: &mut Simulation) -> Result<(), Violation> {
     let mut uids = Vec::new();
     for (number, slots) in ["db", "net", "strict", "gpu"].into_iter().enumerate() {
         let past = pod(&format!("past-{number}"), slots);
-        uids.extend(world.server.create_pod(past, true));
+        uids.extend(sim.server.create_pod(past, true));
     }
-    wait(world, 8)?;
+    wait(sim, 8)?;
     for uid in uids {
-        let seen = world.server.pod(&uid);
+        let seen = sim.server.pod(&uid);
         let runs = seen.is_some_and(|seen| !seen.pod.phase.is_terminal());
-        let mut holders = world.server.limits().flat_map(entries);
+        let mut holders = sim.server.limits().flat_map(entries);
         if runs && !holders.any(|lease| lease.uid == uid) {
-            return wrong(format!("{uid} runs, and no limit counts it"));
+            return fail(format!("{uid} is running, but no limit counts it"));
         }
     }
     Ok(())
 }
 
-/// Pods that ignore missing limits ask for `nothing`, which does not exist.
-fn absent(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
+/// Pods that ignore missing limits request `nothing`, which does not exist.
+fn absent(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
     let mut uids = Vec::new();
     for number in 0..6 {
         let mut pod = pod(&format!("careless-{number}"), "nothing");
-        pod.note(names::IF_MISSING, "Ignore");
-        uids.extend(world.server.create_pod(pod, false));
-        let end = world.now().saturating_add(SECOND / 80);
-        while world.now() < end {
-            world.step()?;
+        pod.annotate(names::IF_MISSING, "Ignore");
+        uids.extend(sim.server.create_pod(pod, false));
+        let end = sim.now().saturating_add(SECOND / 80);
+        while sim.now() < end {
+            sim.step()?;
         }
     }
-    wait(world, 20)?;
-    match uids.iter().find(|uid| world.server.is_gated(uid)) {
-        Some(uid) => wrong(format!("{uid} still waits")),
+    wait(sim, 20)?;
+    match uids.iter().find(|uid| sim.server.is_gated(uid)) {
+        Some(uid) => fail(format!("{uid} is still waiting")),
         None => Ok(()),
     }
 }
 
-/// `api` has four slots, and one of them comes back every two seconds.
-fn pace(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
+/// `api` has four slots, and refills one every two seconds.
+fn pace(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
     for number in 0..16 {
         let mut taking = Pod::new("ns".into(), format!("taking-{number}").into());
-        taking.note(names::RATE_LIMITS, "api");
-        world.server.create_pod(taking, false);
+        taking.annotate(names::RATE_LIMITS, "api");
+        sim.server.create_pod(taking, false);
     }
-    wait(world, 20)
+    wait(sim, 20)
 }
 
 /// The backup has the pod as it was before it was granted its slot.
-fn restored(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
-    let uid = create(world, "one", "gpu");
-    let backup = world.server.snapshot();
-    wait(world, 3)?;
-    world.restore(backup, true);
-    wait(world, 30)?;
-    if world.server.is_gated(&uid) {
-        return wrong("a pod of the backup waits for a free slot".to_owned());
+fn restored(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
+    let uid = create(sim, "one", "gpu");
+    let backup = sim.server.snapshot();
+    wait(sim, 3)?;
+    sim.restore(backup, true);
+    wait(sim, 30)?;
+    if sim.server.is_gated(&uid) {
+        return fail("a restored pod is waiting although its slot is free".to_owned());
     }
     Ok(())
 }
 
-/// A person removes our label from a running pod, so the watch shows a deletion. `then` runs immediately afterwards.
-fn without_label(world: &mut World, then: impl Fn(&mut World)) -> Result<(), Violation> {
-    world.server.setup.guards = false;
-    wait(world, 5)?;
-    let uid = create(world, "one", "net");
-    wait(world, 2)?;
-    world.server.person_writes(&uid, |pod| {
+/// A user removes our label from a running pod, so the watch delivers a deletion. `then` runs immediately afterwards.
+fn without_label(sim: &mut Simulation, then: impl Fn(&mut Simulation)) -> Result<(), Violation> {
+    sim.server.setup.guards = false;
+    wait(sim, 5)?;
+    let uid = create(sim, "one", "net");
+    wait(sim, 2)?;
+    sim.server.edit_pod_as_user(&uid, |pod| {
         pod.labels.remove(names::MANAGED);
     });
-    then(world);
-    wait(world, 14)
+    then(sim);
+    wait(sim, 14)
 }
 
-fn unlabelled(world: &mut World) -> Result<(), Violation> {
-    without_label(world, |_| {})
+fn unlabelled(sim: &mut Simulation) -> Result<(), Violation> {
+    without_label(sim, |_| {})
 }
 
-/// The watch breaks before it shows a deletion, and its next list does not have the pod.
-fn missing_in_list(world: &mut World) -> Result<(), Violation> {
-    without_label(world, |world| world.strike_watches(0))
+/// The watch disconnects before it delivers a deletion, and the pod is missing from the relist.
+fn missing_in_list(sim: &mut Simulation) -> Result<(), Violation> {
+    without_label(sim, |sim| sim.disconnect_watches(0))
 }
 
-/// The limit `proof` asks for proof that a holder has ended.
-fn proven(world: &mut World) -> Result<(), Violation> {
-    wait(world, 5)?;
-    let uid = create(world, "one", "proof");
+/// The limit `proof` requires proof that a holder has terminated.
+fn proven(sim: &mut Simulation) -> Result<(), Violation> {
+    wait(sim, 5)?;
+    let uid = create(sim, "one", "proof");
     for _ in 0..START_SECONDS {
-        if world.nodes.runs(&uid) {
+        if sim.nodes.runs(&uid) {
             break;
         }
-        wait(world, 1)?;
+        wait(sim, 1)?;
     }
-    if !world.nodes.runs(&uid) {
-        return wrong("it does not run".to_owned());
+    if !sim.nodes.runs(&uid) {
+        return fail("the pod is not running".to_owned());
     }
-    world.server.force_delete_pod(&uid);
-    wait(world, 30)
+    sim.server.force_delete_pod(&uid);
+    wait(sim, 30)
 }

@@ -10,27 +10,27 @@ use sluice::ledger::{Micros, Name, RequestView, Uid};
 use super::pod::time_text;
 use super::{Rules, patch};
 
-/// Most that one renewal may raise `renew.seq` by.
+/// The maximum increase of `renew.seq` in one renewal.
 const SEQ_STEP_MAX: i64 = 1_000;
 
 /// One version of a claim.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Claim {
-    /// Which.
+    /// `metadata.uid`.
     pub uid: Uid,
-    /// Where.
+    /// `metadata.namespace`.
     pub namespace: Name,
-    /// Under which name.
+    /// `metadata.name`.
     pub name: Name,
-    /// Which version.
+    /// `metadata.resourceVersion`.
     pub version: u128,
-    /// When it was created.
+    /// `metadata.creationTimestamp`.
     pub created: Micros,
-    /// What its holder wrote.
+    /// The spec, written by the holder.
     pub spec: SlotClaimSpec,
-    /// What its holder wrote as `renew.time`, where the API's own type cannot hold it.
-    pub odd_time: Option<String>,
-    /// What controllers wrote.
+    /// The holder's `renew.time`, if the API type cannot represent it.
+    pub unparsable_time: Option<String>,
+    /// The status, written by controllers.
     pub status: SlotClaimStatus,
 }
 
@@ -54,34 +54,34 @@ pub enum ClaimRule {
     ReleasedForGood,
     /// `claim-final`.
     Final,
-    /// `claim-final`, broken by a recall that arrives after another one, which already leaves the program less.
+    /// `claim-final`, violated by a recall that arrives after a stricter one.
     LateRecall,
     /// `claim-attempt-never-back`.
     AttemptNeverBack,
 }
 
 impl ClaimRule {
-    /// Whether only a controller with a bug breaks this rule. The patches of a correct one test the state that the rule is
-    /// about.
+    /// Returns `true` if only a buggy controller can violate this rule. A correct controller's patches test the state that
+    /// the rule covers.
     pub fn is_about_bugs(self) -> bool {
         matches!(self, Self::Final | Self::AttemptNeverBack)
     }
 }
 
 impl SeenClaim {
-    /// The object that a controller sees.
+    /// Returns the object that a controller receives.
     pub fn object(&self) -> Object {
         Object::Request(Box::new(self.view.clone()))
     }
 }
 
 impl Claim {
-    /// Whether the claim holds, as its status says.
+    /// Returns `true` if the phase is `Granted`.
     pub fn is_granted(&self) -> bool {
         self.status.phase == ClaimPhase::Granted
     }
 
-    /// Whether the claim was granted units for a rate. Such a claim never holds anything.
+    /// Returns `true` if the claim was granted units of a rate limit. Such a claim never holds anything.
     pub fn is_taken(&self) -> bool {
         let is_part = self.status.comes_back.is_some();
         self.is_granted() && self.spec.kind == ClaimKind::RateLimit && !is_part
@@ -98,13 +98,13 @@ impl Claim {
         let view = match serde_json::from_value(self.manifest()) {
             Ok(object) => translate::claim(object, None),
             Err(error) => crate::bug(&format!(
-                "the modelled server made a claim that cannot be read: {error}"
+                "failed to parse a claim from the modelled server: {error}"
             )),
         };
         SeenClaim { claim: self, view }
     }
 
-    /// The claim as JSON, as the API shows it.
+    /// Returns the claim's JSON representation.
     pub(crate) fn manifest(&self) -> Value {
         let mut object = json!({
             "apiVersion": "sluice.dev/v1alpha1",
@@ -119,15 +119,17 @@ impl Claim {
             "spec": self.spec,
             "status": self.status,
         });
-        if let (Some(time), Some(renew)) = (&self.odd_time, object.pointer_mut("/spec/renew")) {
+        if let (Some(time), Some(renew)) =
+            (&self.unparsable_time, object.pointer_mut("/spec/renew"))
+        {
             renew["time"] = json!(time);
         }
         object
     }
 }
 
-/// Reads the spec, and separately a `renew.time` that the API's types cannot hold. The schema accepts more than these types:
-/// it only asks for the form of a date-time, and the server stores the text.
+/// Parses the spec, and separately a `renew.time` that the API types cannot represent. The schema accepts more than these
+/// types: it requires only the date-time format, and the server stores the string.
 fn read_spec(mut spec: Value) -> Result<(SlotClaimSpec, Option<String>), serde_json::Error> {
     let whole = serde_json::from_value(spec.clone());
     let renew = spec.pointer_mut("/renew").and_then(Value::as_object_mut);
@@ -137,7 +139,7 @@ fn read_spec(mut spec: Value) -> Result<(SlotClaimSpec, Option<String>), serde_j
     }
 }
 
-/// Applies a patch to the spec or, with `of_status`, to the status. Otherwise says which operation failed.
+/// Applies a patch to the spec or, with `of_status`, to the status. The error names the operation that failed.
 pub(super) fn patched(
     claim: &Claim,
     of_status: bool,
@@ -151,14 +153,14 @@ pub(super) fn patched(
     if of_status {
         next.status = serde_json::from_value(part("status")).map_err(schema)?;
     } else {
-        (next.spec, next.odd_time) = read_spec(part("spec")).map_err(schema)?;
+        (next.spec, next.unparsable_time) = read_spec(part("spec")).map_err(schema)?;
     }
     Ok(next)
 }
 
-/// The first rule that a change of a claim breaks. Rules about renewals and releases always apply, because the protocol
-/// relies on them. The other rules only stop wrong controllers, and so hide what these tried to do.
-pub(super) fn broken(rules: Rules, old: &Claim, new: &Claim) -> Option<ClaimRule> {
+/// Returns the first rule that a claim update violates. Rules about renewals and releases always apply, because the protocol
+/// relies on them. The other rules only stop buggy controllers, and so hide what these attempted.
+pub(super) fn violated_rule(rules: Rules, old: &Claim, new: &Claim) -> Option<ClaimRule> {
     let (was, is) = (&old.spec, &new.spec);
     let needs_fewer = was.copies.is_some() && is.copies.is_some() && is.copies < was.copies;
     let may_change = SlotClaimSpec {

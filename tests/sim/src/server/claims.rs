@@ -6,8 +6,8 @@ use sluice::api::claim::{SlotClaimSpec, SlotClaimStatus};
 use sluice::controller::transport::{Address, Failure, PatchOperation, Subresource};
 use sluice::ledger::{ClaimDeletion, Name, Uid};
 
-use super::claim::{Claim, SeenClaim, broken, patched};
-use super::{Change, Refusal, Server, Writer};
+use super::claim::{Claim, SeenClaim, patched, violated_rule};
+use super::{Change, Rejection, Server, Writer};
 
 impl Server {
     /// All claims.
@@ -27,9 +27,9 @@ impl Server {
 
     pub(super) fn put_claim(&mut self, by: Writer, mut claim: Claim) -> Arc<SeenClaim> {
         claim.version = self.next_version();
-        let place = (claim.namespace.clone(), claim.name.clone());
+        let key = (claim.namespace.clone(), claim.name.clone());
         let now = Arc::new(claim.seen());
-        let before = self.state.claims.insert(place, Arc::clone(&now));
+        let before = self.state.claims.insert(key, Arc::clone(&now));
         self.record(
             by,
             Change::Claim {
@@ -58,7 +58,7 @@ impl Server {
             version: 0,
             created: self.clock(),
             spec: spec.clone(),
-            odd_time: None,
+            unparsable_time: None,
             status: SlotClaimStatus::default(),
         };
         Ok(self.put_claim(by, claim))
@@ -81,13 +81,13 @@ impl Server {
         if next == seen.claim {
             return Ok(seen);
         }
-        if let Some(rule) = broken(self.setup.rules, &seen.claim, &next) {
+        if let Some(rule) = violated_rule(self.setup.rules, &seen.claim, &next) {
             let is_controller = matches!(by, Writer::Controller(_));
             let (old, name) = (&seen.claim, at.name.clone());
-            self.refusals.push(Refusal {
+            self.rejections.push(Rejection {
                 is_bug: is_controller && rule.is_about_bugs(),
                 what: format!(
-                    "{by:?} wrote what rule {rule:?} refuses: {name} from {old:?} to {next:?}"
+                    "rule {rule:?} rejected a write by {by:?}: {name} from {old:?} to {next:?}"
                 ),
                 name,
             });
@@ -98,8 +98,8 @@ impl Server {
 
     /// Deletes a claim on preconditions, as its holder and controllers do.
     pub fn delete_claim(&mut self, by: Writer, deletion: &ClaimDeletion) -> Result<(), Failure> {
-        let place = (deletion.namespace.clone(), deletion.name.clone());
-        let Some(seen) = self.state.claims.get(&place) else {
+        let key = (deletion.namespace.clone(), deletion.name.clone());
+        let Some(seen) = self.state.claims.get(&key) else {
             return Err(Failure::NotFound(deletion.name.to_string()));
         };
         if seen.claim.uid != deletion.uid || seen.claim.version != deletion.version.0 {
@@ -109,14 +109,14 @@ impl Server {
         Ok(())
     }
 
-    /// Removes a claim in any state, as `kubectl delete` or the end of its namespace does.
+    /// Removes a claim in any state, as `kubectl delete` or the deletion of its namespace does.
     pub fn remove_claim(&mut self, by: Writer, uid: &Uid) -> bool {
         let Some(last) = self.claim(uid).cloned() else {
             return false;
         };
         let mut claim = last.claim.clone();
-        let place = (claim.namespace.clone(), claim.name.clone());
-        self.state.claims.remove(&place);
+        let key = (claim.namespace.clone(), claim.name.clone());
+        self.state.claims.remove(&key);
         claim.version = self.next_version();
         let before = Some(Arc::new(claim.seen()));
         self.record(by, Change::Claim { before, now: None });

@@ -27,18 +27,18 @@ use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitObject, Micros, Name, Uid};
 
 pub use self::claim::{Claim, ClaimRule, SeenClaim};
-pub use self::pod::{Container, Course, Kubelet, Phase, Pod, Seen};
+pub use self::pod::{Container, Kubelet, Phase, Pod, PodBehaviour, SeenPod};
 pub(crate) use self::requests::limit_kind;
 pub use self::requests::{ATTEMPT, Call, Reply};
 pub use sluice::ledger::testing::rules::{Rule, Rules};
 
-/// Who made a change.
+/// The author of a change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Writer {
-    /// A controller, by its place.
+    /// A controller, by its replica index.
     Controller(usize),
-    /// A person, or another controller of the cluster.
-    Person,
+    /// A user or a third-party controller.
+    User,
     /// A process that holds claims, by its number.
     Holder(usize),
     /// A kubelet, the scheduler, the pod garbage collector.
@@ -50,45 +50,45 @@ pub enum Writer {
 /// One durable change.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Of a limit or lock.
+    /// A limit or lock changed.
     Limit {
-        /// Which.
+        /// The key of the limit or lock.
         key: LimitKey,
-        /// As it was.
+        /// The previous version.
         before: Option<Arc<LimitObject>>,
-        /// As it is.
+        /// The new version.
         now: Option<Arc<LimitObject>>,
     },
-    /// Of a pod.
+    /// A pod changed.
     Pod {
-        /// As it was.
-        before: Option<Arc<Seen>>,
-        /// As it is.
-        now: Option<Arc<Seen>>,
+        /// The previous version.
+        before: Option<Arc<SeenPod>>,
+        /// The new version.
+        now: Option<Arc<SeenPod>>,
     },
-    /// Of a claim.
+    /// A claim changed.
     Claim {
-        /// As it was.
+        /// The previous version.
         before: Option<Arc<SeenClaim>>,
-        /// As it is.
+        /// The new version.
         now: Option<Arc<SeenClaim>>,
     },
-    /// Of a namespace's labels.
+    /// A namespace's labels changed.
     Namespace(Name),
-    /// Of the Lease; `None`: it was deleted.
+    /// The Lease changed; `None` if it was deleted.
     Lease(Option<LeaseObject>),
-    /// The server's past was restored from a snapshot.
+    /// The server was restored from a snapshot.
     Restored,
 }
 
-/// A change with its place in the log.
+/// A log entry.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// When, in microseconds of true time.
+    /// The true time, in microseconds.
     pub at: u64,
-    /// By whom.
+    /// The author.
     pub by: Writer,
-    /// What.
+    /// The change.
     pub change: Change,
 }
 
@@ -100,7 +100,7 @@ pub type Labels = BTreeMap<Name, Name>;
 struct State {
     /// Limits and locks, and the counters for versions and uids.
     objects: objects::Server,
-    pods: BTreeMap<Uid, Arc<Seen>>,
+    pods: BTreeMap<Uid, Arc<SeenPod>>,
     by_name: BTreeMap<(Name, Name), Uid>,
     claims: BTreeMap<(Name, Name), Arc<SeenClaim>>,
     namespaces: BTreeMap<Name, Labels>,
@@ -112,18 +112,18 @@ struct State {
 #[derive(Clone, Debug)]
 pub struct Snapshot(State);
 
-/// A write that one of the CRDs' rules refused.
+/// A write that a CRD rule rejected.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct Rejection {
     /// A controller wrote it, although no correct controller does.
     pub is_bug: bool,
-    /// Who wrote what, and which rule it breaks.
+    /// A description of the writer, the write and the violated rule.
     pub what: String,
     /// The object that was written.
     pub name: Name,
 }
 
-/// How this server is set up.
+/// The server's configuration.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Setup {
     /// Which of the CRDs' rules it enforces.
@@ -143,9 +143,9 @@ pub struct Server {
     pub clock_ahead: u64,
     /// Every durable change so far.
     pub log: Vec<Entry>,
-    /// Writes that rules refused.
-    pub refusals: Vec<Refusal>,
-    /// How it is set up.
+    /// Writes that rules rejected.
+    pub rejections: Vec<Rejection>,
+    /// The configuration.
     pub setup: Setup,
     state: State,
 }
@@ -178,7 +178,7 @@ impl Server {
     }
 
     /// All pods.
-    pub fn pods(&self) -> impl Iterator<Item = &Arc<Seen>> {
+    pub fn pods(&self) -> impl Iterator<Item = &Arc<SeenPod>> {
         self.state.pods.values()
     }
 
@@ -195,7 +195,7 @@ impl Server {
     }
 
     /// A pod.
-    pub fn pod(&self, uid: &Uid) -> Option<&Arc<Seen>> {
+    pub fn pod(&self, uid: &Uid) -> Option<&Arc<SeenPod>> {
         self.state.pods.get(uid)
     }
 
@@ -209,11 +209,11 @@ impl Server {
         self.state.lease.as_ref()
     }
 
-    /// A person deletes the Lease.
+    /// Deletes the Lease as a user.
     pub fn delete_lease(&mut self) {
         if self.state.lease.take().is_some() {
             self.next_version();
-            self.record(Writer::Person, Change::Lease(None));
+            self.record(Writer::User, Change::Lease(None));
         }
     }
 
@@ -241,7 +241,7 @@ impl Server {
     pub fn set_namespace(&mut self, name: &Name, labels: Labels) {
         self.state.namespaces.insert(name.clone(), labels);
         self.next_version();
-        self.record(Writer::Person, Change::Namespace(name.clone()));
+        self.record(Writer::User, Change::Namespace(name.clone()));
     }
 
     /// A copy of everything that is durable now.
@@ -249,8 +249,8 @@ impl Server {
         Snapshot(self.state.clone())
     }
 
-    /// Goes back to a snapshot. With `bump`, versions go on from where they were, as after `etcdutl snapshot restore
-    /// --bump-revision`. Without it, the server gives the same versions a second time.
+    /// Restores a snapshot. With `bump`, versions keep increasing, as after `etcdutl snapshot restore --bump-revision`.
+    /// Without it, the server reuses versions.
     pub fn restore(&mut self, snapshot: Snapshot, bump: bool) {
         let before = std::mem::replace(&mut self.state, snapshot.0).objects;
         if bump {
@@ -300,7 +300,7 @@ impl Server {
     }
 }
 
-/// A log entry as people read it.
+/// Formats a log entry.
 fn line(entry: &Entry) -> String {
     let at = format!("{:>9.3} s {:?}", entry.at as f64 / 1e6, entry.by);
     match &entry.change {

@@ -4,7 +4,7 @@
 use serde_json::Value;
 use sluice::controller::transport::PatchOperation;
 
-/// Applies a patch, or says which operation failed.
+/// Applies a patch. The error names the operation that failed.
 pub(super) fn apply(object: &mut Value, operations: &[PatchOperation]) -> Result<(), String> {
     for operation in operations {
         match operation {

@@ -17,9 +17,9 @@ pub enum Phase {
     Pending,
     /// Started.
     Running,
-    /// All containers ended well.
+    /// All containers exited successfully.
     Succeeded,
-    /// Some containers failed, or a person wrote this phase.
+    /// Some containers failed, or a user wrote this phase.
     Failed,
 }
 
@@ -39,10 +39,10 @@ impl Phase {
     }
 }
 
-/// What the status says of a container.
+/// A container's state in the pod status.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Container {
-    /// Nothing.
+    /// No status.
     Unreported,
     /// `waiting`: it has never been started.
     Waiting,
@@ -52,44 +52,44 @@ pub enum Container {
     Terminated,
 }
 
-/// What happens to a pod on its node.
+/// How a pod behaves on its node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Course {
-    /// Its container runs and ends.
+pub enum PodBehaviour {
+    /// Its container runs and exits.
     Plain,
     /// An init container runs before that.
     Init,
     /// An init container fails: the main container never runs.
     InitFails,
-    /// The kubelet refuses it (`OutOfcpu`).
-    Refused,
-    /// A person adds an ephemeral container whose image does not exist.
+    /// The kubelet rejects it (`OutOfcpu`).
+    Rejected,
+    /// A user adds an ephemeral container whose image does not exist.
     Debugged,
 }
 
-/// What the kubelet has said of a pod as a whole: its conditions.
+/// The pod conditions that the kubelet has reported.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Kubelet {
-    /// Nothing; also of a pod that it refuses.
+    /// None, as also for a rejected pod.
     Silent,
-    /// Its sandbox is there.
+    /// The sandbox exists.
     Started,
-    /// All of it is stopped.
+    /// All containers and the sandbox are stopped.
     Stopped,
 }
 
 /// One version of a pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pod {
-    /// Who.
+    /// `metadata.uid`.
     pub uid: Uid,
-    /// Where.
+    /// `metadata.namespace`.
     pub namespace: Name,
-    /// Under which name.
+    /// `metadata.name`.
     pub name: Name,
-    /// Which version.
+    /// `metadata.resourceVersion`.
     pub version: u128,
-    /// When it was created.
+    /// `metadata.creationTimestamp`.
     pub created: Micros,
     /// Value of its PriorityClass.
     pub priority: i32,
@@ -99,19 +99,19 @@ pub struct Pod {
     pub annotations: BTreeMap<String, String>,
     /// Scheduling gates.
     pub gates: Vec<String>,
-    /// Where it is bound.
+    /// The node that it is bound to.
     pub node: Option<Name>,
     /// Its phase.
     pub phase: Phase,
-    /// What the status says of its main container.
+    /// The reported state of the main container.
     pub container: Container,
-    /// What the status says of its init container.
+    /// The reported state of the init container.
     pub init: Container,
-    /// What the kubelet says of the whole pod.
+    /// The conditions that the kubelet has reported.
     pub kubelet: Kubelet,
-    /// What happens to it on its node.
-    pub course: Course,
-    /// The pod garbage collector has ended it.
+    /// How it behaves on its node.
+    pub behaviour: PodBehaviour,
+    /// Whether the pod garbage collector has failed it.
     pub collected: bool,
     /// Whether it is being deleted.
     pub deleting: bool,
@@ -121,15 +121,15 @@ pub struct Pod {
 
 /// A version of a pod with the request it carries, translated once.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Seen {
+pub struct SeenPod {
     /// The pod.
     pub pod: Pod,
     /// The request, as the controller's translation reads it.
     pub view: RequestView,
 }
 
-impl Seen {
-    /// The object that a controller sees.
+impl SeenPod {
+    /// Returns the object that a controller receives.
     pub fn object(&self) -> Object {
         Object::Request(Box::new(self.view.clone()))
     }
@@ -153,7 +153,7 @@ impl Pod {
             container: Container::Unreported,
             init: Container::Unreported,
             kubelet: Kubelet::Silent,
-            course: Course::Plain,
+            behaviour: PodBehaviour::Plain,
             collected: false,
             deleting: false,
             finalizers: Vec::new(),
@@ -161,11 +161,11 @@ impl Pod {
     }
 
     /// Sets an annotation.
-    pub fn note(&mut self, name: &str, text: &str) {
+    pub fn annotate(&mut self, name: &str, text: &str) {
         self.annotations.insert(name.to_owned(), text.to_owned());
     }
 
-    /// The pod garbage collector ends the pod, whatever its kubelet says.
+    /// Fails the pod as the pod garbage collector does, regardless of its kubelet.
     pub(crate) fn end_by_gc(&mut self) {
         self.phase = Phase::Failed;
         self.collected = true;
@@ -181,8 +181,8 @@ impl Pod {
         self.labels.get(names::MANAGED).map(String::as_str) == Some(names::MANAGED_VALUE)
     }
 
-    /// Whether the pod asks for slots, locks or rates.
-    pub fn asks(&self) -> bool {
+    /// Whether the pod requests slots, locks or rates.
+    pub fn has_request(&self) -> bool {
         names::ASKING_ANNOTATIONS
             .iter()
             .any(|name| self.annotations.contains_key(*name))
@@ -190,7 +190,7 @@ impl Pod {
 
     /// Whether the pod has an init container.
     pub fn has_init(&self) -> bool {
-        matches!(self.course, Course::Init | Course::InitFails)
+        matches!(self.behaviour, PodBehaviour::Init | PodBehaviour::InitFails)
     }
 
     /// The kubelet reports that all containers have stopped.
@@ -207,30 +207,30 @@ impl Pod {
         };
     }
 
-    /// Whether the kubelet refused to run the pod.
-    fn is_refused(&self) -> bool {
+    /// Whether the kubelet rejected the pod.
+    fn is_rejected(&self) -> bool {
         let over = self.phase.is_terminal() && self.node.is_some() && !self.collected;
-        over && self.course == Course::Refused && self.kubelet == Kubelet::Silent
+        over && self.behaviour == PodBehaviour::Rejected && self.kubelet == Kubelet::Silent
     }
 
-    /// Whether the kubelet has ended the pod or refused it, and says so in the status.
+    /// Whether the kubelet has reported that it terminated or rejected the pod.
     pub fn is_ended_by_kubelet(&self) -> bool {
         let over = self.phase.is_terminal() && !self.collected;
-        self.is_refused() || over && self.kubelet == Kubelet::Stopped
+        self.is_rejected() || over && self.kubelet == Kubelet::Stopped
     }
 
     /// The pod with the request that it carries.
-    pub fn seen(self) -> Seen {
+    pub fn seen(self) -> SeenPod {
         let view = match serde_json::from_value::<PodWire>(self.manifest()) {
             Ok(wire) => translate::pod(wire, None),
             Err(error) => crate::bug(&format!(
-                "the modelled server made a pod that cannot be read: {error}"
+                "failed to parse a pod from the modelled server: {error}"
             )),
         };
-        Seen { pod: self, view }
+        SeenPod { pod: self, view }
     }
 
-    /// The pod as JSON, as the API shows it.
+    /// Returns the pod's JSON representation.
     pub(crate) fn manifest(&self) -> Value {
         let gates: Vec<Value> = self
             .gates
@@ -240,7 +240,7 @@ impl Pod {
         let statuses = container_status("c", self.container);
         let init = container_status("i", self.init);
         let is_debugged =
-            self.course == Course::Debugged && self.container != Container::Unreported;
+            self.behaviour == PodBehaviour::Debugged && self.container != Container::Unreported;
         let ephemeral = if is_debugged {
             json!([{"name": "d", "state": {"waiting": {"reason": "ErrImagePull"}}, "lastState": {}}])
         } else {
@@ -251,7 +251,7 @@ impl Pod {
         } else {
             json!([])
         };
-        // Whole seconds, as the server keeps creation times.
+        // The server stores creation times in whole seconds.
         let created = time_text(self.created);
         let deleted = self.deleting.then(|| created.clone());
         json!({
@@ -277,7 +277,7 @@ impl Pod {
             },
             "status": {
                 "phase": self.phase.text(),
-                "message": self.is_refused().then_some("Pod was rejected: Node didn't have enough resource: cpu"),
+                "message": self.is_rejected().then_some("Pod was rejected: Node didn't have enough resource: cpu"),
                 "conditions": self.conditions(),
                 "containerStatuses": statuses,
                 "initContainerStatuses": init,
@@ -286,7 +286,7 @@ impl Pod {
         })
     }
 
-    /// The pod after a patch of its status or of everything else, or which operation failed.
+    /// Returns the pod after a patch of its status or main resource. The error names the operation that failed.
     pub(super) fn patched(
         &self,
         part: Subresource,
@@ -297,7 +297,7 @@ impl Pod {
         let mut next = self.clone();
         let at = |pointer: &str| object.pointer(pointer).cloned().unwrap_or_default();
         if part == Subresource::Status {
-            // Nothing else is modelled: in the status of a pod that was never scheduled, only people read the rest.
+            // Nothing else is modelled: the rest of an unscheduled pod's status is informational.
             if at("/status/phase") == "Failed" {
                 next.phase = Phase::Failed;
             }

@@ -13,9 +13,9 @@ use sluice::ledger::{
     WriteOutcome,
 };
 
-use super::{Change, Refusal, SeenClaim, Server, Writer};
+use super::{Change, Rejection, SeenClaim, Server, Writer};
 
-/// Where a patch finds the attempt of a pod.
+/// The JSON pointer to a pod's attempt.
 pub const ATTEMPT: &str = "/metadata/annotations/sluice.dev~1attempt";
 
 /// A request.
@@ -45,7 +45,7 @@ pub enum Call {
     PutLease(Option<u128>, Record),
 }
 
-/// What is answered.
+/// A successful response.
 #[derive(Clone, Debug)]
 pub enum Reply {
     /// To [`Call::Get`].
@@ -56,7 +56,7 @@ pub enum Reply {
     Child(Option<Object>),
     /// To [`Call::Status`] and [`Call::Patch`].
     Written(Object),
-    /// To [`Call::CreateClaim`] and, beside the object as controllers read it, to a holder's [`Call::Patch`].
+    /// To [`Call::CreateClaim`], and to a holder's [`Call::Patch`]. Includes the object as controllers read it.
     Claim(Arc<SeenClaim>),
     /// To [`Call::Event`] and [`Call::DeleteClaim`].
     Done,
@@ -77,7 +77,7 @@ impl Call {
         }
     }
 
-    /// What a patch sets this path to.
+    /// Returns the value that a patch sets at this path.
     pub fn sets(&self, at: &str) -> Option<&serde_json::Value> {
         let Self::Patch(_, _, operations) = self else {
             return None;
@@ -102,8 +102,8 @@ impl Call {
         self.sets(ATTEMPT).is_some()
     }
 
-    /// The request in a few words.
-    pub fn told(&self) -> String {
+    /// Returns a short description of the request.
+    pub fn describe(&self) -> String {
         match self {
             Self::Get(at) => format!("get {:?} {}", at.kind, at.name),
             Self::List(kind, _) => format!("list {kind:?}"),
@@ -133,7 +133,7 @@ pub(crate) fn limit_kind(kind: Kind) -> Option<LimitKind> {
 }
 
 impl Server {
-    /// Carries out a request.
+    /// Handles a controller's request.
     pub fn serve(&mut self, from: usize, call: &Call) -> Result<Reply, Failure> {
         match call {
             Call::Get(at) => Ok(Reply::Found(self.get(at))),
@@ -159,7 +159,7 @@ impl Server {
         }
     }
 
-    /// Carries out a request of a process that holds claims.
+    /// Handles a claim holder's request.
     pub fn serve_holder(&mut self, holder: usize, call: &Call) -> Result<Reply, Failure> {
         let by = Writer::Holder(holder);
         match call {
@@ -175,7 +175,9 @@ impl Server {
                 let found = found.ok_or_else(|| Failure::NotFound(at.name.to_string()))?;
                 Ok(Reply::Claim(found))
             }
-            other => crate::bug(&format!("no process that holds claims asks {other:?}")),
+            other => crate::bug(&format!(
+                "unexpected request from a claim holder: {other:?}"
+            )),
         }
     }
 
@@ -205,7 +207,7 @@ impl Server {
         self.state.by_name.get(&(namespace, at.name.clone()))
     }
 
-    /// Everything that a list or the beginning of a watch shows.
+    /// Returns the result of a list, which is also the initial state of a watch.
     pub fn list(&self, kind: Kind, scope: Option<&Name>) -> Vec<Object> {
         let within = |namespace: &Name| scope.is_none_or(|scope| scope == namespace);
         match kind {
@@ -243,7 +245,7 @@ impl Server {
                 namespace: pod.namespace.clone(),
                 name: pod.name.clone(),
                 uid: pod.uid.clone(),
-                asks: pod.asks(),
+                asks: pod.has_request(),
                 managed: pod.is_managed(),
                 labelled: !pod.labels.is_empty(),
                 mirror: false,
@@ -290,10 +292,10 @@ impl Server {
             (Err(rule), _) => {
                 let [leases, adopted] =
                     [&write.status.leases, &write.status.adopted].map(|it| names(it));
-                self.refusals.push(Refusal {
+                self.rejections.push(Rejection {
                     is_bug: rule.is_about_bugs(),
                     what: format!(
-                        "{by:?} wrote what rule {rule:?} refuses on {}: leases [{leases}] adopted [{adopted}]",
+                        "rule {rule:?} rejected a write by {by:?} on {}: leases [{leases}] adopted [{adopted}]",
                         write.limit
                     ),
                     name: write.limit.name.clone(),

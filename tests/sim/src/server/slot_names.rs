@@ -9,7 +9,7 @@ use sluice::ledger::{
     ChildWrite, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Parsed, Uid, Units,
 };
 
-use super::{Refusal, Server, Writer};
+use super::{Rejection, Server, Writer};
 
 /// A CRD validation rule about the spec of a named limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,7 +47,7 @@ impl Server {
             }
             _ => None,
         }?;
-        self.refusals.push(Refusal {
+        self.rejections.push(Rejection {
             // A family may be pruned before its status has recorded that it has names.
             is_bug: rule != SpecRule::NamesRemoved,
             what: format!("{by:?} wrote a spec of {key} that violates rule {rule:?}"),
@@ -94,7 +94,7 @@ impl Server {
             grant.slot_names.clear();
         }
         if claim != seen.claim {
-            self.put_claim(Writer::Person, claim);
+            self.put_claim(Writer::User, claim);
         }
     }
 
@@ -106,7 +106,7 @@ impl Server {
         let mut object = before.clone();
         edit(&mut object);
         if object != *before {
-            self.on_limits(Writer::Person, |it| it.put_limit(object));
+            self.on_limits(Writer::User, |it| it.put_limit(object));
         }
     }
 }

@@ -7,7 +7,7 @@ use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitSpec, Uid};
 
 use super::slot_names::violated_rule;
-use super::{Change, Pod, Seen, Server, Writer};
+use super::{Change, Pod, SeenPod, Server, Writer};
 
 impl Server {
     /// Changes limits or locks in the core's server, and adds the changes to the log.
@@ -16,28 +16,28 @@ impl Server {
         by: Writer,
         change: impl FnOnce(&mut objects::Server) -> T,
     ) -> T {
-        let answer = change(&mut self.state.objects);
+        let response = change(&mut self.state.objects);
         for entry in std::mem::take(&mut self.state.objects.log) {
             if let objects::Change::Limit { key, before, now } = entry.change {
                 let [before, now] = [before, now].map(|it| it.map(Arc::new));
                 self.record(by, Change::Limit { key, before, now });
             }
         }
-        answer
+        response
     }
 
     /// Creates a limit or lock, unless it exists. Returns whether it is new.
     pub fn create_limit(&mut self, key: &LimitKey, spec: LimitSpec) -> bool {
         let is_new = self.limit(key).is_none();
         if is_new {
-            self.on_limits(Writer::Person, |it| it.create_limit(key.clone(), spec));
+            self.on_limits(Writer::User, |it| it.create_limit(key.clone(), spec));
         }
         is_new
     }
 
     /// Deletes a limit or lock. Returns whether it existed.
     pub fn delete_limit(&mut self, key: &LimitKey) -> bool {
-        self.on_limits(Writer::Person, |it| it.delete_limit(key))
+        self.on_limits(Writer::User, |it| it.delete_limit(key))
             .is_some()
     }
 
@@ -52,31 +52,31 @@ impl Server {
                 *spec = edited;
             }
         };
-        self.on_limits(Writer::Person, |it| it.edit_spec(key, validated));
+        self.on_limits(Writer::User, |it| it.edit_spec(key, validated));
         is_valid
     }
 
     /// Changes what is neither spec nor status: labels, or the annotation `sluice.dev/release`.
     pub fn touch_limit(&mut self, key: &LimitKey, released: impl IntoIterator<Item = Uid>) {
-        self.on_limits(Writer::Person, |it| it.touch_limit(key, released));
+        self.on_limits(Writer::User, |it| it.touch_limit(key, released));
     }
 
-    /// People report how many units are used outside Sluice.
+    /// Reports how many units are in use outside Sluice.
     pub fn report(&mut self, key: &LimitKey, units: Option<u64>) {
-        self.on_limits(Writer::Person, |it| it.report(key, units));
+        self.on_limits(Writer::User, |it| it.report(key, units));
     }
 
-    /// An operator sets a limit or lock aside, or brings it back.
-    pub fn set_quarantine(&mut self, key: &LimitKey, aside: bool) {
-        self.on_limits(Writer::Person, |it| it.set_quarantine(key, aside));
+    /// Quarantines a limit or lock, or lifts its quarantine.
+    pub fn set_quarantine(&mut self, key: &LimitKey, quarantined: bool) {
+        self.on_limits(Writer::User, |it| it.set_quarantine(key, quarantined));
     }
 
-    /// Stores a new version of a pod. A pod that is being deleted is removed once it has ended and has no finalizers.
-    pub(super) fn put_pod(&mut self, by: Writer, mut pod: Pod) -> Arc<Seen> {
+    /// Stores a new version of a pod. A pod that is being deleted is removed once it has terminated and has no finalizers.
+    pub(super) fn put_pod(&mut self, by: Writer, mut pod: Pod) -> Arc<SeenPod> {
         if let Some(seen) = self.state.pods.get(&pod.uid)
             && seen.pod == pod
         {
-            // A write that changes nothing makes no version.
+            // A no-op write creates no new version.
             return Arc::clone(seen);
         }
         pod.version = self.next_version();
@@ -101,14 +101,13 @@ impl Server {
         now
     }
 
-    /// Creates a pod. Admission adds the gate and the label if the pod asks for something, unless the pod comes past
-    /// admission.
-    pub fn create_pod(&mut self, mut pod: Pod, past_admission: bool) -> Option<Uid> {
-        let place = (pod.namespace.clone(), pod.name.clone());
-        if self.state.by_name.contains_key(&place) {
+    /// Creates a pod. If it has a request and does not bypass admission, the gate and the label are added.
+    pub fn create_pod(&mut self, mut pod: Pod, bypass_admission: bool) -> Option<Uid> {
+        let key = (pod.namespace.clone(), pod.name.clone());
+        if self.state.by_name.contains_key(&key) {
             return None;
         }
-        if pod.asks() && !past_admission {
+        if pod.has_request() && !bypass_admission {
             if !pod.is_gated() {
                 pod.gates.push(names::GATE.to_owned());
             }
@@ -117,11 +116,11 @@ impl Server {
         }
         pod.uid = self.state.objects.fresh_uid("pod");
         pod.created = self.clock();
-        Some(self.put_pod(Writer::Person, pod).pod.uid.clone())
+        Some(self.put_pod(Writer::User, pod).pod.uid.clone())
     }
 
     /// Changes a pod as a node or the scheduler does.
-    pub fn node_writes(&mut self, uid: &Uid, change: impl FnOnce(&mut Pod)) {
+    pub fn edit_pod_as_node(&mut self, uid: &Uid, change: impl FnOnce(&mut Pod)) {
         if let Some(seen) = self.state.pods.get(uid) {
             let mut pod = seen.pod.clone();
             change(&mut pod);
@@ -130,9 +129,9 @@ impl Server {
     }
 
     /// Changes a pod as its user does. If there is a mutating policy, an edit of the request raises the attempt in the same
-    /// write. If there are guards, they refuse edits after the gate is open, and changes of what only controllers may write.
-    /// Returns whether the write was accepted.
-    pub fn person_writes(&mut self, uid: &Uid, change: impl FnOnce(&mut Pod)) -> bool {
+    /// write. If there are guards, they deny edits after the gate is open, and changes to controller-owned fields. Returns
+    /// whether the write was accepted.
+    pub fn edit_pod_as_user(&mut self, uid: &Uid, change: impl FnOnce(&mut Pod)) -> bool {
         let Some(seen) = self.state.pods.get(uid) else {
             return false;
         };
@@ -162,7 +161,7 @@ impl Server {
         if edited && old.is_gated() && self.setup.raises {
             raise_attempt(&mut pod);
         }
-        self.put_pod(Writer::Person, pod);
+        self.put_pod(Writer::User, pod);
         true
     }
 
@@ -177,22 +176,22 @@ impl Server {
         self.end_object(uid, true);
     }
 
-    /// Removes a pod's object immediately if `at_once` is set and no finalizer holds it. Otherwise marks it as being
+    /// Removes a pod's object immediately if `immediately` is set and it has no finalizer. Otherwise marks it as being
     /// deleted.
-    fn end_object(&mut self, uid: &Uid, at_once: bool) {
+    fn end_object(&mut self, uid: &Uid, immediately: bool) {
         let Some(seen) = self.state.pods.get(uid) else {
             return;
         };
-        if at_once && seen.pod.finalizers.is_empty() {
-            self.remove_pod(Writer::Person, uid);
+        if immediately && seen.pod.finalizers.is_empty() {
+            self.remove_pod(Writer::User, uid);
         } else {
             let mut pod = seen.pod.clone();
             pod.deleting = true;
-            self.put_pod(Writer::Person, pod);
+            self.put_pod(Writer::User, pod);
         }
     }
 
-    /// Removes a pod's object, as its kubelet does in the end.
+    /// Removes a pod's object, as its kubelet eventually does.
     pub fn remove_pod(&mut self, by: Writer, uid: &Uid) {
         let Some(last) = self.state.pods.remove(uid) else {
             return;

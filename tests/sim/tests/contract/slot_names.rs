@@ -7,8 +7,8 @@ use sluice::ledger::{
     NAMES_SCHEMA, Name, Span,
 };
 
-use super::sites::Site;
-use super::sites::helpers::{is_invalid, lease, limit, next, put, write};
+use super::backends::Backend;
+use super::backends::helpers::{is_invalid, lease, limit, next, put, write};
 
 fn named_lease(holder: &str, names: &[&str], token: u64) -> Lease {
     Lease {
@@ -26,15 +26,15 @@ fn named_status(object: &LimitObject, batch: &str, leases: Vec<Lease>) -> LimitS
 }
 
 /// Creates a limit with three slots and the names `a`, `b` and `c`.
-async fn create_named(site: &impl Site, name: &str) -> LimitObject {
-    site.create_limit(name, 3).await;
-    assert!(site.edit_limit(name, |it| set_names(it, "a,b,c")).await);
-    limit(site, name).await
+async fn create_named(backend: &impl Backend, name: &str) -> LimitObject {
+    backend.create_limit(name, 3).await;
+    assert!(backend.edit_limit(name, |it| set_names(it, "a,b,c")).await);
+    limit(backend, name).await
 }
 
-pub(crate) async fn named_status_needs_format_3_and_distinct_names(site: &impl Site) {
-    let fresh = create_named(site, "env").await;
-    is_invalid(put(site, &write(&fresh, next(&fresh, "a-1", vec![]))).await);
+pub(crate) async fn named_status_needs_format_3_and_distinct_names(backend: &impl Backend) {
+    let fresh = create_named(backend, "env").await;
+    is_invalid(put(backend, &write(&fresh, next(&fresh, "a-1", vec![]))).await);
     let (x, y) = (
         named_lease("x", &["a", "b"], 5),
         named_lease("y", &["b"], 6),
@@ -43,12 +43,12 @@ pub(crate) async fn named_status_needs_format_3_and_distinct_names(site: &impl S
         vec![x.clone(), y.clone()],
         vec![named_lease("x", &["a", "a"], 5)],
     ] {
-        is_invalid(put(site, &write(&fresh, named_status(&fresh, "a-1", leases))).await);
+        is_invalid(put(backend, &write(&fresh, named_status(&fresh, "a-1", leases))).await);
     }
     // `adopted` may record a conflict, and a lease may lack names.
     let mut status = named_status(&fresh, "a-1", vec![x]);
     status.adopted = vec![y];
-    let written = put(site, &write(&fresh, status.clone())).await.unwrap();
+    let written = put(backend, &write(&fresh, status.clone())).await.unwrap();
     let stored = written.status.read().unwrap();
     assert_eq!(
         (&stored.leases, &stored.adopted, stored.next_name),
@@ -56,11 +56,11 @@ pub(crate) async fn named_status_needs_format_3_and_distinct_names(site: &impl S
     );
     let mut status = named_status(&written, "a-2", vec![lease("z", 1, 7)]);
     status.adopted.clear();
-    put(site, &write(&written, status)).await.unwrap();
+    put(backend, &write(&written, status)).await.unwrap();
 }
 
-pub(crate) async fn named_spec_is_validated(site: &impl Site) {
-    let before = create_named(site, "env").await;
+pub(crate) async fn named_spec_is_validated(backend: &impl Backend) {
+    let before = create_named(backend, "env").await;
     let rejected: [fn(&mut LimitSpec); 6] = [
         |it| it.capacity = 4,
         |it| set_names(it, "a,b"),
@@ -80,9 +80,9 @@ pub(crate) async fn named_spec_is_validated(site: &impl Site) {
         },
     ];
     for (index, edit) in rejected.into_iter().enumerate() {
-        assert!(!site.edit_limit("env", edit).await, "edit {index}");
+        assert!(!backend.edit_limit("env", edit).await, "edit {index}");
     }
-    assert_eq!(limit(site, "env").await, before);
+    assert_eq!(limit(backend, "env").await, before);
     let accepted: [fn(&mut LimitSpec); 4] = [
         |it| it.capacity = 2,
         |it| set_paused(it, "a", Some("disk full")),
@@ -91,14 +91,14 @@ pub(crate) async fn named_spec_is_validated(site: &impl Site) {
     ];
     let mut expected = before.spec.read().unwrap().clone();
     for (index, edit) in accepted.into_iter().enumerate() {
-        assert!(site.edit_limit("env", edit).await, "edit {index}");
+        assert!(backend.edit_limit("env", edit).await, "edit {index}");
         edit(&mut expected);
-        assert_eq!(limit(site, "env").await.spec.read(), Some(&expected));
+        assert_eq!(limit(backend, "env").await.spec.read(), Some(&expected));
     }
 }
 
-pub(crate) async fn worker_limit_stores_and_validates_names(site: &impl Site) {
-    let parent = create_named(site, "fam").await;
+pub(crate) async fn worker_limit_stores_and_validates_names(backend: &impl Backend) {
+    let parent = create_named(backend, "fam").await;
     let key = parent.key.child(&Name::from("w1"));
     let family = FamilyRef {
         name: "fam".into(),
@@ -128,7 +128,7 @@ pub(crate) async fn worker_limit_stores_and_validates_names(site: &impl Site) {
         spec,
         is_lost: false,
     };
-    let transport = site.transport();
+    let transport = backend.transport();
     is_invalid(transport.write_child(&create(spec(3, None))).await);
     let paused = spec(2, Some("ECC errors"));
     let created = transport.write_child(&create(paused.clone())).await;
@@ -145,6 +145,6 @@ pub(crate) async fn worker_limit_stores_and_validates_names(site: &impl Site) {
     }
     let resumed = update(&created, spec(2, None));
     transport.write_child(&resumed).await.unwrap();
-    let stored = limit(site, "fam--w1").await;
+    let stored = limit(backend, "fam--w1").await;
     assert_eq!(stored.spec.read(), Some(&spec(2, None)));
 }

@@ -91,7 +91,7 @@ fn two_rates_in_one_call_cost_less_than_half_a_write() {
 }
 
 #[test]
-fn a_rate_stays_fully_used_when_takes_exceed_the_share_of_each_process() {
+fn rate_stays_saturated_when_takes_exceed_process_share() {
     // Each of the 20 processes could hold 2,500 slots.
     let limits = [rate(1_000, 9_000, 30), rate(50_000, 900_000, 30)];
     let mut random = fastrand::Rng::with_seed(1);
@@ -119,7 +119,7 @@ fn a_rate_stays_fully_used_when_takes_exceed_the_share_of_each_process() {
 }
 
 #[test]
-fn processes_that_each_hold_the_parts_of_one_limit_do_not_block_each_other() {
+fn processes_holding_parts_of_different_limits_do_not_deadlock() {
     let limits = [rate(100, 100, 1), rate(100, 100, 1)];
     let process = |own| {
         let mut steps = vec![step(&[(own, 5)], Duration::ZERO); 100];
@@ -132,7 +132,7 @@ fn processes_that_each_hold_the_parts_of_one_limit_do_not_block_each_other() {
 }
 
 #[test]
-fn a_late_task_with_a_higher_priority_overtakes_a_thousand_others() {
+fn late_high_priority_task_overtakes_a_thousand_others() {
     for limit in [slots(1), rate(1, 4, 1), rate(100, 10, 1)] {
         let request = step(&[(0, 1)], millis(100));
         let low = |priority| Step {
@@ -149,7 +149,7 @@ fn a_late_task_with_a_higher_priority_overtakes_a_thousand_others() {
 }
 
 #[test]
-fn a_task_is_not_blocked_by_others_that_also_wait_for_a_busy_lock() {
+fn waiters_for_busy_locks_do_not_block_other_tasks() {
     // Another process holds 40 locks for a minute. Only the last task's lock is free.
     let mut limits = vec![slots(100)];
     limits.extend([Limit::Lock; 41]);
@@ -180,7 +180,7 @@ fn ten_thousand_waiters_time_out_cheaply_and_do_not_disturb_another_lock() {
 }
 
 #[test]
-fn a_timeout_shorter_than_a_round_trip_fails_only_on_a_full_limit() {
+fn timeout_below_round_trip_fails_only_on_full_limit() {
     let hasty = Step {
         give_up: Some(GiveUp::Timeout(millis(1))),
         delay: millis(50),
@@ -200,7 +200,7 @@ fn a_timeout_shorter_than_a_round_trip_fails_only_on_a_full_limit() {
 }
 
 #[test]
-fn the_pending_claims_of_a_killed_process_do_not_delay_its_host() {
+fn pending_claims_of_killed_process_do_not_delay_host() {
     let request = step(&[(0, 1)], SECOND * 10);
     let victims = vec![task(Duration::ZERO, request.clone(), 1); 100];
     let mut workload = workload(
@@ -213,7 +213,7 @@ fn the_pending_claims_of_a_killed_process_do_not_delay_its_host() {
 }
 
 #[test]
-fn prompt_refunds_are_used_again() {
+fn prompt_refunds_are_reused() {
     let call = Step {
         refund_percent: Some(90),
         ..step(&[(0, 500)], millis(10))
@@ -224,7 +224,7 @@ fn prompt_refunds_are_used_again() {
 }
 
 #[test]
-fn a_loop_on_a_named_limit_reuses_its_claims() {
+fn loop_on_named_limit_reuses_claims() {
     for tasks in [1, 4] {
         let calls = task(SECOND, step(&[(0, 1)], millis(5)), 1_000 / tasks);
         let outcome = run_checked(&workload(&[named(4)], vec![vec![calls; tasks]]));
@@ -255,7 +255,7 @@ fn pooled_claims_give_up_paused_and_retired_names_after_the_current_use() {
 }
 
 #[test]
-fn the_check_finds_a_shared_name() {
+fn check_finds_a_shared_name() {
     let holder = task(Duration::ZERO, step(&[(0, 1)], SECOND), 1);
     let workload = workload(&[named(2)], vec![vec![holder; 2]]);
     let mut outcome = run_checked(&workload);
@@ -269,7 +269,7 @@ fn the_check_finds_a_shared_name() {
 
 /// Violates the assumption that calls report through `spent` in the order of their takes.
 #[test]
-fn a_refund_out_of_order_can_exceed_the_rate() {
+fn out_of_order_refund_can_exceed_the_rate() {
     let call = |start, slots, work, refund| {
         let call = Step {
             refund_percent: Some(refund),

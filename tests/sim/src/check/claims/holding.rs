@@ -6,15 +6,15 @@ use sluice::ledger::{
     Attempt, GrantedLease, HolderKind, Lease, LimitKey, LimitObject, Mode, Token, Uid,
 };
 
-use super::{is_expired, wrong};
-use crate::check::{Checker, Truth, Violation, is_take};
+use super::{claim_violation, is_expired};
+use crate::check::{Checker, GroundTruth, Violation, is_take};
 use crate::server::SeenClaim;
-use crate::world::processes::Processes;
-use crate::world::{Counts, reach};
+use crate::simulation::processes::Processes;
+use crate::simulation::{Counts, reach};
 
 impl Checker {
-    /// The lease of a claim may go only when no process works under it. Whether the reason is a valid one is judged by
-    /// [`super::super::invariants`].
+    /// Checks that a claim's lease is removed only when no process is working under it. [`super::super::invariants`] checks
+    /// the reason for the removal.
     pub(in crate::check) fn claim_removal(
         &self,
         limit: &LimitObject,
@@ -26,7 +26,7 @@ impl Checker {
         let (key, uid) = (&limit.key, &lease.uid);
         let live = self.claims.get(uid);
         let known = live.or_else(|| self.gone_claims.get(uid));
-        let Some(seen) = known.filter(|_| !self.excused.contains(uid)) else {
+        let Some(seen) = known.filter(|_| !self.exempted.contains(uid)) else {
             return Ok(());
         };
         let claim = &seen.claim;
@@ -41,8 +41,8 @@ impl Checker {
             ClaimPhase::Granted => is_take(lease.amount),
             ClaimPhase::Revoked | ClaimPhase::Released => false,
         };
-        let by_word = self.released.contains(&(key.clone(), uid.clone()));
-        if is_void || by_word && !claim.spec.release {
+        let by_operator = self.released.contains(&(key.clone(), uid.clone()));
+        if is_void || by_operator && !claim.spec.release {
             return Ok(());
         }
         if claim.spec.release {
@@ -50,16 +50,17 @@ impl Checker {
         } else if claim.is_granted() {
             reach(counts, "claim: vanished, and was freed");
         }
-        match processes.believer(uid, at) {
+        match processes.active_holder(uid, at) {
             Some(process) => {
-                let what = format!("{key} drops its lease while process {process} believes");
-                wrong("8: a process believes what was passed on", seen, &what)
+                let what =
+                    format!("{key} drops its lease while process {process} still relies on it");
+                claim_violation("8: a process relies on a removed lease", seen, &what)
             }
             None => Ok(()),
         }
     }
 
-    /// A lease may not become smaller than what its program uses.
+    /// Checks that a lease does not shrink below what its client is using.
     pub(in crate::check) fn claim_shrink(
         &self,
         limit: &LimitObject,
@@ -70,7 +71,11 @@ impl Checker {
     ) -> Result<(), Violation> {
         reach(counts, "claim: a lease became smaller");
         let (key, uid) = (&limit.key, &lease.uid);
-        let Some(seen) = self.claims.get(uid).filter(|_| !self.excused.contains(uid)) else {
+        let Some(seen) = self
+            .claims
+            .get(uid)
+            .filter(|_| !self.exempted.contains(uid))
+        else {
             return Ok(());
         };
         let leases = seen.view.granted.iter().flat_map(|it| it.leases.iter());
@@ -79,52 +84,62 @@ impl Checker {
             .next()
             .map(|it| in_use(it, seen, processes.uses(uid, at)));
         if used.is_some_and(|used| used > lease.amount.units()) {
-            let what = format!("{key} leaves it {:?}, and it uses {used:?}", lease.amount);
-            return wrong("8: a process uses what was passed on", seen, &what);
+            let what = format!(
+                "{key} shrinks the lease to {:?} while {used:?} is in use",
+                lease.amount
+            );
+            return claim_violation(
+                "8: a process uses slots removed from its lease",
+                seen,
+                &what,
+            );
         }
         Ok(())
     }
 
-    /// A process may work only under leases that exist, and only if no other process works with the same claim.
-    pub fn works(&self, truth: Truth<'_>, number: usize) -> Result<(), Violation> {
+    /// Checks that a process works only under leases that exist, and that no other process works with the same claim.
+    pub fn works(&self, truth: GroundTruth<'_>, number: usize) -> Result<(), Violation> {
         let (now, processes) = (truth.server.now, truth.processes);
-        let Some((_, seen)) = processes.believers(now).find(|(it, _)| *it == number) else {
+        let Some((_, seen)) = processes.active_holders(now).find(|(it, _)| *it == number) else {
             return Ok(());
         };
         let uid = &seen.claim.uid;
-        if self.excused.contains(uid) {
+        if self.exempted.contains(uid) {
             return Ok(());
         }
-        let others = processes.believers(now).filter(|(it, _)| *it != number);
+        let others = processes
+            .active_holders(now)
+            .filter(|(it, _)| *it != number);
         if let Some((other, _)) = others.into_iter().find(|(_, it)| it.claim.uid == *uid) {
-            let what = format!("processes {number} and {other} both believe to hold it");
-            return wrong("7: two guards of one claim", seen, &what);
+            let what =
+                format!("processes {number} and {other} both consider themselves its holder");
+            return claim_violation("7: two guards of one claim", seen, &what);
         }
         if let Some(token) = processes.tokens.repeated(uid) {
             let what = format!(
-                "process {number} has token {token}, and a holder before it had no lower one"
+                "process {number} has token {token}, which does not exceed a previous holder's"
             );
-            return wrong("5: a takeover with an old token", seen, &what);
+            return claim_violation("5: a takeover with an old token", seen, &what);
         }
         let live = self.claims.get(uid);
         if let Some(live) = live
             && live.claim.status.phase == ClaimPhase::Revoked
             && is_expired(&live.claim.status)
         {
-            let what = format!("process {number} begins to believe after its expiry");
-            return wrong("8: a process believes what has expired", seen, &what);
+            let what = format!("process {number} starts working after the expiry");
+            return claim_violation("8: a process relies on an expired claim", seen, &what);
         }
         let leases = seen.view.granted.iter().flat_map(|it| it.leases.iter());
         for lease in leases {
             if self.lacks(uid, lease) {
                 let what = format!("process {number} works without a lease of {}", lease.limit);
-                return wrong("7: a process works without a slot", seen, &what);
+                return claim_violation("7: a process works without a slot", seen, &what);
             }
         }
         Ok(())
     }
 
-    /// Whether the limit that granted this lease has to count the holder, but does not.
+    /// Returns `true` if the limit that granted this lease must count the holder, but does not.
     fn lacks(&self, uid: &Uid, lease: &GrantedLease) -> bool {
         let Some(limit) = self.limits.get(&lease.limit) else {
             return false;
@@ -140,20 +155,20 @@ impl Checker {
         counts && !status.entries().any(|it| it.uid == *uid)
     }
 
-    /// Units of a limit that claims use: claims that are granted, and claims that a process still believes to hold.
+    /// Returns the units of a limit in use by claims that are granted, or that a process still considers valid.
     pub(in crate::check) fn claimed(&self, key: &LimitKey, processes: &Processes, at: u64) -> u64 {
         let granted = self
             .claims
             .values()
             .filter(|seen| seen.claim.is_granted() && !seen.claim.spec.release);
-        let believed = processes.believers(at).map(|(_, seen)| seen);
+        let active = processes.active_holders(at).map(|(_, seen)| seen);
         let mut holders = std::collections::BTreeMap::new();
-        for seen in granted.chain(believed) {
+        for seen in granted.chain(active) {
             let uid = &seen.claim.uid;
-            let word = self.released.contains(&(key.clone(), uid.clone()));
+            let by_operator = self.released.contains(&(key.clone(), uid.clone()));
             let limit = self.limits.get(key);
             let counts = limit.is_none_or(|limit| Self::counts(limit, &seen.claim.namespace));
-            if word || !counts || self.excused.contains(uid) {
+            if by_operator || !counts || self.exempted.contains(uid) {
                 continue;
             }
             // A limit that was created again, or was Disabled, counts the granted claims that exist. A controller that
@@ -174,38 +189,41 @@ impl Checker {
         holders.values().sum()
     }
 
-    /// Remembers how much room a limit had, and since when.
-    pub(in crate::check) fn note_room(
+    /// Records a limit's capacity and the time of the change.
+    pub(in crate::check) fn record_capacity(
         &mut self,
         key: &LimitKey,
         limit: Option<&LimitObject>,
         at: u64,
     ) {
-        let room = limit.map(|limit| Room {
+        let capacity = limit.map(|limit| Capacity {
             slots: limit.spec.read().map_or(0, |spec| spec.capacity),
             is_family: limit.spec.read().is_some_and(|spec| spec.family.is_some()),
             decays: limit.spec.read().is_some_and(|spec| spec.decay.is_some()),
         });
-        self.rooms.entry(key.clone()).or_default().push((at, room));
+        self.capacities
+            .entry(key.clone())
+            .or_default()
+            .push((at, capacity));
     }
 
-    /// Whether `what` was true of a limit's room at any moment between `from` and `to`.
+    /// Returns `true` if `predicate` held for a limit's capacity at any moment between `from` and `to`.
     pub(super) fn was(
         &self,
         key: &LimitKey,
         from: u64,
         to: u64,
-        what: impl Fn(Option<Room>) -> bool,
+        predicate: impl Fn(Option<Capacity>) -> bool,
     ) -> bool {
-        let Some(rooms) = self.rooms.get(key) else {
-            return what(None);
+        let Some(capacities) = self.capacities.get(key) else {
+            return predicate(None);
         };
-        let before = rooms.iter().rev().find(|(at, _)| *at <= from);
-        what(before.and_then(|it| it.1))
-            || rooms
+        let before = capacities.iter().rev().find(|(at, _)| *at <= from);
+        predicate(before.and_then(|it| it.1))
+            || capacities
                 .iter()
                 .filter(|(at, _)| *at >= from && *at <= to)
-                .any(|(_, room)| what(*room))
+                .any(|(_, capacity)| predicate(*capacity))
     }
 
     /// Whether a lease belongs to a claim.
@@ -214,8 +232,8 @@ impl Checker {
     }
 }
 
-/// How many units of a claim's lease are in use, if `uses` acquisitions hold it at the same time. If their number is
-/// unknown, everything counts that was granted and not given back.
+/// Returns how many units of a claim's lease are used by `uses` concurrent acquisitions. If their number is unknown,
+/// everything counts that was granted and not released.
 fn in_use(lease: &GrantedLease, seen: &SeenClaim, uses: Option<u32>) -> u64 {
     let claim = &seen.claim;
     let copies = claim.spec.copies_in(&claim.status);
@@ -223,9 +241,9 @@ fn in_use(lease: &GrantedLease, seen: &SeenClaim, uses: Option<u32>) -> u64 {
     each.saturating_mul(u64::from(uses.unwrap_or(copies)))
 }
 
-/// How much room a limit had.
+/// A limit's capacity at one point in time.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::check) struct Room {
+pub(in crate::check) struct Capacity {
     pub(super) slots: u64,
     pub(super) is_family: bool,
     pub(super) decays: bool,

@@ -2,10 +2,10 @@
 //!
 //! The history checker verifies that no hold ends early.
 
-use super::{CLOCK_PERCENT, wrong};
+use super::{CLOCK_PERCENT, claim_violation};
 use crate::check::{Checker, Violation};
 use crate::server::Server;
-use crate::world::SECOND;
+use crate::simulation::SECOND;
 
 /// How late a hold may end, and how long a leader observes its last renewal first, in microseconds.
 const GRACE: u64 = 15 * SECOND;
@@ -30,13 +30,13 @@ impl Checker {
             let Some(until) = claim.until().filter(|_| is_held) else {
                 continue;
             };
-            let life = self.lives.get(uid).copied().unwrap_or_default();
-            let observed = life.granted.max(life.renewed).max(stability.leader_since);
+            let times = self.claim_times.get(uid).copied().unwrap_or_default();
+            let observed = times.granted.max(times.renewed).max(stability.leader_since);
             let due = observed + GRACE * 100 / CLOCK_PERCENT + stability.reaction;
             let late = server.clock().0.saturating_sub(until.0);
-            if life.created >= stability.created_after && server.now > due && late > GRACE {
+            if times.created >= stability.created_after && server.now > due && late > GRACE {
                 let what = format!("is still granted {} s after its end", late / SECOND);
-                return wrong("10: a hold outlives its end", seen, &what);
+                return claim_violation("10: a hold outlives its end", seen, &what);
             }
         }
         Ok(())

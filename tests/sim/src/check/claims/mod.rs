@@ -13,21 +13,22 @@ use std::sync::Arc;
 use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimStatus};
 use sluice::ledger::{Ask, LimitKey, ParsedRequest};
 
-pub(super) use self::holding::Room;
+pub(super) use self::holding::Capacity;
 pub use self::holds::Stability;
-use super::{Checker, Truth, Violation, broken, is_take};
+use super::{Checker, GroundTruth, Violation, is_take, violation_of};
 use crate::server::{Entry, SeenClaim, Server, Writer};
-use crate::world::processes::Processes;
-use crate::world::{Counts, SECOND, reach};
+use crate::simulation::processes::Processes;
+use crate::simulation::{Counts, SECOND, reach};
 
-/// A wait by a controller's clock lasts at least this percentage in true time. Some of it is room for whole milliseconds.
+/// A wait by a controller's clock lasts at least this percentage in true time, including a margin for rounding to
+/// milliseconds.
 pub(super) const CLOCK_PERCENT: u64 = 94;
-/// How long an ended claim can still be read, if its holder did not release it.
+/// How long a finished claim remains readable, unless its holder released it.
 const KEPT_SECONDS: u64 = 300;
 
-/// When things happened to a claim, in microseconds of true time.
+/// The times of a claim's transitions, in microseconds of true time.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Life {
+pub(super) struct ClaimTimes {
     created: u64,
     granted: u64,
     renewed: u64,
@@ -35,35 +36,35 @@ pub(super) struct Life {
     gone: Option<u64>,
 }
 
-fn wrong(rule: &'static str, seen: &SeenClaim, what: &str) -> Result<(), Violation> {
+fn claim_violation(rule: &'static str, seen: &SeenClaim, what: &str) -> Result<(), Violation> {
     let name = seen.claim.name.to_string();
     let uid = &seen.claim.uid;
     let what = format!("{name} ({uid}): {what}");
-    broken(rule, what, vec![name, uid.to_string()])
+    violation_of(rule, what, vec![name, uid.to_string()])
 }
 
 fn seconds(of: Option<i32>) -> u64 {
     of.map_or(0, |it| u64::try_from(it).unwrap_or(0))
 }
 
-/// The least true time, in microseconds, that a controller takes to wait for so many seconds by its clock.
+/// Returns the minimum true time, in microseconds, of a wait of this many seconds by a controller's clock.
 fn at_least(seconds: u64) -> u64 {
     seconds.saturating_mul(SECOND).saturating_mul(CLOCK_PERCENT) / 100
 }
 
-/// Whether the claim was revoked because its lease had expired or its pod had ended.
+/// Returns `true` if the claim was revoked because its lease expired or its pod terminated.
 fn is_expired(status: &SlotClaimStatus) -> bool {
     matches!(status.reason.as_str(), "Expired" | "PodEnded")
 }
 
 impl Checker {
-    /// Judges a version of a claim.
+    /// Checks a version of a claim.
     pub(super) fn claim(
         &mut self,
         before: Option<&SeenClaim>,
         now: Option<&Arc<SeenClaim>>,
         entry: &Entry,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let by_controller = matches!(entry.by, Writer::Controller(_));
@@ -73,25 +74,25 @@ impl Checker {
             if let Some(seen) = self.claims.remove(uid) {
                 self.gone_claims.insert(uid.clone(), seen);
             }
-            let life = self.lives.entry(uid.clone()).or_default();
-            life.gone = Some(entry.at);
-            let life = *life;
+            let times = self.claim_times.entry(uid.clone()).or_default();
+            times.gone = Some(entry.at);
+            let times = *times;
             if by_controller {
                 reach(counts, "claim: deleted by a controller");
-                return self.claim_deletion(last, life, entry.at);
+                return self.claim_deletion(last, times, entry.at);
             }
             return Ok(());
         };
         let uid = now.claim.uid.clone();
         self.claims.insert(uid.clone(), Arc::clone(now));
-        let life = self.lives.entry(uid.clone()).or_default();
+        let times = self.claim_times.entry(uid.clone()).or_default();
         let Some(before) = before else {
-            life.created = entry.at;
+            times.created = entry.at;
             return Ok(());
         };
         let (was, is) = (&before.claim, &now.claim);
         if was.spec.renew.seq != is.spec.renew.seq {
-            life.renewed = entry.at;
+            times.renewed = entry.at;
         }
         if was.status == is.status {
             return Ok(());
@@ -99,13 +100,13 @@ impl Checker {
         if is.status.phase != was.status.phase {
             match is.status.phase {
                 ClaimPhase::Granted => {
-                    life.granted = entry.at;
-                    life.ended = entry.at;
+                    times.granted = entry.at;
+                    times.ended = entry.at;
                 }
-                _ => life.ended = entry.at,
+                _ => times.ended = entry.at,
             }
         }
-        let life = *life;
+        let times = *times;
         if is.is_granted() {
             self.opened.insert(uid.clone());
         }
@@ -125,44 +126,50 @@ impl Checker {
             }
             (ClaimPhase::Pending, ClaimPhase::Denied) => {
                 reach(counts, "claim: denied");
-                self.claim_denial(now, life, entry.at)
+                self.claim_denial(now, times, entry.at)
             }
             (ClaimPhase::Pending, ClaimPhase::TimedOut) => {
                 reach(counts, "claim: timed out");
-                Self::claim_timeout(now, life, entry.at, truth.server)
+                Self::claim_timeout(now, times, entry.at, truth.server)
             }
             (ClaimPhase::Granted, ClaimPhase::Revoked) => {
-                self.claim_revoke(now, life, entry.at, truth.processes, counts)
+                self.claim_revoke(now, times, entry.at, truth.processes, counts)
             }
             _ => Ok(()),
         }
     }
 
-    /// A controller may delete a claim only after its release, or when it has ended and could be read for long enough.
-    fn claim_deletion(&self, last: &SeenClaim, life: Life, at: u64) -> Result<(), Violation> {
+    /// Checks that a controller deletes a claim only after its release, or once it has finished and been retained for long
+    /// enough.
+    fn claim_deletion(
+        &self,
+        last: &SeenClaim,
+        times: ClaimTimes,
+        at: u64,
+    ) -> Result<(), Violation> {
         let claim = &last.claim;
-        if self.excused.contains(&claim.uid) {
-            // After a restore a claim can end a second time. It could be read after each of the two ends.
+        if self.exempted.contains(&claim.uid) {
+            // After a restore, a claim can finish a second time. It was readable after each of the two.
             return Ok(());
         }
-        let lasted = at.saturating_sub(life.ended) >= at_least(KEPT_SECONDS);
-        // A claim that took units for a rate has nothing to release, so it counts as ended.
+        let lasted = at.saturating_sub(times.ended) >= at_least(KEPT_SECONDS);
+        // A claim that took units from a rate limit has nothing to release, so it counts as finished.
         let over = claim.status.phase.is_final() || claim.is_taken();
         if claim.spec.release || over && lasted {
             return Ok(());
         }
         let what = format!("is deleted, {:?}, not released", claim.status.phase);
-        wrong("claim: deleted before its time", last, &what)
+        claim_violation("claim: deleted too early", last, &what)
     }
 
-    /// Everything that runs has to fit into the limits of a claim that is granted.
+    /// Checks that all running holders fit into the limits of a newly granted claim.
     fn claim_grant(
         &self,
         now: &Arc<SeenClaim>,
         entry: &Entry,
-        truth: Truth<'_>,
+        truth: GroundTruth<'_>,
     ) -> Result<(), Violation> {
-        if self.excused.contains(&now.claim.uid) {
+        if self.exempted.contains(&now.claim.uid) {
             return Ok(());
         }
         let name = now.claim.name.to_string();
@@ -173,7 +180,7 @@ impl Checker {
         Ok(())
     }
 
-    /// What a request asks for of each limit.
+    /// Returns the units requested from each limit.
     fn demand(wants: &ParsedRequest) -> std::collections::BTreeMap<LimitKey, u64> {
         let mut demand = std::collections::BTreeMap::new();
         for mention in wants.mentions.iter() {
@@ -185,7 +192,7 @@ impl Checker {
 
     /// A claim may be denied only for a cause that existed at some moment since its creation: a limit was missing or too
     /// small, for example. A limit that was scaled to 0 is no cause.
-    fn claim_denial(&self, now: &SeenClaim, life: Life, at: u64) -> Result<(), Violation> {
+    fn claim_denial(&self, now: &SeenClaim, times: ClaimTimes, at: u64) -> Result<(), Violation> {
         let Ask::Wants(wants) = &now.view.ask else {
             return Ok(());
         };
@@ -196,8 +203,8 @@ impl Checker {
             let family = mention.limit.parent().map(|(family, _)| family);
             let keys = [Some(mention.limit.clone()), family];
             keys.into_iter().flatten().any(|key| {
-                self.was(&key, life.created, at, |room| {
-                    room.is_some_and(|it| !it.decays)
+                self.was(&key, times.created, at, |capacity| {
+                    capacity.is_some_and(|it| !it.decays)
                 })
             })
         });
@@ -208,20 +215,20 @@ impl Checker {
             let family = key.parent().map(|(family, _)| family);
             let keys = [Some(key), family];
             keys.into_iter().flatten().any(|key| {
-                self.was(&key, life.created, at, |room| match room {
+                self.was(&key, times.created, at, |capacity| match capacity {
                     None => true,
-                    Some(Room {
+                    Some(Capacity {
                         is_family: true, ..
                     }) => true,
-                    Some(room) => room.slots > 0 && room.slots < units,
+                    Some(capacity) => capacity.slots > 0 && capacity.slots < units,
                 })
             })
         });
-        if wants.deny_missing && evidence || self.excused.contains(&now.claim.uid) {
+        if wants.deny_missing && evidence || self.exempted.contains(&now.claim.uid) {
             return Ok(());
         }
-        wrong(
-            "claim: denied what it could have",
+        claim_violation(
+            "claim: denied without cause",
             now,
             &now.claim.status.message,
         )
@@ -230,75 +237,79 @@ impl Checker {
     /// A claim may time out only after its timeout has passed, by a controller's clock or by the server's.
     fn claim_timeout(
         now: &SeenClaim,
-        life: Life,
+        times: ClaimTimes,
         at: u64,
         server: &Server,
     ) -> Result<(), Violation> {
         let Some(timeout) = now.claim.spec.timeout_seconds else {
-            return wrong("claim: timed out before its time", now, "it has no timeout");
+            return claim_violation("claim: timed out too early", now, "it has no timeout");
         };
         let least = at_least(seconds(Some(timeout)));
-        let waited = at.saturating_sub(life.created);
+        let waited = at.saturating_sub(times.created);
         let stamped = server.clock().0.saturating_sub(now.claim.created.0);
         if waited.max(stamped) >= least {
             return Ok(());
         }
         let what = format!("after {waited} us of {timeout} s");
-        wrong("claim: timed out before its time", now, &what)
+        claim_violation("claim: timed out too early", now, &what)
     }
 
-    /// A claim may expire only when no process believes to hold it any more. All other revokes need a reason of their own.
+    /// Checks that a claim expires only when no process considers it valid, and that any other revocation is justified.
     fn claim_revoke(
         &self,
         now: &SeenClaim,
-        life: Life,
+        times: ClaimTimes,
         at: u64,
         processes: &Processes,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let claim = &now.claim;
-        if self.excused.contains(&claim.uid) {
+        if self.exempted.contains(&claim.uid) {
             return Ok(());
         }
         match claim.status.reason.as_str() {
             "Expired" if claim.spec.is_hold() => reach(counts, "hold: expired"),
             "Expired" => {
                 reach(counts, "claim: expired");
-                // Whether it may expire by now is judged by [`super::invariants`].
+                // [`super::invariants`] checks that the expiry is due.
                 let lease = seconds(claim.status.lease_duration_seconds);
-                let silent = at.saturating_sub(life.renewed.max(life.granted));
+                let silent = at.saturating_sub(times.renewed.max(times.granted));
                 // A controller waits for 1.05 times the lease. If its clock is 5 % too fast, that is one lease of true time.
                 if silent < lease.saturating_mul(SECOND) / 100 * 99 {
                     reach(counts, "claim: lapsed");
                 }
             }
             "MaxHold" => {
-                reach(counts, "claim: held for as long as it may");
-                let held = at.saturating_sub(life.granted);
+                reach(counts, "claim: reached maxHoldSeconds");
+                let held = at.saturating_sub(times.granted);
                 if held < at_least(seconds(claim.spec.max_hold_seconds)) {
-                    return wrong("claim: revoked before maxHoldSeconds", now, "too early");
+                    return claim_violation(
+                        "claim: revoked before maxHoldSeconds",
+                        now,
+                        "too early",
+                    );
                 }
                 return Ok(());
             }
             "ReleasedByOperator" => {
                 reach(counts, "claim: revoked by an operator");
-                let word = self.released.iter().any(|(_, uid)| *uid == claim.uid);
-                return if word {
+                let by_operator = self.released.iter().any(|(_, uid)| *uid == claim.uid);
+                return if by_operator {
                     Ok(())
                 } else {
-                    wrong(
-                        "claim: revoked without a word",
+                    claim_violation(
+                        "claim: revoked without a release annotation",
                         now,
                         "no operator released it",
                     )
                 };
             }
-            other => return wrong("claim: revoked for no reason", now, other),
+            other => return claim_violation("claim: revoked for no reason", now, other),
         }
-        match processes.believer(&claim.uid, at) {
+        match processes.active_holder(&claim.uid, at) {
             Some(process) => {
-                let what = format!("revoked by expiry while process {process} believes");
-                wrong("8: a process believes what has expired", now, &what)
+                let what = format!("revoked by expiry while process {process} still relies on it");
+                claim_violation("8: a process relies on an expired claim", now, &what)
             }
             None => Ok(()),
         }

@@ -9,13 +9,13 @@ use sluice::api::names;
 use sluice::ledger::Uid;
 
 use super::persistent_faults::PersistentFault;
-use super::{What, World, abroad, home, nodes};
-use crate::server::{Course, Phase, Pod};
+use super::{Event, Simulation, main_namespace, nodes, other_namespace};
+use crate::server::{Phase, Pod, PodBehaviour};
 
-/// The most pods at the same time. If there are so many, people clean up instead of creating another one.
+/// The maximum number of pods. At this number, users clean up instead of creating another one.
 const PODS_MAX: usize = 60;
 
-/// Slots and locks that pods ask for, as people write them.
+/// The slot and lock annotations of pods.
 const REQUESTS: [(&str, &str); 25] = [
     ("gpu", ""),
     ("gpu=2", ""),
@@ -44,7 +44,7 @@ const REQUESTS: [(&str, &str); 25] = [
     ("trickle, db", ""),
 ];
 
-/// Rates that pods ask for. The last one is never granted, because no slots of `net` come back.
+/// The rate annotations of pods. The last one is never granted, because `net` does not refill.
 const RATES: [&str; 6] = ["api", "api=2", "trickle", "api, trickle", "api=3", "net"];
 
 /// Requests that can never be granted, and must not harm others.
@@ -55,29 +55,32 @@ const POISON: [(&str, &str); 4] = [
     ("nobody-made-this", ""),
 ];
 
-impl World {
-    /// Creates the objects that are there from the beginning.
-    pub(super) fn furnish(&mut self) {
+impl Simulation {
+    /// Creates the initial objects.
+    pub(super) fn create_initial_objects(&mut self) {
         for number in 0..3 {
             self.server.set_node(&nodes::node_name(number), false);
         }
+        self.server.set_namespace(
+            &main_namespace(),
+            BTreeMap::from([("team".into(), "a".into())]),
+        );
         self.server
-            .set_namespace(&home(), BTreeMap::from([("team".into(), "a".into())]));
-        self.server.set_namespace(&abroad(), BTreeMap::new());
+            .set_namespace(&other_namespace(), BTreeMap::new());
         for (key, spec) in self.manifests() {
             self.server.create_limit(&key, spec);
         }
-        if self.plan.people_every_ms > 0 {
+        if self.plan.user_interval_ms > 0 {
             self.create_pod(true);
             self.create_pod(true);
         }
     }
 
     pub(super) fn users_act(&mut self) {
-        if self.calm || self.plan.people_every_ms == 0 {
+        if self.calm || self.plan.user_interval_ms == 0 {
             return;
         }
-        self.note(7, 0);
+        self.trace_event(7, 0);
         match self.rng.roll(54) {
             0..=17 => self.create_pod(false),
             18 => self.delete_pod(),
@@ -91,13 +94,13 @@ impl World {
             28 => self.edit_labels(),
             29 | 30 | 36 | 37 if self.plan.is_orderly => {}
             29 => self.forge(),
-            30 => self.open_gate_by_hand(),
-            31 => self.take_away_foreign_gate(),
-            32 => self.release_by_word(),
+            30 => self.open_gate_manually(),
+            31 => self.remove_foreign_gate(),
+            32 => self.release_manually(),
             36 | 37 => self.quarantine(),
             38 => self.change_decay(),
             33 => self.change_namespace(),
-            34 => self.meddle_with_family(),
+            34 => self.edit_family(),
             35 => self.force_delete(),
             40..=51 => self.claimants_act(),
             52 => self.report_outside(),
@@ -107,28 +110,28 @@ impl World {
         if self.plan.has_holds && self.rng.one_in(8) {
             self.start_hold();
         }
-        let pause = self.about_ms(self.plan.people_every_ms);
-        self.schedule(pause, What::People);
+        let delay = self.about_ms(self.plan.user_interval_ms);
+        self.schedule(delay, Event::Users);
     }
 
-    /// What will happen to a new pod on its node.
-    fn some_course(&mut self) -> Course {
+    /// Picks how a new pod behaves on its node.
+    fn random_behaviour(&mut self) -> PodBehaviour {
         if !self.plan.has(PersistentFault::Kubelets) {
-            return Course::Plain;
+            return PodBehaviour::Plain;
         }
-        let courses = [
-            Course::Plain,
-            Course::Plain,
-            Course::Init,
-            Course::InitFails,
-            Course::Refused,
-            Course::Debugged,
+        let behaviours = [
+            PodBehaviour::Plain,
+            PodBehaviour::Plain,
+            PodBehaviour::Init,
+            PodBehaviour::InitFails,
+            PodBehaviour::Rejected,
+            PodBehaviour::Debugged,
         ];
-        self.luck.one_of(&courses)
+        self.fault_rng.one_of(&behaviours)
     }
 
-    fn some_pod(&mut self, which: impl Fn(&Pod) -> bool) -> Option<Uid> {
-        // Pods of tenants are left out: they take no patch, so slots of others would stay taken for them (`AbortRefused`).
+    fn random_pod(&mut self, which: impl Fn(&Pod) -> bool) -> Option<Uid> {
+        // Tenant pods are excluded: their patches are rejected, so they would retain other tenants' slots (`AbortRefused`).
         let is_tenants = |pod: &Pod| self.tenants().any(|it| it == pod.namespace);
         let found = self.server.pods_that(|pod| which(pod) && !is_tenants(pod));
         self.rng.pick(&found).cloned()
@@ -148,11 +151,15 @@ impl World {
         } else {
             self.rng.one_of(&REQUESTS)
         };
-        let rates = self.some_rates(slots);
-        // Half of the pods with a rate hold no slots. A pod that asks for a rate of `net` never runs, so it must not keep
-        // the limit of a worker from others.
+        let rates = self.random_rates(slots);
+        // Half of the pods with a rate hold no slots. A pod that requests a rate of `net` never runs, so it must not occupy
+        // a worker's limit.
         let holds = rates.is_empty() || rates != "net" && self.rng.one_in(2);
-        let namespace = if self.rng.one_in(8) { abroad() } else { home() };
+        let namespace = if self.rng.one_in(8) {
+            other_namespace()
+        } else {
+            main_namespace()
+        };
         // Some names are used again.
         let number = if self.rng.one_in(6) {
             self.rng.roll(8)
@@ -164,14 +171,14 @@ impl World {
             priority: i32::try_from(self.rng.roll(3)).unwrap_or(0),
             ..Pod::new(namespace, format!("pod-{number}").into())
         };
-        let asks = [
+        let annotations = [
             (names::SLOTS, if holds { slots } else { "" }),
             (names::LOCKS, if holds { locks } else { "" }),
             (names::RATE_LIMITS, rates),
         ];
-        for (annotation, text) in asks {
+        for (annotation, text) in annotations {
             if !text.is_empty() {
-                pod.note(annotation, text);
+                pod.annotate(annotation, text);
             }
         }
         if !self.rng.one_in(10) {
@@ -180,12 +187,12 @@ impl World {
         }
         if self.rng.one_in(10) {
             let timeout = format!("{}s", self.rng.between(2, 60));
-            pod.note(names::TIMEOUT, &timeout);
+            pod.annotate(names::TIMEOUT, &timeout);
             let on_timeout = if self.rng.one_in(3) { "Wait" } else { "Fail" };
-            pod.note(names::ON_TIMEOUT, on_timeout);
+            pod.annotate(names::ON_TIMEOUT, on_timeout);
         }
         if self.rng.one_in(6) {
-            pod.note(names::IF_MISSING, "Ignore");
+            pod.annotate(names::IF_MISSING, "Ignore");
         }
         if self.rng.one_in(15) {
             pod.gates.push("example.com/other".to_owned());
@@ -193,16 +200,16 @@ impl World {
         if self.rng.one_in(12) {
             pod.finalizers.push("example.com/theirs".to_owned());
         }
-        pod.course = self.some_course();
+        pod.behaviour = self.random_behaviour();
         let past = self.rng.one_in(20);
         if past {
-            self.reach("people: a pod came past admission");
+            self.reach("users: a pod bypassed admission");
         }
         self.server.create_pod(pod, past);
     }
 
     /// Sometimes a rate besides these slots, but of another limit: no pod may both hold slots of a limit and take from it.
-    fn some_rates(&mut self, slots: &str) -> &'static str {
+    fn random_rates(&mut self, slots: &str) -> &'static str {
         let rates = self.rng.one_of(&RATES);
         let other = !slots.contains("api") && !slots.contains("trickle") && !slots.contains("net");
         if self.rng.one_in(4) && other {
@@ -213,113 +220,113 @@ impl World {
     }
 
     fn delete_pod(&mut self) {
-        if let Some(uid) = self.some_pod(|pod| !pod.deleting) {
+        if let Some(uid) = self.random_pod(|pod| !pod.deleting) {
             self.server.delete_pod(&uid);
-            self.reach("people: deleted a pod");
+            self.reach("users: deleted a pod");
         }
     }
 
     fn force_delete(&mut self) {
-        if let Some(uid) = self.some_pod(|pod| pod.phase == Phase::Running) {
+        if let Some(uid) = self.random_pod(|pod| pod.phase == Phase::Running) {
             self.server.force_delete_pod(&uid);
-            self.reach("people: deleted a running pod by force");
+            self.reach("users: force-deleted a running pod");
         }
     }
 
-    /// A user edits a request. Without the mutating policy, an earlier text must not come back (a documented gap), so the
-    /// number of blanks makes each text new.
+    /// A user edits a request. Without the mutating policy, an earlier value must not recur (a documented gap), so trailing
+    /// spaces make each value distinct.
     fn edit_request(&mut self) {
-        let Some(uid) = self.some_pod(|pod| pod.asks()) else {
+        let Some(uid) = self.random_pod(|pod| pod.has_request()) else {
             return;
         };
         let number = self.pods;
         let (mut slots, mut locks) = self.rng.one_of(&REQUESTS);
-        let rates = self.some_rates(slots);
+        let rates = self.random_rates(slots);
         if rates == "net" {
             (slots, locks) = ("", "");
         }
         let raises = self.server.setup.raises;
-        let edited = self.server.person_writes(&uid, |pod| {
-            let asks = [
+        let edited = self.server.edit_pod_as_user(&uid, |pod| {
+            let annotations = [
                 (names::SLOTS, slots),
                 (names::LOCKS, locks),
                 (names::RATE_LIMITS, rates),
             ];
-            for (annotation, text) in asks {
+            for (annotation, text) in annotations {
                 let blanks = if raises { 0 } else { 1 + number as usize % 40 };
                 if text.is_empty() {
                     pod.annotations.remove(annotation);
                 } else {
-                    pod.note(annotation, &format!("{text}{}", " ".repeat(blanks)));
+                    pod.annotate(annotation, &format!("{text}{}", " ".repeat(blanks)));
                 }
             }
         });
         self.reach(if edited {
-            "people: edited a request"
+            "users: edited a request"
         } else {
-            "guard: refused an edit"
+            "guard: denied an edit"
         });
     }
 
     fn edit_labels(&mut self) {
-        // The same gap: without the policy, an earlier worker must not come back.
+        // The same gap: without the policy, an earlier worker must not recur.
         let worker = match self.server.setup.raises {
             true => format!("w{}", 1 + self.rng.roll(3)),
             false => format!("w{}", 10 + self.outcome.events),
         };
-        if let Some(uid) = self.some_pod(|pod| pod.asks()) {
-            self.server.person_writes(&uid, |pod| {
+        if let Some(uid) = self.random_pod(|pod| pod.has_request()) {
+            self.server.edit_pod_as_user(&uid, |pod| {
                 pod.labels.insert(names::WORKER.to_owned(), worker);
             });
-            self.reach("people: changed a worker label");
+            self.reach("users: changed a worker label");
         }
     }
 
-    /// A user writes what only controllers should write. Guards refuse that.
+    /// A user writes a controller-owned field. Guards deny that.
     fn forge(&mut self) {
-        let Some(uid) = self.some_pod(|pod| pod.asks()) else {
+        let Some(uid) = self.random_pod(|pod| pod.has_request()) else {
             return;
         };
         let what = self.rng.roll(3);
-        let done = self.server.person_writes(&uid, |pod| match what {
+        let done = self.server.edit_pod_as_user(&uid, |pod| match what {
             0 => {
                 pod.labels.remove(names::MANAGED);
             }
-            1 => pod.note(names::ATTEMPT, "7"),
-            _ => pod.note(names::GRANTED, "{}"),
+            1 => pod.annotate(names::ATTEMPT, "7"),
+            _ => pod.annotate(names::GRANTED, "{}"),
         });
         self.reach(if done {
-            "people: forged"
+            "users: forged a field"
         } else {
-            "guard: refused a forgery"
+            "guard: denied a forgery"
         });
-        // A pod that has only lost our label still has to be counted, so it is still judged.
+        // A pod that has only lost our label must still be counted, so it is still checked.
         if done && what > 0 {
             self.checker.exempt(&uid);
         }
     }
 
-    fn open_gate_by_hand(&mut self) {
-        if let Some(uid) = self.some_pod(Pod::is_gated) {
+    fn open_gate_manually(&mut self) {
+        if let Some(uid) = self.random_pod(Pod::is_gated) {
             self.server
-                .person_writes(&uid, |pod| pod.gates.retain(|gate| gate != names::GATE));
-            self.reach("people: removed a gate by hand");
+                .edit_pod_as_user(&uid, |pod| pod.gates.retain(|gate| gate != names::GATE));
+            self.reach("users: removed a gate manually");
         }
     }
 
-    fn take_away_foreign_gate(&mut self) {
-        if let Some(uid) = self.some_pod(|pod| pod.gates.iter().any(|gate| gate != names::GATE)) {
+    fn remove_foreign_gate(&mut self) {
+        if let Some(uid) = self.random_pod(|pod| pod.gates.iter().any(|gate| gate != names::GATE)) {
             self.server
-                .person_writes(&uid, |pod| pod.gates.retain(|gate| gate == names::GATE));
-            self.reach("people: removed a foreign gate");
+                .edit_pod_as_user(&uid, |pod| pod.gates.retain(|gate| gate == names::GATE));
+            self.reach("users: removed a foreign gate");
         }
     }
 
-    /// Deletes ended pods, and removes the finalizers of others.
+    /// Deletes terminated pods, and removes third-party finalizers.
     pub(super) fn clean_up(&mut self) {
         let ended = |pod: &Pod| pod.phase.is_terminal() || pod.deleting;
         for uid in self.server.pods_that(ended) {
-            self.server.person_writes(&uid, |pod| {
+            self.server.edit_pod_as_user(&uid, |pod| {
                 pod.finalizers.retain(|it| it == names::FINALIZER)
             });
             self.server.delete_pod(&uid);

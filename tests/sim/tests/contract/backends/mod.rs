@@ -17,15 +17,15 @@ use sluice::ledger::testing::server::limit;
 use sluice::ledger::{LimitSpec, Name, NamedSlots, Uid};
 use sluice_sim::direct::Direct;
 use sluice_sim::server::{self, Rules, Server, Setup, Writer};
-use sluice_sim::transport::Wire;
+use sluice_sim::transport::ModelTransport;
 use sluice_testenv::ControlPlane;
 
 /// An edit of a limit's spec.
 type SpecEdit = fn(&mut LimitSpec);
 
-/// A server with people around it.
+/// An API server, with the operations that users perform on it.
 #[async_trait]
-pub(crate) trait Site: Sync {
+pub(crate) trait Backend: Sync {
     fn transport(&self) -> &dyn Transport;
     fn namespace(&self) -> Name;
     async fn create_limit(&self, name: &str, slots: u64);
@@ -56,7 +56,7 @@ fn claim_spec(limit: &str) -> SlotClaimSpec {
     }
 }
 
-/// Returns a merge patch with the fields that [`Site::edit_limit`] supports.
+/// Returns a merge patch with the fields that [`Backend::edit_limit`] supports.
 fn spec_patch(spec: &LimitSpec) -> Value {
     let names = spec.names.as_deref();
     let list = names.map(|it| Value::from_iter(it.list().iter().map(Name::as_str)));
@@ -80,7 +80,7 @@ fn spec_patch(spec: &LimitSpec) -> Value {
 }
 
 /// The modelled server.
-pub(crate) struct Modelled(Wire<Direct>);
+pub(crate) struct Modelled(ModelTransport<Direct>);
 
 impl Modelled {
     pub(crate) fn new() -> Self {
@@ -89,7 +89,7 @@ impl Modelled {
             guards: false,
             raises: false,
         };
-        Self(Wire(Direct::new(Server::new(setup))))
+        Self(ModelTransport(Direct::new(Server::new(setup))))
     }
 
     fn server(&self) -> MutexGuard<'_, Server> {
@@ -98,7 +98,7 @@ impl Modelled {
 
     fn edit_pod(&self, name: &str, edit: impl FnOnce(&mut server::Pod)) {
         let uid = self.uid(name);
-        self.server().person_writes(&uid, edit);
+        self.server().edit_pod_as_user(&uid, edit);
     }
 
     fn uid(&self, name: &str) -> Uid {
@@ -109,7 +109,7 @@ impl Modelled {
 }
 
 #[async_trait]
-impl Site for Modelled {
+impl Backend for Modelled {
     fn transport(&self) -> &dyn Transport {
         &self.0
     }
@@ -142,14 +142,14 @@ impl Site for Modelled {
 
     async fn create_pod(&self, name: &str, slots: &str, gates: &[&str]) {
         let mut pod = server::Pod::new("ns".into(), name.into());
-        pod.note(names::SLOTS, slots);
+        pod.annotate(names::SLOTS, slots);
         let ours = [names::GATE].into_iter().chain(gates.iter().copied());
         pod.gates.extend(ours.map(str::to_owned));
         self.server().create_pod(pod, false).unwrap();
     }
 
     async fn annotate_pod(&self, name: &str, key: &str, text: &str) {
-        self.edit_pod(name, |pod| pod.note(key, text));
+        self.edit_pod(name, |pod| pod.annotate(key, text));
     }
 
     async fn unlabel_pod(&self, name: &str) {
@@ -164,12 +164,12 @@ impl Site for Modelled {
     async fn create_claim(&self, name: &str, limit: &str) {
         let spec = claim_spec(limit);
         self.server()
-            .create_claim(Writer::Person, &"ns".into(), &name.into(), &spec)
+            .create_claim(Writer::User, &"ns".into(), &name.into(), &spec)
             .unwrap();
     }
 }
 
-/// A real control plane, in a namespace of its own.
+/// A real control plane, with a dedicated namespace.
 pub(crate) struct Real {
     transport: KubeTransport,
     limits: Api<ConcurrencyLimit>,
@@ -232,7 +232,7 @@ impl Real {
 }
 
 #[async_trait]
-impl Site for Real {
+impl Backend for Real {
     fn transport(&self) -> &dyn Transport {
         &self.transport
     }

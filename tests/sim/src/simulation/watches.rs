@@ -5,37 +5,37 @@ use sluice::controller::transport::{Kind, Object, Watched};
 use sluice::election::LeaseNews;
 use sluice::ledger::{LimitObject, Name};
 
-use super::{What, World};
+use super::{Event, Simulation};
 use crate::server::{Change, Server, limit_kind};
 use crate::transport::{Feed, OpenedWatch};
 
-/// The most events in one delivery.
+/// The maximum number of events in one delivery.
 const CHUNK_MAX: u64 = 6;
 
 /// One watch of a process.
-pub(super) struct Watching {
+pub(super) struct Watch {
     kind: Kind,
     scope: Option<Name>,
     feed: Feed,
-    /// How much of the log it has shown; `None`: it has to begin with a list.
-    shown: Option<usize>,
-    /// A delivery is on its way.
+    /// Its position in the log; `None` if it must start with a list.
+    position: Option<usize>,
+    /// Whether a delivery is scheduled.
     scheduled: bool,
-    /// Nothing is shown until then.
+    /// Nothing is delivered until then.
     pub(super) silent_until: u64,
-    /// The next change that concerns it is never shown.
+    /// Whether its next event is dropped.
     pub(super) skips_next: bool,
 }
 
-impl Watching {
-    /// The connection is lost, or the watch's position in the log was compacted. The watch begins anew with a list.
-    pub(super) fn break_off(&mut self) {
-        self.shown = None;
+impl Watch {
+    /// Simulates a lost connection or a compacted log position. The watch restarts with a list.
+    pub(super) fn disconnect(&mut self) {
+        self.position = None;
     }
 
-    /// The watch in a few words.
-    pub(super) fn tell(&self) -> String {
-        format!("{:?} at {:?}", self.kind, self.shown)
+    /// Returns a short description of the watch.
+    pub(super) fn describe(&self) -> String {
+        format!("{:?} at {:?}", self.kind, self.position)
     }
 
     /// Whether the process has stopped listening.
@@ -49,12 +49,12 @@ impl Watching {
     fn sees(&self, change: &Change) -> bool {
         concerns(self.kind, self.scope.as_ref(), change)
     }
-    /// Sends what the watch shows of a change. Returns how many events that is.
-    fn tell_of(&self, server: &Server, change: &Change) -> usize {
+    /// Sends the watch event for a change. Returns the number of events sent.
+    fn send_event(&self, server: &Server, change: &Change) -> usize {
         let closed = match (&self.feed, change) {
             (Feed::Lease(events), Change::Lease(lease)) => {
-                let news = lease.clone().map_or(LeaseNews::Doubt, LeaseNews::Seen);
-                events.send(news).is_err()
+                let update = lease.clone().map_or(LeaseNews::Doubt, LeaseNews::Seen);
+                events.send(update).is_err()
             }
             (Feed::Objects(events), change) => match watched(server, change) {
                 Some(event) => events.send(event).is_err(),
@@ -86,8 +86,8 @@ fn concerns(kind: Kind, scope: Option<&Name>, change: &Change) -> bool {
     }
 }
 
-/// What a watch of this kind and scope shows of a change.
-pub fn shown(
+/// Returns the event that a watch of this kind and scope delivers for a change.
+pub fn watch_event(
     server: &Server,
     kind: Kind,
     scope: Option<&Name>,
@@ -98,97 +98,97 @@ pub fn shown(
         .flatten()
 }
 
-impl World {
-    pub(super) fn open_watch(&mut self, place: usize, life: u64, opened: OpenedWatch) {
+impl Simulation {
+    pub(super) fn open_watch(&mut self, replica_id: usize, incarnation: u64, opened: OpenedWatch) {
         let lag = self.rng.between(500, self.plan.latency_max_us);
-        let watches = &mut self.replicas[place].watches;
-        watches.push(Watching {
+        let watches = &mut self.replicas[replica_id].watches;
+        watches.push(Watch {
             kind: opened.kind,
             scope: opened.scope,
             feed: opened.feed,
-            shown: None,
+            position: None,
             scheduled: true,
             silent_until: 0,
             skips_next: false,
         });
         let index = watches.len() - 1;
-        self.schedule(lag, What::Show(place, life, index));
+        self.schedule(lag, Event::Watch(replica_id, incarnation, index));
     }
 
-    /// A controller's watches of a kind show nothing for a while.
-    pub(crate) fn silence(&mut self, place: usize, kind: Kind, lasts: u64) {
+    /// Delays the events of a controller's watches of one kind.
+    pub(crate) fn silence(&mut self, replica_id: usize, kind: Kind, lasts: u64) {
         let until = self.now.saturating_add(lasts);
-        let watches = self.replicas[place].watches.iter_mut();
+        let watches = self.replicas[replica_id].watches.iter_mut();
         for watch in watches.filter(|watch| watch.kind == kind) {
             watch.silent_until = until;
         }
     }
 
-    /// Schedules deliveries for watches that have something to show.
+    /// Schedules deliveries for watches with pending events.
     pub(super) fn wake_watches(&mut self) {
         let length = self.server.log.len();
-        for place in 0..self.replicas.len() {
-            let life = self.replicas[place].life;
-            for index in 0..self.replicas[place].watches.len() {
+        for replica_id in 0..self.replicas.len() {
+            let incarnation = self.replicas[replica_id].incarnation;
+            for index in 0..self.replicas[replica_id].watches.len() {
                 let lag_max = if self.calm {
                     20_000
                 } else {
                     self.plan.lag_max_us
                 };
-                let watch = &mut self.replicas[place].watches[index];
+                let watch = &mut self.replicas[replica_id].watches[index];
                 if !watch.scheduled
                     && !watch.is_closed()
-                    && watch.shown.is_none_or(|shown| shown < length)
+                    && watch.position.is_none_or(|position| position < length)
                 {
                     watch.scheduled = true;
                     let lag = self.rng.between(500, lag_max);
-                    self.schedule(lag, What::Show(place, life, index));
+                    self.schedule(lag, Event::Watch(replica_id, incarnation, index));
                 }
             }
         }
     }
 
-    /// A watch shows its next piece.
-    pub(super) fn show(&mut self, place: usize, life: u64, index: usize) {
-        if !self.is_alive(place, life) {
+    /// Delivers the next chunk of a watch.
+    pub(super) fn deliver_watch(&mut self, replica_id: usize, incarnation: u64, index: usize) {
+        if !self.is_alive(replica_id, incarnation) {
             return;
         }
         let now = self.now;
-        let replica = &mut self.replicas[place];
+        let replica = &mut self.replicas[replica_id];
         let hold = replica.frozen_until.max(replica.cut_until);
         let watch = &mut replica.watches[index];
-        let hold = hold.max(watch.silent_until).max(self.away_until);
+        let hold = hold.max(watch.silent_until).max(self.unavailable_until);
         if hold > now {
-            self.schedule_at(hold, What::Show(place, life, index));
+            self.schedule_at(hold, Event::Watch(replica_id, incarnation, index));
             return;
         }
         watch.scheduled = false;
-        let told = match watch.shown {
-            None => self.show_list(place, index),
-            Some(shown) => self.show_changes(place, index, shown),
+        let sent = match watch.position {
+            None => self.deliver_list(replica_id, index),
+            Some(position) => self.deliver_changes(replica_id, index, position),
         };
-        if told > 0 {
-            self.note(2, index as u64);
-            self.run_process(place);
+        if sent > 0 {
+            self.trace_event(2, index as u64);
+            self.run_process(replica_id);
         }
     }
 
-    /// Shows a list of all objects. Returns how many events that is.
-    fn show_list(&mut self, place: usize, index: usize) -> usize {
+    /// Delivers a list of all objects. Returns the number of events.
+    fn deliver_list(&mut self, replica_id: usize, index: usize) -> usize {
         // A list is not in the order of the writes.
         self.checker.watch_gap();
         let length = self.server.log.len();
-        let watch = &mut self.replicas[place].watches[index];
-        watch.shown = Some(length);
+        let watch = &mut self.replicas[replica_id].watches[index];
+        watch.position = Some(length);
         let events = match &watch.feed {
             Feed::Objects(events) => events,
             Feed::Lease(events) => {
-                let news = self
+                let update = self
                     .server
                     .lease()
                     .cloned()
                     .map_or(LeaseNews::Doubt, LeaseNews::Seen);
-                let _ = events.send(news);
+                let _ = events.send(update);
                 return 1;
             }
         };
@@ -205,13 +205,13 @@ impl World {
         count.saturating_add(2)
     }
 
-    fn show_changes(&mut self, place: usize, index: usize, shown: usize) -> usize {
+    fn deliver_changes(&mut self, replica_id: usize, index: usize, position: usize) -> usize {
         let most = usize::try_from(self.rng.between(1, CHUNK_MAX)).unwrap_or(1);
-        let watch = &mut self.replicas[place].watches[index];
-        let mut told = 0;
-        let mut at = shown;
+        let watch = &mut self.replicas[replica_id].watches[index];
+        let mut sent = 0;
+        let mut at = position;
         while let Some(entry) = self.server.log.get(at) {
-            if told >= most {
+            if sent >= most {
                 break;
             }
             at = at.saturating_add(1);
@@ -222,14 +222,14 @@ impl World {
                 self.checker.watch_gap();
                 continue;
             }
-            told = told.saturating_add(watch.tell_of(&self.server, &entry.change));
+            sent = sent.saturating_add(watch.send_event(&self.server, &entry.change));
         }
-        watch.shown = Some(at);
-        told
+        watch.position = Some(at);
+        sent
     }
 }
 
-/// How a watch shows a change.
+/// Converts a change to a watch event.
 fn watched(server: &Server, change: &Change) -> Option<Watched> {
     let limit = |limit: &LimitObject| Object::Limit(Box::new(limit.clone()));
     match change {
@@ -238,7 +238,7 @@ fn watched(server: &Server, change: &Change) -> Option<Watched> {
         Change::Pod { now: Some(now), .. } if now.pod.is_managed() => {
             Some(Watched::Seen(now.object()))
         }
-        // Where the label went, the watch shows a deletion, with the object as it is now.
+        // If the label was removed, the watch delivers a deletion with the current object.
         Change::Pod { before, now } => {
             let last = before.as_ref().filter(|it| it.pod.is_managed())?;
             Some(Watched::Gone(now.as_ref().unwrap_or(last).object()))

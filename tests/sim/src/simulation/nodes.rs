@@ -7,30 +7,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sluice::ledger::{Name, Uid};
 
-use super::{SECOND, What, World};
-use crate::server::{Container, Course, Kubelet, Phase};
+use super::{Event, SECOND, Simulation};
+use crate::server::{Container, Kubelet, Phase, PodBehaviour};
 
-/// How many nodes there are.
+/// The number of nodes.
 const NODES: u64 = 3;
 /// The average time between two rounds of the kubelets, in milliseconds.
 const EVERY_MS: u64 = 250;
-/// How long a kubelet that finds its pod's object gone takes to stop the containers, at most.
-const GHOST_MAX: u64 = 40 * SECOND;
+/// The maximum time that a kubelet takes to stop the containers of a pod whose object is gone.
+const ORPHAN_MAX: u64 = 40 * SECOND;
 
-/// A container that runs.
+/// A running container.
 #[derive(Clone, Debug)]
 pub struct Running {
-    /// Where.
+    /// Its node.
     pub node: Name,
-    /// When it will end by itself.
+    /// When it exits.
     ends: u64,
     /// Until when its init container runs.
     init_until: Option<u64>,
     /// When the kubelet stops it, because its pod's object is gone.
-    ghost_until: Option<u64>,
+    orphan_until: Option<u64>,
 }
 
-/// What really runs.
+/// The running containers.
 #[derive(Clone, Debug, Default)]
 pub struct Nodes {
     running: BTreeMap<Uid, Running>,
@@ -42,19 +42,19 @@ impl Nodes {
         self.running.contains_key(uid)
     }
 
-    /// Everything that runs.
+    /// Returns all running containers.
     pub fn running(&self) -> impl Iterator<Item = (&Uid, &Running)> {
         self.running.iter()
     }
 
     /// Lets every container run until its pod is in `ended`.
-    pub(crate) fn run_until_told(&mut self, ended: &BTreeSet<Uid>) {
+    pub(crate) fn run_until_ended(&mut self, ended: &BTreeSet<Uid>) {
         for (uid, running) in &mut self.running {
             running.ends = if ended.contains(uid) { 0 } else { u64::MAX };
         }
     }
 
-    /// The machine is off, or gone for good: nothing runs there any more.
+    /// Stops all containers on a machine that was powered off or removed.
     pub(super) fn power_off(&mut self, node: &Name) {
         self.running.retain(|_, running| running.node != *node);
     }
@@ -70,54 +70,55 @@ pub(super) fn node_name(number: u64) -> Name {
     format!("node-{}", number % NODES).into()
 }
 
-/// What a kubelet does next about a pod.
+/// A kubelet's next action on a pod.
 enum Step {
     Bind(Name),
     /// The pod fails without having run.
     Fail,
     Start,
-    /// The init container has ended, and the main container starts.
-    GoOn,
+    /// The init container has exited, and the main container starts.
+    StartMain,
     End(Phase),
     Remove,
     Nothing,
 }
 
-impl World {
+impl Simulation {
     pub(super) fn nodes_act(&mut self) {
-        self.note(6, 0);
+        self.trace_event(6, 0);
         for uid in self.server.pods_that(|_| true) {
             if self.calm || self.rng.one_in(2) {
-                self.tend_pod(&uid);
+                self.step_pod(&uid);
             }
         }
-        self.tend_ghosts();
-        let pause = self.about_ms(EVERY_MS);
-        self.schedule(pause, What::Nodes);
+        self.stop_orphans();
+        let delay = self.about_ms(EVERY_MS);
+        self.schedule(delay, Event::Nodes);
     }
 
-    fn tend_pod(&mut self, uid: &Uid) {
+    fn step_pod(&mut self, uid: &Uid) {
         match self.next_step(uid) {
             Step::Bind(node) => {
-                self.server.node_writes(uid, |pod| pod.node = Some(node));
+                self.server
+                    .edit_pod_as_node(uid, |pod| pod.node = Some(node));
                 self.reach("pod: bound");
             }
             Step::Fail => {
-                let mut is_refused = false;
-                self.server.node_writes(uid, |pod| {
+                let mut is_rejected = false;
+                self.server.edit_pod_as_node(uid, |pod| {
                     pod.phase = Phase::Failed;
-                    is_refused = pod.node.is_some();
+                    is_rejected = pod.node.is_some();
                 });
-                if is_refused {
-                    self.reach("node: a kubelet refused a pod");
+                if is_rejected {
+                    self.reach("node: a kubelet rejected a pod");
                 }
             }
             Step::Start => self.start_pod(uid),
-            Step::GoOn => {
+            Step::StartMain => {
                 if let Some(running) = self.nodes.running.get_mut(uid) {
                     running.init_until = None;
                 }
-                self.server.node_writes(uid, |pod| {
+                self.server.edit_pod_as_node(uid, |pod| {
                     pod.phase = Phase::Running;
                     pod.init = Container::Terminated;
                     pod.container = Container::Running;
@@ -126,14 +127,14 @@ impl World {
             Step::End(phase) => {
                 self.nodes.running.remove(uid);
                 let mut never_began = false;
-                self.server.node_writes(uid, |pod| {
+                self.server.edit_pod_as_node(uid, |pod| {
                     pod.stopped();
                     pod.phase = phase;
                     never_began = pod.container == Container::Waiting;
                 });
-                self.reach("pod: ended");
+                self.reach("pod: terminated");
                 if never_began {
-                    self.reach("pod: ended before its containers began");
+                    self.reach("pod: terminated before its containers started");
                 }
             }
             Step::Remove => self.server.remove_pod(crate::server::Writer::Node, uid),
@@ -152,7 +153,7 @@ impl World {
             self.rng.between(SECOND, 40 * SECOND)
         };
         let init = if pod.has_init() {
-            self.luck.between(SECOND, 10 * SECOND)
+            self.fault_rng.between(SECOND, 10 * SECOND)
         } else {
             0
         };
@@ -161,10 +162,10 @@ impl World {
             node,
             ends: self.now.saturating_add(lasts).saturating_add(init),
             init_until,
-            ghost_until: None,
+            orphan_until: None,
         };
         self.nodes.running.insert(uid.clone(), running);
-        self.server.node_writes(uid, |pod| {
+        self.server.edit_pod_as_node(uid, |pod| {
             pod.kubelet = Kubelet::Started;
             if pod.has_init() {
                 pod.init = Container::Running;
@@ -181,15 +182,15 @@ impl World {
             return Step::Nothing;
         };
         let pod = &seen.pod;
-        let answers = pod
+        let is_reachable = pod
             .node
             .as_ref()
             .is_none_or(|node| self.server.node(node) == Some(false));
-        if !answers {
+        if !is_reachable {
             return Step::Nothing;
         }
         if pod.phase.is_terminal() {
-            // Another account wrote this phase. The kubelet reports the end when it is true.
+            // Another account wrote this phase. The kubelet reports the termination once it happens.
             let runs = self.nodes.running.get(uid);
             let over = runs.is_some_and(|it| it.ends <= self.now || pod.deleting);
             return if over {
@@ -200,7 +201,7 @@ impl World {
         }
         let Some(running) = self.nodes.running.get(uid) else {
             return match (&pod.node, pod.phase) {
-                // The pod garbage collector ends pods that are being deleted and were never scheduled.
+                // The pod garbage collector fails pods that are being deleted and were never scheduled.
                 (None, _) if pod.deleting => Step::Fail,
                 (None, _) if !pod.gates.is_empty() => Step::Nothing,
                 (None, _) => {
@@ -218,7 +219,7 @@ impl World {
                         Step::End(Phase::Failed)
                     }
                 }
-                (Some(_), Phase::Pending) if pod.course == Course::Refused => Step::Fail,
+                (Some(_), Phase::Pending) if pod.behaviour == PodBehaviour::Rejected => Step::Fail,
                 (Some(_), Phase::Pending) => Step::Start,
                 // The pod was running, but its containers are gone: the machine was off in between.
                 (Some(_), _) => Step::End(Phase::Failed),
@@ -228,10 +229,10 @@ impl World {
             return Step::End(Phase::Failed);
         }
         if let Some(until) = running.init_until {
-            return match pod.course {
+            return match pod.behaviour {
                 _ if until > self.now => Step::Nothing,
-                Course::InitFails => Step::End(Phase::Failed),
-                _ => Step::GoOn,
+                PodBehaviour::InitFails => Step::End(Phase::Failed),
+                _ => Step::StartMain,
             };
         }
         if running.ends <= self.now {
@@ -245,9 +246,9 @@ impl World {
         Step::Nothing
     }
 
-    /// Stops containers whose pods have no object any more, after some time.
-    fn tend_ghosts(&mut self) {
-        let ghosts: Vec<Uid> = self
+    /// Stops containers whose pod object is gone, after a delay.
+    fn stop_orphans(&mut self) {
+        let orphans: Vec<Uid> = self
             .nodes
             .running
             .keys()
@@ -258,16 +259,16 @@ impl World {
             })
             .cloned()
             .collect();
-        for uid in ghosts {
+        for uid in orphans {
             let lasts = self
                 .rng
-                .between(0, if self.calm { SECOND } else { GHOST_MAX });
+                .between(0, if self.calm { SECOND } else { ORPHAN_MAX });
             let until = self.now.saturating_add(lasts);
             let now = self.now;
             let Some(running) = self.nodes.running.get_mut(&uid) else {
                 continue;
             };
-            if *running.ghost_until.get_or_insert(until) <= now {
+            if *running.orphan_until.get_or_insert(until) <= now {
                 self.nodes.running.remove(&uid);
             }
         }

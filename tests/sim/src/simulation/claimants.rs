@@ -4,16 +4,16 @@ use sluice::api::claim::{ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, SlotC
 use sluice::api::status::LockMode;
 use sluice::ledger::{Ask, Name, Span, Uid};
 
-use super::processes::{Former, Holder, Stage};
-use super::{SECOND, What, World, abroad, home};
+use super::processes::{Holder, HolderState, PreviousHolder};
+use super::{Event, SECOND, Simulation, main_namespace, other_namespace};
 use crate::server::Writer;
 
-/// The most processes at the same time.
+/// The maximum number of concurrent processes.
 const PROCESSES_MAX: usize = 14;
-/// The most claims at the same time.
+/// The maximum number of concurrent claims.
 pub(super) const CLAIMS_MAX: usize = 40;
 
-/// What a process asks for: slots (limit, number, worker), and locks (name, exclusive or not).
+/// A process's request: slots (limit, number, worker), and locks (name, exclusive or not).
 type Request = (
     &'static [(&'static str, i32, &'static str)],
     &'static [(&'static str, bool)],
@@ -40,7 +40,7 @@ const REQUESTS: [Request; 18] = [
     (&[("trickle", 1, ""), ("gpu", 1, "")], &[]),
 ];
 
-/// Requests for a rate. The last one is never granted, because no slots of `net` come back.
+/// Requests to rate limits. The last one is never granted, because `net` does not refill.
 const RATES: [Request; 5] = [
     (&[("api", 1, "")], &[]),
     (&[("api", 2, "")], &[]),
@@ -57,14 +57,14 @@ const POISON: [Request; 4] = [
     (&[("GPU", 1, "")], &[]),
 ];
 
-impl World {
-    /// People do something with claims.
+impl Simulation {
+    /// Performs a random user action on claims.
     pub(super) fn claimants_act(&mut self) {
         match self.rng.roll(14) {
             0..=7 => self.create_claim(),
             8 => self.vanish(),
             9 | 10 => self.adopt(),
-            11 | 12 if self.processes.all.len() < PROCESSES_MAX => self.repeat(),
+            11 | 12 if self.processes.all.len() < PROCESSES_MAX => self.start_duplicate(),
             _ => self.change_terms(),
         }
     }
@@ -75,24 +75,24 @@ impl World {
             return;
         }
         let number = self.holders.saturating_add(1);
-        let spec = self.some_request();
+        let spec = self.random_request();
         let namespace = if self.rng.one_in(10) {
-            abroad()
+            other_namespace()
         } else {
-            home()
+            main_namespace()
         };
         let name = format!("claim-{number}");
-        self.begin_holder(namespace, name.as_str().into(), spec, None);
-        self.reach("claim: a process asked");
+        self.start_holder(namespace, name.as_str().into(), spec, None);
+        self.reach("claim: a process requested one");
     }
 
-    /// Starts a process with a random clock, patience and time of work.
-    pub(super) fn begin_holder(
+    /// Starts a process with a random clock rate, timeout and work duration.
+    pub(super) fn start_holder(
         &mut self,
         namespace: Name,
         name: Name,
         spec: SlotClaimSpec,
-        adopts: Option<Former>,
+        adopts: Option<PreviousHolder>,
     ) {
         let rate = if self.calm {
             1_000_000
@@ -106,7 +106,7 @@ impl World {
             .one_in(3)
             .then(|| clock.saturating_add(self.rng.between(SECOND, 40 * SECOND)));
         let works_for = self.rng.between(SECOND, 60 * SECOND);
-        let is_stubborn = self.rng.one_in(2);
+        let ignores_revocation = self.rng.one_in(2);
         self.holders = self.holders.saturating_add(1);
         let number = self.holders;
         let holder = Holder {
@@ -118,24 +118,24 @@ impl World {
             rate,
             asleep: 0,
             original: number,
-            copied_at: None,
+            cloned_at: None,
             frozen_until: 0,
             cut_until: 0,
-            is_stubborn,
-            stage: Stage::Asking,
+            ignores_revocation,
+            state: HolderState::Creating,
             adopts,
             seen: None,
             seq: 0,
             sent: Vec::new(),
-            is_unanswered: false,
+            is_outcome_unknown: false,
             first_sent: None,
             renews_first: false,
-            believes_from: 0,
+            trusts_from: 0,
             proven: None,
             renewed_at: None,
             is_renewing: false,
             is_busy: false,
-            tries: 0,
+            attempts: 0,
             retry_after: 0,
             gives_up_at,
             works_for,
@@ -144,13 +144,18 @@ impl World {
         };
         self.processes.dead.remove(&holder.session);
         self.processes.all.insert(number, holder);
-        self.schedule(0, What::Holder(number));
+        self.schedule(0, Event::Holder(number));
     }
 
     /// Starts a process in the home namespace. Its clock is exact, it never gives up waiting, and it works for `works_for`.
     /// Returns its number.
-    pub(crate) fn start_plain(&mut self, name: Name, spec: SlotClaimSpec, works_for: u64) -> usize {
-        self.begin_holder(home(), name, spec, None);
+    pub(crate) fn start_plain_holder(
+        &mut self,
+        name: Name,
+        spec: SlotClaimSpec,
+        works_for: u64,
+    ) -> usize {
+        self.start_holder(main_namespace(), name, spec, None);
         if let Some(holder) = self.processes.all.get_mut(&self.holders) {
             holder.rate = 1_000_000;
             holder.gives_up_at = None;
@@ -159,7 +164,7 @@ impl World {
         self.holders
     }
 
-    pub(super) fn some_request(&mut self) -> SlotClaimSpec {
+    pub(super) fn random_request(&mut self) -> SlotClaimSpec {
         let takes = self.rng.one_in(5);
         let (slots, locks) = if takes {
             self.rng.one_of(&RATES)
@@ -227,42 +232,44 @@ impl World {
         }
     }
 
-    fn some_claim(&mut self) -> Option<Uid> {
+    fn random_claim(&mut self) -> Option<Uid> {
         let claims = self.server.claims();
         let uids: Vec<Uid> = claims.map(|it| it.claim.uid.clone()).collect();
         self.rng.pick(&uids).cloned()
     }
 
-    /// A person deletes a claim with `kubectl delete`.
+    /// Deletes a claim as with `kubectl delete`.
     fn vanish(&mut self) {
-        if let Some(uid) = self.some_claim() {
-            self.server.remove_claim(Writer::Person, &uid);
-            self.reach("people: deleted a claim");
+        if let Some(uid) = self.random_claim() {
+            self.server.remove_claim(Writer::User, &uid);
+            self.reach("users: deleted a claim");
         }
     }
 
-    /// Starts a process that takes over an existing claim by its name. The former process of the claim may still run.
+    /// Starts a process that takes over an existing claim by name. The claim's previous holder may still be running.
     pub(crate) fn adopt(&mut self) {
-        let Some(uid) = self.some_claim() else { return };
+        let Some(uid) = self.random_claim() else {
+            return;
+        };
         // The renewals of a process would drop `until`, and leave a lease of 24 hours.
         let seen = self.server.claim(&uid).cloned();
         let Some(seen) = seen.filter(|it| !it.claim.spec.is_hold()) else {
             return;
         };
         if self.rng.one_in(2) {
-            let former = self
+            let previous = self
                 .processes
                 .all
                 .iter()
                 .find(|(_, it)| it.session == seen.claim.spec.session)
                 .map(|(number, _)| *number);
-            if let Some(number) = former {
+            if let Some(number) = previous {
                 self.kill_holder(number);
                 self.reach("claim: a process died, and another one adopts");
             }
         }
         let session = format!("s-{}", self.holders.saturating_add(1));
-        let former = Former {
+        let previous = PreviousHolder {
             session: seen.claim.spec.session.clone(),
             is_dead: false,
         };
@@ -271,7 +278,7 @@ impl World {
             ..seen.claim.spec.clone()
         };
         let (namespace, name) = (seen.claim.namespace.clone(), seen.claim.name.clone());
-        self.begin_holder(namespace, name, spec, Some(former));
+        self.start_holder(namespace, name, spec, Some(previous));
     }
 
     /// The owner of a limit changes the defaults for the leases of claims. They apply to later grants only.
@@ -285,11 +292,11 @@ impl World {
                 spec.lease = (lease < 36).then(|| Span::seconds(lease));
                 spec.lock_delay = Span::seconds(delay);
             });
-            self.reach("people: changed lease and lock delay of a limit");
+            self.reach("users: changed a limit's lease and lock delay");
         }
     }
 
-    /// Ends all faults of processes. Deletes claims that have no process and would wait without an end.
+    /// Clears all process faults. Deletes claims that have no process and would wait indefinitely.
     pub(super) fn heal_holders(&mut self) {
         for holder in self.processes.all.values_mut() {
             holder.frozen_until = 0;
@@ -313,17 +320,17 @@ impl World {
             .filter(|uid| !self.claim_can_be_granted(uid))
             .collect();
         for uid in forgotten {
-            self.server.remove_claim(Writer::Person, &uid);
+            self.server.remove_claim(Writer::User, &uid);
         }
     }
 
-    /// Whether the process may go on waiting: it has no claim yet, or its claim can be granted.
+    /// Returns `true` if the process may keep waiting: it has no claim yet, or its claim can be granted.
     pub(super) fn can_wait_for_claim(&self, holder: &Holder) -> bool {
         let uid = holder.uid();
         uid.is_none_or(|uid| self.claim_can_be_granted(uid))
     }
 
-    /// Whether the limits that a claim asks for exist and are large enough.
+    /// Returns `true` if the limits that a claim requests exist and are large enough.
     fn claim_can_be_granted(&self, uid: &Uid) -> bool {
         let Some(seen) = self.server.claim(uid) else {
             return false;
@@ -333,7 +340,7 @@ impl World {
         };
         self.checker.is_clean(uid)
             && seen.view.attempt != Some(sluice::ledger::Attempt::TimedOut)
-            && self.demand_is_there(
+            && self.is_satisfiable(
                 wants,
                 &seen.claim.namespace,
                 None,
@@ -341,13 +348,13 @@ impl World {
             )
     }
 
-    /// Processes, and claims that have not ended, a line each.
+    /// Describes the processes and unfinished claims, one per line.
     pub(super) fn open_claims(&self) -> Vec<String> {
         let processes = self
             .processes
             .all
             .iter()
-            .map(|(number, it)| format!("{} of process {number}: {:?}", it.name, it.stage));
+            .map(|(number, it)| format!("{} of process {number}: {:?}", it.name, it.state));
         let claims = self
             .server
             .claims()
@@ -356,7 +363,7 @@ impl World {
         processes.chain(claims).collect()
     }
 
-    /// Claims that still exist, a line each.
+    /// Describes the remaining claims, one per line.
     pub(super) fn left_claims(&self) -> Vec<String> {
         let line = |seen: &std::sync::Arc<crate::server::SeenClaim>| {
             let claim = &seen.claim;

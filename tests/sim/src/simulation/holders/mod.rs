@@ -13,21 +13,21 @@ use sluice::controller::transport::{Address, Kind, PatchOperation, Subresource};
 
 pub(super) use self::messages::Purpose;
 use super::persistent_faults::PersistentFault;
-use super::processes::{Former, Holder, Stage};
+use super::processes::{Holder, HolderState, PreviousHolder};
 use super::tokens::left;
-use super::{SECOND, What, World};
+use super::{Event, SECOND, Simulation};
 use crate::bugs::client_bugs::{
-    COPIES_COUNT_ALIKE, RELEASES_UNTESTED, RENEWS_UNTESTED, STRAYS_ARE_RELEASED,
+    CLONES_RENEW_IDENTICALLY, RELEASES_UNTESTED, RENEWS_UNTESTED, STRAYS_ARE_RELEASED,
     TAKEOVER_KEEPS_TOKEN,
 };
 use crate::server::{Call, Change, SeenClaim};
 
 /// The average time between two actions of a process, in milliseconds.
-const LOOK_EVERY_MS: u64 = 400;
-/// How long a process keeps slots that it does not use, in microseconds of its clock.
-const KEEPS_FOR: u64 = 5 * SECOND;
+const STEP_INTERVAL_MS: u64 = 400;
+/// How long a process retains idle slots, in microseconds of its clock.
+const IDLE_FOR: u64 = 5 * SECOND;
 /// In one of this many actions, a process reads its claim from the server.
-const LOOKS_ITSELF_ONE_IN: u64 = 20;
+const LIVE_READ_ONE_IN: u64 = 20;
 
 pub(super) fn test(path: &str, value: Value) -> PatchOperation {
     let path = path.to_owned();
@@ -39,26 +39,26 @@ pub(super) fn add(path: &str, value: Value) -> PatchOperation {
     PatchOperation::Add { path, value }
 }
 
-impl World {
+impl Simulation {
     /// Lets a process act, and schedules its next action.
-    pub(super) fn tend_holder(&mut self, number: usize) {
+    pub(super) fn step_holder(&mut self, number: usize) {
         let Some(holder) = self.processes.get(number) else {
             return;
         };
         if holder.frozen_until > self.now {
-            self.schedule_at(holder.frozen_until, What::Holder(number));
+            self.schedule_at(holder.frozen_until, Event::Holder(number));
             return;
         }
         self.with_holder(number, Self::drive);
-        if self.processes.get(number).map(|it| it.stage) == Some(Stage::Over) {
+        if self.processes.get(number).map(|it| it.state) == Some(HolderState::Done) {
             self.kill_holder(number);
             return;
         }
-        let pause = self.about_ms(LOOK_EVERY_MS);
-        self.schedule(pause, What::Holder(number));
+        let delay = self.about_ms(STEP_INTERVAL_MS);
+        self.schedule(delay, Event::Holder(number));
     }
 
-    /// Calls `act` with a process, unless the process has ended.
+    /// Calls `act` with a process, unless the process has exited.
     fn with_holder(&mut self, number: usize, act: impl FnOnce(&mut Self, &mut Holder)) {
         if let Some(mut holder) = self.processes.all.remove(&number) {
             act(self, &mut holder);
@@ -66,13 +66,13 @@ impl World {
         }
     }
 
-    /// A process does what there is to do now.
+    /// Advances a process's state machine.
     fn drive(&mut self, holder: &mut Holder) {
         let (now, calm) = (self.now, self.calm);
         let clock = holder.clock(now);
         if holder.has_taken() {
-            // Units for a rate are not held, so they can neither be lost nor released.
-            holder.stage = Stage::Over;
+            // Units of a rate limit are not held, so they can neither be lost nor released.
+            holder.state = HolderState::Done;
             self.reach("claim: a process took for a rate");
             return;
         }
@@ -81,11 +81,11 @@ impl World {
             let is_last = self.has_bug(&TAKEOVER_KEEPS_TOKEN);
             self.processes.tokens.begin(holder, is_last);
             self.processes.begun.push(holder.number);
-            self.reach("claim: a process began to work");
+            self.reach("claim: a process started working");
         }
-        match holder.stage {
-            Stage::Asking => self.ask_for_claim(holder),
-            Stage::Waiting => {
+        match holder.state {
+            HolderState::Creating => self.request_claim(holder),
+            HolderState::Waiting => {
                 let gives_up = holder.gives_up_at.is_some_and(|at| clock >= at);
                 if gives_up && !calm || calm && !self.can_wait_for_claim(holder) {
                     holder.leave();
@@ -94,25 +94,25 @@ impl World {
                     self.renew(holder);
                 }
             }
-            Stage::Holding | Stage::Keeping => self.hold(holder),
-            Stage::Leaving => self.give_back(holder),
-            Stage::Over => {}
+            HolderState::Holding | HolderState::Idle => self.hold(holder),
+            HolderState::Releasing => self.release_claim(holder),
+            HolderState::Done => {}
         }
-        if self.rng.one_in(LOOKS_ITSELF_ONE_IN) {
-            self.look_at_claim(holder);
+        if self.rng.one_in(LIVE_READ_ONE_IN) {
+            self.read_claim(holder);
         }
     }
 
-    /// A process works, or keeps its slots for a while to work again, until its lease is over by its own clock.
+    /// A process works, or retains its idle slots for reuse, until its lease expires by its own clock.
     fn hold(&mut self, holder: &mut Holder) {
         let clock = holder.clock(self.now);
         let lost = holder.deadline().is_none_or(|at| clock >= at);
         let allowed = holder.allowed();
         let done = clock >= holder.works_until || self.calm || allowed == 0;
         if allowed < u32::MAX {
-            self.reach("claim: a process was asked for its slots");
+            self.reach("claim: a process received a recall");
         }
-        let keeps = holder.stage == Stage::Keeping;
+        let keeps = holder.state == HolderState::Idle;
         if !keeps {
             self.end_uses(holder, allowed);
         }
@@ -120,16 +120,16 @@ impl World {
             holder.leave();
             self.reach("claim: a process lost its lease");
             if self.rng.one_in(2) {
-                holder.stage = Stage::Over;
+                holder.state = HolderState::Done;
             }
         } else if keeps && !done && self.rng.one_in(4) {
-            holder.stage = Stage::Holding;
+            holder.state = HolderState::Holding;
             holder.works_until = clock.saturating_add(holder.works_for);
             self.processes.begun.push(holder.number);
-            self.reach("claim: a process used kept slots");
+            self.reach("claim: a process reused idle slots");
         } else if done && !keeps && holder.spec.reusable && allowed > 0 && !self.calm {
-            holder.stage = Stage::Keeping;
-            holder.works_until = clock.saturating_add(KEEPS_FOR);
+            holder.state = HolderState::Idle;
+            holder.works_until = clock.saturating_add(IDLE_FOR);
         } else if done {
             holder.leave();
         } else {
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// Some acquisitions of a process end. Its next renewal says so.
+    /// Finishes some of a process's acquisitions. Its next renewal reports that.
     fn end_uses(&mut self, holder: &mut Holder, allowed: u32) {
         let ends = self.rng.one_in(20);
         let obeys = self.rng.one_in(2);
@@ -147,29 +147,29 @@ impl World {
         }
     }
 
-    fn ask_for_claim(&mut self, holder: &mut Holder) {
+    fn request_claim(&mut self, holder: &mut Holder) {
         let clock = holder.clock(self.now);
-        if holder.is_busy || clock < holder.retry_after || !holder.tries_again() {
+        if holder.is_busy || clock < holder.retry_after || !holder.count_attempt() {
             return;
         }
-        if holder.adopts.is_some() || holder.tries.is_multiple_of(2) {
-            self.look_at_claim(holder);
+        if holder.adopts.is_some() || holder.attempts.is_multiple_of(2) {
+            self.read_claim(holder);
             return;
         }
         holder.first_sent.get_or_insert(clock);
         let spec = Box::new(holder.spec.clone());
         let call = Call::CreateClaim(holder.namespace.clone(), holder.name.clone(), spec);
-        self.post(holder, Purpose::Create, call);
+        self.send_for_holder(holder, Purpose::Create, call);
     }
 
-    fn look_at_claim(&mut self, holder: &mut Holder) {
-        if !holder.is_busy && holder.stage != Stage::Over {
-            let call = Call::Get(Self::place_of(holder));
-            self.post(holder, Purpose::Look, call);
+    fn read_claim(&mut self, holder: &mut Holder) {
+        if !holder.is_busy && holder.state != HolderState::Done {
+            let call = Call::Get(Self::address_of(holder));
+            self.send_for_holder(holder, Purpose::Read, call);
         }
     }
 
-    fn place_of(holder: &Holder) -> Address {
+    fn address_of(holder: &Holder) -> Address {
         Address {
             kind: Kind::Claim,
             namespace: Some(holder.namespace.clone()),
@@ -177,9 +177,9 @@ impl World {
         }
     }
 
-    /// Sends a renewal if one is due. Each try has a new number.
+    /// Sends a renewal if one is due. Each attempt has a new sequence number.
     fn renew(&mut self, holder: &mut Holder) {
-        let (step, day, micros) = match self.has_bug(&COPIES_COUNT_ALIKE) {
+        let (step, day, micros) = match self.has_bug(&CLONES_RENEW_IDENTICALLY) {
             true => (1, 1, 0),
             false => (
                 i64::try_from(self.rng.between(1, 8)).unwrap_or(1),
@@ -194,7 +194,7 @@ impl World {
         let due = match holder.renewed_at.max(holder.proven) {
             _ if holder.is_renewing => false,
             _ if holder.needs_fewer() => true,
-            // The first renewal confirms the grant. If a renewal fails, the process soon tries again.
+            // The first renewal confirms the grant. If a renewal fails, the process soon retries.
             None => true,
             Some(last) if holder.proven.is_none_or(|proven| proven < last) => {
                 clock.saturating_sub(last) >= SECOND
@@ -210,12 +210,12 @@ impl World {
             .saturating_add(step);
         holder.renewed_at = Some(clock);
         holder.is_renewing = true;
-        // The wall clock of a process may be wrong by any amount, so it says only that this renewal is no other one.
+        // A process's wall clock may be arbitrarily wrong, so the time only distinguishes this renewal from others.
         let mut time = format!("2026-{:02}-{day:02}T00:00:00.{micros:06}Z", 1 + day % 12);
         if self.plan.has(PersistentFault::Renewals) && holder.number.is_multiple_of(3) {
             // The schema accepts more digits than readers of RFC 3339 do.
             time = time.replace('Z', "0001Z");
-            self.reach("claim: an odd renew.time");
+            self.reach("claim: an unparsable renew.time");
         }
         let renewal = Renewal {
             seq: holder.seq,
@@ -238,28 +238,28 @@ impl World {
     }
 
     fn patch_claim(&mut self, holder: &mut Holder, why: Purpose, operations: Vec<PatchOperation>) {
-        let call = Call::Patch(Self::place_of(holder), Subresource::Main, operations);
-        self.post(holder, why, call);
+        let call = Call::Patch(Self::address_of(holder), Subresource::Main, operations);
+        self.send_for_holder(holder, why, call);
     }
 
-    /// Releases the claim. The process does not work under it any more.
-    fn give_back(&mut self, holder: &mut Holder) {
+    /// Releases the claim. The process no longer works under it.
+    fn release_claim(&mut self, holder: &mut Holder) {
         let clock = holder.clock(self.now);
         if holder.is_busy || clock < holder.retry_after {
             return;
         }
         let Some(seen) = holder.seen.clone() else {
-            holder.stage = Stage::Over;
+            holder.state = HolderState::Done;
             return;
         };
-        // The former holder of a claim that was taken over may still believe to hold it.
-        if clock < holder.believes_from || !holder.tries_again() {
+        // After a takeover, the previous holder may still consider its lease valid.
+        if clock < holder.trusts_from || !holder.count_attempt() {
             return;
         }
         self.patch_claim(holder, Purpose::Release, self.release_of(&seen));
     }
 
-    /// The patch with which a process releases its claim, as it has seen the claim last.
+    /// Returns the patch that releases a claim, conditional on its last observed version.
     pub(super) fn release_of(&self, seen: &SeenClaim) -> Vec<PatchOperation> {
         let (uid, spec) = (&seen.claim.uid, &seen.claim.spec);
         let mut operations = vec![
@@ -276,7 +276,7 @@ impl World {
     /// Takes a claim over from another process. The patch tests what the process has read, and contains a renewal.
     fn swap(&mut self, holder: &mut Holder, read: &Arc<SeenClaim>) {
         let (uid, spec) = (&read.claim.uid, &read.claim.spec);
-        holder.adopts = Some(Former {
+        holder.adopts = Some(PreviousHolder {
             session: spec.session.clone(),
             is_dead: self.processes.are_all_dead(uid),
         });
@@ -298,10 +298,10 @@ impl World {
         self.patch_claim(holder, Purpose::Swap, operations);
     }
 
-    /// Sends the news about claims to their processes, each after a delay.
-    pub(super) fn tell_holders(&mut self) {
-        while let Some(entry) = self.server.log.get(self.told) {
-            self.told = self.told.saturating_add(1);
+    /// Sends claim updates to their processes, each after a delay.
+    pub(super) fn notify_holders(&mut self) {
+        while let Some(entry) = self.server.log.get(self.dispatched) {
+            self.dispatched = self.dispatched.saturating_add(1);
             let (before, now) = match &entry.change {
                 Change::Claim { before, now } => (before.clone(), now.clone()),
                 _ => continue,
@@ -320,7 +320,7 @@ impl World {
                 .all
                 .iter()
                 .filter(|(_, it)| it.name == claim.name && it.namespace == claim.namespace)
-                .filter(|(_, it)| it.stage != Stage::Asking)
+                .filter(|(_, it)| it.state != HolderState::Creating)
                 .map(|(number, _)| *number)
                 .collect();
             for number in concerned {
@@ -331,35 +331,39 @@ impl World {
                 };
                 let lag = self.rng.between(500, most);
                 let is_gone = now.is_none();
-                let news = Box::new((Arc::clone(&about), is_gone));
-                self.schedule(lag, What::News(number, news));
+                let update = Box::new((Arc::clone(&about), is_gone));
+                self.schedule(lag, Event::ClaimUpdate(number, update));
             }
         }
     }
 
-    /// A process sees a version of its claim.
-    pub(super) fn holder_sees(&mut self, number: usize, news: Box<(Arc<SeenClaim>, bool)>) {
+    /// Delivers a version of its claim to a process.
+    pub(super) fn deliver_claim_update(
+        &mut self,
+        number: usize,
+        update: Box<(Arc<SeenClaim>, bool)>,
+    ) {
         let Some(holder) = self.processes.all.get_mut(&number) else {
             return;
         };
         let hold = holder.frozen_until.max(holder.cut_until);
         if hold > self.now {
-            self.schedule_at(hold, What::News(number, news));
+            self.schedule_at(hold, Event::ClaimUpdate(number, update));
             return;
         }
-        let (shown, is_gone) = *news;
-        if holder.uid() != Some(&shown.claim.uid) {
+        let (observed, is_gone) = *update;
+        if holder.uid() != Some(&observed.claim.uid) {
             return;
         }
         if is_gone {
             holder.miss();
         } else {
-            holder.look(&shown);
+            holder.observe(&observed);
         }
         self.with_holder(number, Self::drive);
     }
 
-    /// A process ends without releasing its claim.
+    /// Kills a process without releasing its claim.
     pub(super) fn kill_holder(&mut self, number: usize) {
         if let Some(holder) = self.processes.all.remove(&number) {
             let mut others = self.processes.all.values();
@@ -370,8 +374,9 @@ impl World {
     }
 }
 
-/// Whether a claim can be taken over: it waits or holds, it was not released, and a token is left for the next holder.
-fn is_to_be_had(seen: &Arc<SeenClaim>) -> bool {
+/// Returns `true` if a claim can be taken over: it is pending or granted, not released, and has a token left for the next
+/// holder.
+fn can_take_over(seen: &Arc<SeenClaim>) -> bool {
     let claim = &seen.claim;
     let has_token = !claim.spec.takeover || !claim.is_granted() || left(seen) > 0;
     !claim.spec.release && !claim.status.phase.is_final() && has_token

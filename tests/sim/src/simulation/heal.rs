@@ -14,47 +14,45 @@ use sluice::ledger::{
 };
 
 use super::replica::Replica;
-use super::{SECOND, World, nodes};
+use super::{SECOND, Simulation, nodes};
 use crate::check::Violation;
 
-/// How long each part of the healing may take, in microseconds of true time: three times the longest of 646 seeds.
+/// The timeout of each healing step, in microseconds of true time: three times the maximum over 646 seeds.
 const HEALED_WITHIN: u64 = 2_400 * SECOND;
-/// The time between two checks whether all is done.
-const LOOK_EVERY: u64 = 5 * SECOND;
-/// Time in which presumed ends settle, limits of idle workers go, and audits find what no event has told.
-const QUIET: u64 = 700 * SECOND;
+/// The interval between checks for completion.
+const POLL_INTERVAL: u64 = 5 * SECOND;
+/// Time for presumed terminations to settle, idle workers' limits to be deleted, and audits to find missed events.
+const SETTLE_TIME: u64 = 700 * SECOND;
 
-impl World {
+impl Simulation {
     pub(super) fn heal(&mut self) -> Result<(), Violation> {
         self.calm = true;
-        self.put_right();
+        self.repair_cluster();
         while !self.persistent_faults_started() {
             self.pass(SECOND)?;
         }
-        self.until(
-            "every request that can be granted is granted, and ends",
-            |world| world.waiting(),
-        )?;
-        self.until("every process ends, and every claim with it", |world| {
-            world.open_claims()
+        self.until("every grantable request is granted and finishes", |sim| {
+            sim.waiting()
         })?;
-        if self.plan.nemesis_every_ms > 0 {
+        self.until("every process and claim finishes", |sim| sim.open_claims())?;
+        if self.plan.nemesis_interval_ms > 0 {
             self.probe()?;
         }
         self.end_persistent_faults();
-        self.until("tenants in trouble are served after it", |world| {
-            world.waiting()
-        })?;
-        self.pass(QUIET)?;
-        self.until("no claim stays without an end", |world| world.left_claims())?;
-        self.until("no lease stays for what has ended", |world| {
-            world.left_over()
+        self.until(
+            "tenants are served after their persistent faults stop",
+            |sim| sim.waiting(),
+        )?;
+        self.pass(SETTLE_TIME)?;
+        self.until("every claim is deleted", |sim| sim.left_claims())?;
+        self.until("every lease of a terminated holder is removed", |sim| {
+            sim.left_over()
         })?;
         self.reach("healed");
         Ok(())
     }
 
-    /// Runs the world until `left` finds nothing. Fails after [`HEALED_WITHIN`].
+    /// Runs the simulation until `left` returns nothing. Fails after [`HEALED_WITHIN`].
     fn until(
         &mut self,
         what: &'static str,
@@ -76,24 +74,24 @@ impl World {
                     .filter_map(|line| line.split(' ').next().map(str::to_owned))
                     .collect();
                 let what = format!(
-                    "not so after {} s: {what}\n{}",
+                    "timed out after {} s waiting until {what}\n{}",
                     HEALED_WITHIN / SECOND,
                     left_now.join("\n")
                 );
                 let rule = "liveness";
-                if !self.plan.minds(rule) {
+                if !self.plan.checks_rule(rule) {
                     return Ok(());
                 }
                 return Err(Violation { rule, what, about });
             }
-            self.pass(LOOK_EVERY)?;
+            self.pass(POLL_INTERVAL)?;
             self.clean_up();
             self.heal_holders();
-            self.vouch_for_the_gone();
+            self.release_unproven_holders();
         }
     }
 
-    /// Lets time go by.
+    /// Advances time.
     pub(crate) fn pass(&mut self, time: u64) -> Result<(), Violation> {
         let end = self.now.saturating_add(time);
         while self.now < end {
@@ -102,8 +100,8 @@ impl World {
         Ok(())
     }
 
-    /// Events that wait for the end of a freeze or a partition happen now.
-    fn end_pauses(&mut self) {
+    /// Reschedules to now the events that are waiting for the end of a freeze or partition.
+    fn end_interruptions(&mut self) {
         let ends = |replica: &Replica| [replica.frozen_until, replica.cut_until];
         let ends: BTreeSet<u64> = self.replicas.iter().flat_map(ends).collect();
         let now = self.now;
@@ -115,13 +113,13 @@ impl World {
         self.queue = queue.collect();
     }
 
-    fn put_right(&mut self) {
+    fn repair_cluster(&mut self) {
         self.denied_pods.clear();
         self.denied_limits.clear();
         for number in 0..3 {
             self.server.set_node(&nodes::node_name(number), false);
         }
-        self.end_pauses();
+        self.end_interruptions();
         for replica in &mut self.replicas {
             replica.frozen_until = 0;
             replica.cut_until = 0;
@@ -131,16 +129,16 @@ impl World {
             }
         }
         let labels = [("team".into(), "a".into())].into();
-        self.server.set_namespace(&super::home(), labels);
-        // Neither goes by itself, so another worker would wait for its place.
-        let is_by_hand = |limit: &LimitObject| match &limit.owner {
+        self.server.set_namespace(&super::main_namespace(), labels);
+        // Neither is deleted automatically, so it would block another worker.
+        let is_manual = |limit: &LimitObject| match &limit.owner {
             None => limit.key.parent().is_some(),
             Some(family) => {
                 let slots = limit.spec.read().map(|spec| spec.capacity);
                 family.units.is_some() && family.units != slots
             }
         };
-        for key in self.server.limits_that(is_by_hand) {
+        for key in self.server.limits_that(is_manual) {
             self.server.delete_limit(&key);
         }
         self.name_all_manifests();
@@ -154,11 +152,11 @@ impl World {
         self.leave_name_paused();
         for uid in self.server.pods_that(|_| true) {
             self.server
-                .person_writes(&uid, |pod| pod.gates.retain(|gate| gate == names::GATE));
+                .edit_pod_as_user(&uid, |pod| pod.gates.retain(|gate| gate == names::GATE));
         }
     }
 
-    /// Pods that have not ended, though they could have.
+    /// Describes the pods that could have terminated but have not.
     fn waiting(&self) -> Vec<String> {
         self.server
             .pods()
@@ -191,11 +189,11 @@ impl World {
             return false;
         }
         let worker = seen.pod.labels.get(names::WORKER).map(String::as_str);
-        self.demand_is_there(wants, &seen.pod.namespace, worker, false)
+        self.is_satisfiable(wants, &seen.pod.namespace, worker, false)
     }
 
     /// Whether all limits and locks of a request exist, serve the namespace and are large enough.
-    pub(super) fn demand_is_there(
+    pub(super) fn is_satisfiable(
         &self,
         wants: &ParsedRequest,
         namespace: &Name,
@@ -209,7 +207,7 @@ impl World {
                 .limit(&mention.limit)
                 .and_then(|limit| limit.spec.read());
             let Some(spec) = spec else {
-                // Workers' limits are made on demand.
+                // Worker limits are created on demand.
                 let family = mention
                     .limit
                     .parent()
@@ -230,7 +228,7 @@ impl World {
                 Admits::All => true,
                 Admits::Selector(_) => {
                     mention.limit.namespace == *namespace
-                        // A controller for listed namespaces has no right to read labels of namespaces.
+                        // A namespace-scoped controller does not have permission to read namespace labels.
                         || !self.plan.scoped && self
                             .server
                             .namespaces()
@@ -257,20 +255,20 @@ impl World {
         true
     }
 
-    /// In limits that ask for proof, an operator releases pods that ended without proof: they went while no controller
-    /// looked, or without their kubelet. After faults, the operator also releases holds whose deletion no controller
-    /// watched, because they would linger for a day.
-    fn vouch_for_the_gone(&mut self) {
-        let asks_for_proof = |limit: &LimitObject| {
+    /// In limits that require proof, an operator releases pods that terminated without proof: they were deleted while no
+    /// controller was watching, or without their kubelet. After faults, the operator also releases holds whose deletion no
+    /// controller watched, because they would linger for a day.
+    fn release_unproven_holders(&mut self) {
+        let requires_proof = |limit: &LimitObject| {
             let policy = limit.spec.read().map(|spec| spec.release);
             policy == Some(ReleasePolicy::Confirmed)
         };
         let lingers_long = |lease: &Lease| {
             self.disturbed_at.is_some() && lease.linger > Some(Span::seconds(3_600))
         };
-        let news = self.server.limits().filter_map(|limit| {
+        let releases = self.server.limits().filter_map(|limit| {
             let needs_proof = |lease: &Lease| {
-                asks_for_proof(limit) && (lease.kind == HolderKind::Pod || lease.linger.is_none())
+                requires_proof(limit) && (lease.kind == HolderKind::Pod || lease.linger.is_none())
             };
             let gone = entries(limit)
                 .filter(|lease| needs_proof(lease) || lingers_long(lease))
@@ -280,18 +278,19 @@ impl World {
             let is_new = gone.iter().any(|uid| !limit.released.contains(uid));
             is_new.then(|| (limit.key.clone(), gone))
         });
-        for (key, gone) in news.collect::<Vec<_>>() {
+        for (key, gone) in releases.collect::<Vec<_>>() {
             self.server.touch_limit(&key, gone);
         }
     }
 
-    /// Whether a holder has ended: there is no claim with this uid, and no pod that has not ended.
+    /// Returns `true` if there is no claim and no unterminated pod with this uid.
     fn has_ended(&self, uid: &Uid) -> bool {
         let pod = self.server.pod(uid);
         self.server.claim(uid).is_none() && pod.is_none_or(|seen| seen.pod.phase.is_terminal())
     }
 
-    /// Whether the pod's object exists and its kubelet says that the pod has ended. Then no person has to say so.
+    /// Returns `true` if the pod's object exists and its kubelet reports its termination, so that no operator has to release
+    /// it.
     fn has_proof(&self, uid: &Uid) -> bool {
         let seen = self.server.pod(uid);
         let proven =

@@ -13,7 +13,7 @@ use sluice::ledger::{
     ReleasePolicy, Requirement, Sharing, Span, Uid,
 };
 
-use super::{World, abroad, home};
+use super::{Simulation, main_namespace, other_namespace};
 
 /// A limit with defaults for everything but its slots.
 pub(crate) fn plain(slots: u64) -> LimitSpec {
@@ -25,20 +25,21 @@ pub(crate) fn plain(slots: u64) -> LimitSpec {
     }
 }
 
-/// The decay with which so many slots come back in so many seconds.
+/// Returns a decay that refills `slots` every `seconds`.
 fn decay(slots: u32, seconds: u64) -> Option<Decay> {
     let period = Span::seconds(seconds);
     Some(Decay { slots, period })
 }
 
-/// All limits and locks of the world, as they are at the beginning and again at the end.
-pub(super) fn furniture() -> Vec<(LimitKey, LimitSpec)> {
+/// Returns all limits and locks, as they are at the start and after healing.
+pub(super) fn default_manifests() -> Vec<(LimitKey, LimitSpec)> {
     let with = |slots, edit: fn(&mut LimitSpec)| {
         let mut spec = plain(slots);
         edit(&mut spec);
         spec
     };
-    let abroad = |name: &str| LimitKey::new(LimitKind::Limit, abroad(), name.into());
+    let other_namespace =
+        |name: &str| LimitKey::new(LimitKind::Limit, other_namespace(), name.into());
     vec![
         (limit("gpu"), plain(2)),
         (
@@ -68,7 +69,7 @@ pub(super) fn furniture() -> Vec<(LimitKey, LimitSpec)> {
             with(2, |it| it.release = ReleasePolicy::Confirmed),
         ),
         (
-            abroad("wide"),
+            other_namespace("wide"),
             with(3, |it| {
                 it.admits = Admits::All;
                 it.namespace_max = Some(2);
@@ -76,7 +77,7 @@ pub(super) fn furniture() -> Vec<(LimitKey, LimitSpec)> {
             }),
         ),
         (
-            abroad("teams"),
+            other_namespace("teams"),
             with(2, |it| {
                 it.admits = Admits::Selector(vec![Requirement {
                     label: "team".into(),
@@ -92,30 +93,33 @@ pub(super) fn furniture() -> Vec<(LimitKey, LimitSpec)> {
     ]
 }
 
-impl World {
-    fn some_limit(&mut self) -> Option<LimitKey> {
-        let keys: Vec<LimitKey> = furniture().into_iter().map(|it| it.0).collect();
+impl Simulation {
+    fn random_limit(&mut self) -> Option<LimitKey> {
+        let keys: Vec<LimitKey> = default_manifests().into_iter().map(|it| it.0).collect();
         self.rng.pick(&keys).cloned()
     }
 
     pub(super) fn resize(&mut self) {
         let slots = self.rng.roll(5);
-        if let Some(key) = self.some_limit().filter(|key| key.kind == LimitKind::Limit) {
+        if let Some(key) = self
+            .random_limit()
+            .filter(|key| key.kind == LimitKind::Limit)
+        {
             self.server.edit_spec(&key, |spec| spec.capacity = slots);
-            self.reach("people: resized a limit");
+            self.reach("users: resized a limit");
         }
     }
 
-    /// People at their desks use some slots, and report that.
+    /// Reports slots that are in use outside Sluice.
     pub(super) fn report_outside(&mut self) {
         let units = self.rng.roll(5);
-        if let Some(key) = self.some_limit() {
+        if let Some(key) = self.random_limit() {
             self.server.report(&key, Some(units).filter(|it| *it < 4));
-            self.reach("people: reported uses outside Sluice");
+            self.reach("users: reported usage outside Sluice");
         }
     }
 
-    /// Makes slots of a limit come back faster, slower, or not at all.
+    /// Changes or removes the refill rate of a limit.
     pub(super) fn change_decay(&mut self) {
         let key = limit(self.rng.one_of(&["api", "trickle"]));
         let slots = u32::try_from(self.rng.between(1, 4)).unwrap_or(1);
@@ -124,16 +128,16 @@ impl World {
         self.server.edit_spec(&key, |spec| {
             spec.decay = decay(slots, seconds).filter(|_| !none);
         });
-        self.reach("people: changed a decay");
+        self.reach("users: changed a decay");
     }
 
     pub(super) fn flip_mode(&mut self) {
         let modes = [Mode::Active, Mode::Active, Mode::Paused, Mode::Disabled];
         let mode = self.rng.one_of(&modes);
-        if let Some(key) = self.some_limit() {
+        if let Some(key) = self.random_limit() {
             let is_accepted = self.server.edit_spec(&key, |spec| spec.mode = mode);
             self.reach(if is_accepted {
-                "people: changed a mode"
+                "users: changed a mode"
             } else {
                 "names: the server rejected a spec"
             });
@@ -141,10 +145,10 @@ impl World {
     }
 
     pub(super) fn delete_limit(&mut self) {
-        if let Some(key) = self.some_limit()
+        if let Some(key) = self.random_limit()
             && self.server.delete_limit(&key)
         {
-            self.reach("people: deleted a limit or lock");
+            self.reach("users: deleted a limit or lock");
             if self.rng.one_in(2) {
                 self.create_limits();
             }
@@ -154,7 +158,7 @@ impl World {
     pub(super) fn create_limits(&mut self) {
         for (key, spec) in self.manifests() {
             if self.server.create_limit(&key, spec) {
-                self.reach("people: re-created a limit or lock");
+                self.reach("users: re-created a limit or lock");
             }
         }
     }
@@ -164,29 +168,31 @@ impl World {
         let all = self.manifests();
         if let Some((key, fresh)) = self.rng.pick(&all).cloned() {
             self.server.edit_spec(&key, |spec| *spec = fresh);
-            self.reach("people: replaced a limit or lock");
+            self.reach("users: replaced a limit or lock");
         }
     }
 
     pub(super) fn touch(&mut self) {
-        if let Some(key) = self.some_limit() {
+        if let Some(key) = self.random_limit() {
             for _ in 0..self.rng.between(1, 4) {
                 self.server.touch_limit(&key, []);
             }
-            self.reach("people: touched a limit or lock");
+            self.reach("users: touched a limit or lock");
         }
     }
 
-    /// An operator releases a holder by hand, whether it is gone or still runs.
-    pub(super) fn release_by_word(&mut self) {
-        let Some(key) = self.some_limit() else { return };
+    /// An operator releases a holder manually, whether it is gone or still running.
+    pub(super) fn release_manually(&mut self) {
+        let Some(key) = self.random_limit() else {
+            return;
+        };
         let Some(limit) = self.server.limit(&key) else {
             return;
         };
         let holders: Vec<Uid> = entries(limit).map(|lease| lease.uid.clone()).collect();
         if let Some(uid) = self.rng.pick(&holders).cloned() {
             self.server.touch_limit(&key, [uid]);
-            self.reach("people: an operator released a holder");
+            self.reach("users: an operator released a holder");
         }
     }
 
@@ -196,38 +202,40 @@ impl World {
         } else {
             BTreeMap::from([("team".into(), "a".into())])
         };
-        self.server.set_namespace(&home(), labels);
-        self.reach("people: changed labels of a namespace");
+        self.server.set_namespace(&main_namespace(), labels);
+        self.reach("users: changed namespace labels");
     }
 
-    pub(super) fn meddle_with_family(&mut self) {
+    pub(super) fn edit_family(&mut self) {
         let child = limit("fam").child(&format!("w{}", 1 + self.rng.roll(3)).as_str().into());
         if self.server.limit(&child).is_none() {
             if self.rng.one_in(4) {
                 self.server.create_limit(&child, plain(1));
-                self.reach("people: took the name of a derived limit");
+                self.reach("users: took the name of a derived limit");
             }
         } else if self.rng.one_in(2) {
             self.server.edit_spec(&child, |spec| spec.capacity = 3);
-            self.reach("people: edited a derived limit");
+            self.reach("users: edited a derived limit");
         } else {
             self.server.delete_limit(&child);
-            self.reach("people: deleted a derived limit");
+            self.reach("users: deleted a derived limit");
         }
     }
 
-    /// An operator sets a limit or lock aside, or brings it back.
+    /// An operator quarantines a limit or lock, or lifts its quarantine.
     pub(super) fn quarantine(&mut self) {
-        let Some(key) = self.some_limit() else { return };
+        let Some(key) = self.random_limit() else {
+            return;
+        };
         let Some(limit) = self.server.limit(&key) else {
             return;
         };
-        let is_aside = limit.set_aside.is_some();
-        self.server.set_quarantine(&key, !is_aside);
-        self.reach(if is_aside {
-            "people: ended a quarantine"
+        let is_quarantined = limit.set_aside.is_some();
+        self.server.set_quarantine(&key, !is_quarantined);
+        self.reach(if is_quarantined {
+            "users: lifted a quarantine"
         } else {
-            "people: set a limit or lock aside"
+            "users: quarantined a limit or lock"
         });
     }
 }

@@ -4,36 +4,36 @@
 //! Another process on the same host detects the exit and releases them. A hung process is equally
 //! silent but resumes later, so silence alone must not free slots.
 
-use super::processes::{Holder, Stage};
-use super::{SECOND, World};
-use crate::bugs::client_bugs::SILENCE_IS_END;
+use super::processes::{Holder, HolderState};
+use super::{SECOND, Simulation};
+use crate::bugs::client_bugs::SILENCE_IS_EXIT;
 
-impl World {
-    /// A fault hits a process that holds a claim or waits for one.
-    pub(super) fn strike_holder(&mut self) {
+impl Simulation {
+    /// Injects a fault into a process that holds or is waiting for a claim.
+    pub(super) fn inject_holder_fault(&mut self) {
         let numbers: Vec<usize> = self.processes.all.keys().copied().collect();
         let Some(number) = self.rng.pick(&numbers).copied() else {
             return;
         };
         let lasts = self.rng.between(SECOND, 60 * SECOND);
         match self.rng.roll(5) {
-            0 => self.end_holder(number),
+            0 => self.crash_holder(number),
             1 | 2 => self.hang(number, lasts),
-            _ => self.cut_off(number, lasts),
+            _ => self.partition(number, lasts),
         }
     }
 
-    /// A process dies.
-    fn end_holder(&mut self, number: usize) {
+    /// Crashes a process.
+    fn crash_holder(&mut self, number: usize) {
         let ended = self.processes.get(number).cloned();
         self.kill_holder(number);
         self.fault("process: dies", || format!("process {number}"));
         if let Some(ended) = ended {
-            self.release_kept(&ended);
+            self.release_idle(&ended);
         }
     }
 
-    /// A process is stopped, and goes on later.
+    /// Stops a process temporarily.
     pub(crate) fn hang(&mut self, number: usize, lasts: u64) {
         let until = self.now.saturating_add(lasts);
         let Some(holder) = self.processes.all.get_mut(&number) else {
@@ -44,37 +44,37 @@ impl World {
         self.fault("process: hangs", || {
             format!("process {number} until {until} us")
         });
-        if self.has_bug(&SILENCE_IS_END) {
-            self.release_kept(&silent);
+        if self.has_bug(&SILENCE_IS_EXIT) {
+            self.release_idle(&silent);
         }
     }
 
-    /// The network of a process is down for a while.
-    pub(crate) fn cut_off(&mut self, number: usize, lasts: u64) {
+    /// Partitions a process from the server temporarily.
+    pub(crate) fn partition(&mut self, number: usize, lasts: u64) {
         let until = self.now.saturating_add(lasts);
         if let Some(holder) = self.processes.all.get_mut(&number) {
             holder.cut_until = until;
-            self.fault("process: cut off", || {
+            self.fault("process: partitioned", || {
                 format!("process {number} until {until} us")
             });
         }
     }
 
-    /// A process has ended. If it used nothing, another process of its machine releases what it kept.
-    fn release_kept(&mut self, holder: &Holder) {
+    /// If an exited process had only idle slots, another process on its host releases them.
+    fn release_idle(&mut self, holder: &Holder) {
         let kept = holder
             .seen
             .as_ref()
-            .filter(|_| holder.stage == Stage::Keeping);
+            .filter(|_| holder.state == HolderState::Idle);
         if kept.is_some_and(|seen| self.release_for(holder.number, seen)) {
-            self.reach("claim: what an ended process kept was released");
+            self.reach("claim: an exited process's idle slots were released");
         }
     }
 
-    /// The first process that keeps slots without using them.
-    pub(crate) fn keeper(&self) -> Option<usize> {
+    /// Returns the first process with idle slots.
+    pub(crate) fn idle_holder(&self) -> Option<usize> {
         let mut all = self.processes.all.values();
-        let keeper = all.find(|it| it.stage == Stage::Keeping);
-        keeper.map(|it| it.number)
+        let idle_holder = all.find(|it| it.state == HolderState::Idle);
+        idle_holder.map(|it| it.number)
     }
 }

@@ -15,36 +15,36 @@ use super::SECOND;
 use super::tokens::Tokens;
 use crate::server::SeenClaim;
 
-/// What a process is doing.
+/// The state of a claim-holding process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Stage {
+pub(super) enum HolderState {
     /// It does not know yet that its claim exists and is its own.
-    Asking,
-    /// It waits for its grant, or for the answer to its takeover.
+    Creating,
+    /// It is waiting for its grant, or for the response to its takeover.
     Waiting,
-    /// It works, and believes to hold until its deadline.
+    /// It is working, and considers its lease valid until its deadline.
     Holding,
-    /// It does not work, and keeps its slots for its next acquisition.
-    Keeping,
+    /// It is not working, and retains its slots for its next acquisition.
+    Idle,
     /// It has stopped working and releases its claim.
-    Leaving,
+    Releasing,
     /// Nothing is left to do.
-    Over,
+    Done,
 }
 
 /// The process from which another one takes over a claim.
 #[derive(Clone, Debug)]
-pub(super) struct Former {
+pub(super) struct PreviousHolder {
     /// The session that the claim had when it was read.
     pub(super) session: String,
-    /// All processes that had the claim have ended, and the new one knows it.
+    /// Whether the new holder knows that all previous holders have exited.
     pub(super) is_dead: bool,
 }
 
 /// A process that holds a claim, or waits for one.
 #[derive(Clone, Debug)]
 pub struct Holder {
-    /// Which.
+    /// The process number.
     pub(super) number: usize,
     pub(super) namespace: Name,
     pub(super) name: Name,
@@ -54,41 +54,41 @@ pub struct Holder {
     pub(super) rate: u64,
     /// For how much true time its clock has stood still.
     pub(super) asleep: u64,
-    /// The process of which it is a copy, or itself.
+    /// The process that it was cloned from, or itself.
     pub(super) original: usize,
-    /// When the last copy of the process began to run, in true time.
-    pub(super) copied_at: Option<u64>,
+    /// When the last clone of the process started, in true time.
+    pub(super) cloned_at: Option<u64>,
     /// It is stopped until then, in true time.
     pub(super) frozen_until: u64,
     /// The network between it and the server is down until then, in true time.
     pub(super) cut_until: u64,
-    /// It ignores bad news, and believes to hold until its own deadline.
-    pub(super) is_stubborn: bool,
-    pub(super) stage: Stage,
+    /// Whether it ignores the loss of its claim, and considers its lease valid until its own deadline.
+    pub(super) ignores_revocation: bool,
+    pub(super) state: HolderState,
     /// The process from which it takes over a claim, if it does not create one.
-    pub(super) adopts: Option<Former>,
-    /// The claim as it was seen last.
+    pub(super) adopts: Option<PreviousHolder>,
+    /// The last observed version of the claim.
     pub(super) seen: Option<Arc<SeenClaim>>,
-    /// The highest number of a renewal that it has sent, and all its renewals.
+    /// The highest sequence number that it has sent, and all its renewals.
     pub(super) seq: i64,
     pub(super) sent: Vec<Renewal>,
-    /// It got no answer to a create or a takeover, which may have been applied.
-    pub(super) is_unanswered: bool,
+    /// Whether a create or takeover timed out, and may have been applied.
+    pub(super) is_outcome_unknown: bool,
     /// When it sent its first create, by its own clock.
     pub(super) first_sent: Option<u64>,
-    /// It may believe to hold only after a renewal was acknowledged.
+    /// Whether it must wait for an acknowledged renewal before it trusts its lease.
     pub(super) renews_first: bool,
-    /// It may not believe to hold before then, by its own clock.
-    pub(super) believes_from: u64,
+    /// It must not trust its lease before this time, by its own clock.
+    pub(super) trusts_from: u64,
     /// When it sent the last create or renewal that was acknowledged, by its own clock.
     pub(super) proven: Option<u64>,
-    /// When it sent its last renewal, and whether the answer is still awaited.
+    /// When it sent its last renewal, and whether the response is pending.
     pub(super) renewed_at: Option<u64>,
     pub(super) is_renewing: bool,
-    /// Another call than a renewal is on its way.
+    /// Whether a call other than a renewal is in flight.
     pub(super) is_busy: bool,
-    pub(super) tries: u32,
-    /// Nothing is tried again before then, by its own clock.
+    pub(super) attempts: u32,
+    /// The earliest time for a retry, by its own clock.
     pub(super) retry_after: u64,
     /// When it stops waiting for a grant, by its own clock.
     pub(super) gives_up_at: Option<u64>,
@@ -99,8 +99,8 @@ pub struct Holder {
     pub(super) uses: u32,
 }
 
-/// The most tries of a create, a takeover or a release.
-const TRIES_MAX: u32 = 20;
+/// The maximum number of attempts at a create, takeover or release.
+const ATTEMPTS_MAX: u32 = 20;
 
 /// How long before the end of its lease a holder stops working: two seconds or a tenth of the lease, whichever is longer.
 fn guard(lease: u64) -> u64 {
@@ -108,21 +108,21 @@ fn guard(lease: u64) -> u64 {
 }
 
 impl Holder {
-    /// Counts a try. After too many tries the process ends, and the result is false.
-    pub(super) fn tries_again(&mut self) -> bool {
-        self.tries = self.tries.saturating_add(1);
-        if self.tries > TRIES_MAX {
-            self.stage = Stage::Over;
+    /// Counts an attempt. After too many, the process exits and the result is false.
+    pub(super) fn count_attempt(&mut self) -> bool {
+        self.attempts = self.attempts.saturating_add(1);
+        if self.attempts > ATTEMPTS_MAX {
+            self.state = HolderState::Done;
             return false;
         }
         true
     }
 
-    /// What the clock of the process shows.
+    /// Reads the process's clock.
     pub(super) fn clock(&self, now: u64) -> u64 {
         let awake = u128::from(now.saturating_sub(self.asleep));
-        let shown = awake.saturating_mul(u128::from(self.rate)) / 1_000_000;
-        u64::try_from(shown).unwrap_or(u64::MAX)
+        let reading = awake.saturating_mul(u128::from(self.rate)) / 1_000_000;
+        u64::try_from(reading).unwrap_or(u64::MAX)
     }
 
     /// The uid of its claim.
@@ -130,14 +130,14 @@ impl Holder {
         self.seen.as_ref().map(|seen| &seen.claim.uid)
     }
 
-    /// How long the lease of its claim is, in microseconds, as the grant says.
+    /// Returns the granted lease duration, in microseconds.
     pub(super) fn lease(&self) -> Option<u64> {
         let seconds = self.seen.as_ref()?.claim.status.lease_duration_seconds?;
         Some(u64::try_from(seconds).unwrap_or(0).saturating_mul(SECOND))
     }
 
-    /// Until when it may believe to hold, by its own clock. The lease counts from the sending of the last acknowledged
-    /// request.
+    /// Returns until when the lease is valid, by the process's clock. The lease counts from when the last acknowledged
+    /// request was sent.
     pub(super) fn deadline(&self) -> Option<u64> {
         let lease = self.lease()?;
         Some(
@@ -147,90 +147,90 @@ impl Holder {
     }
 
     /// Whether it works under the protection of its claim.
-    pub fn believes(&self, now: u64) -> bool {
+    pub fn is_active(&self, now: u64) -> bool {
         let in_time = self.deadline().is_some_and(|at| self.clock(now) < at);
-        self.stage == Stage::Holding && in_time
+        self.state == HolderState::Holding && in_time
     }
 
-    /// Whether it may be wrong in what it believes. Copies of a process do not know of each other at first: all but one of
-    /// them work without a right to it, for at most one lease after the last copy began to run.
-    fn may_be_wrong(&self, now: u64) -> bool {
+    /// Returns `true` if its lease state may be wrong. Clones are initially unaware of each other: all but one work without
+    /// a valid lease, for at most one lease duration after the last clone started.
+    fn is_recent_clone(&self, now: u64) -> bool {
         let lease = self.lease().unwrap_or(0);
-        let copied_at = self.copied_at;
-        copied_at.is_some_and(|at| now < at.saturating_add(lease))
+        let cloned_at = self.cloned_at;
+        cloned_at.is_some_and(|at| now < at.saturating_add(lease))
     }
 
-    /// Whether its own create or takeover, which got no answer, has made what is shown.
-    pub(super) fn has_made(&self, shown: &SeenClaim) -> bool {
-        let (is, own) = (&shown.claim.spec, &self.spec);
-        let asks_the_same = is.slots == own.slots && is.locks == own.locks && is.kind == own.kind;
+    /// Returns `true` if this version results from its own create or takeover, whose response was lost.
+    pub(super) fn is_own_write(&self, observed: &SeenClaim) -> bool {
+        let (is, own) = (&observed.claim.spec, &self.spec);
+        let is_same_request = is.slots == own.slots && is.locks == own.locks && is.kind == own.kind;
         let is_new = is.renew.seq == 0 || self.sent.contains(&is.renew);
-        self.is_unanswered && is.session == self.session && asks_the_same && is_new
+        self.is_outcome_unknown && is.session == self.session && is_same_request && is_new
     }
 
-    /// Whether its claim is granted and not released, in the last version that it has seen.
+    /// Returns `true` if its claim is granted and not released, in the last observed version.
     pub(super) fn is_granted(&self) -> bool {
         let seen = self.seen.as_ref();
         seen.is_some_and(|seen| seen.claim.is_granted() && !seen.claim.spec.release)
     }
 
-    /// Whether it was granted the units for a rate that it asked for.
+    /// Returns `true` if its take from a rate limit was granted.
     pub(super) fn has_taken(&self) -> bool {
         let seen = self.seen.as_ref();
-        self.stage == Stage::Waiting && seen.is_some_and(|seen| seen.claim.is_taken())
+        self.state == HolderState::Waiting && seen.is_some_and(|seen| seen.claim.is_taken())
     }
 
-    /// Reads a version of its claim. If the claim has ended or belongs to another session, the process stops working, unless
-    /// it is stubborn. A renewal that it has not sent is that of a copy, which has won the claim.
-    pub(super) fn look(&mut self, shown: &Arc<SeenClaim>) {
-        if self.uid().is_some_and(|uid| *uid != shown.claim.uid) {
+    /// Processes a version of its claim. If the claim has finished or belongs to another session, the process stops working,
+    /// unless it ignores revocations. A renewal that it did not send is from a clone, which has won the claim.
+    pub(super) fn observe(&mut self, observed: &Arc<SeenClaim>) {
+        if self.uid().is_some_and(|uid| *uid != observed.claim.uid) {
             self.lose();
             return;
         }
         let older = self.seen.as_ref();
-        if older.is_some_and(|seen| seen.claim.version > shown.claim.version) {
+        if older.is_some_and(|seen| seen.claim.version > observed.claim.version) {
             return;
         }
-        let renewal = &shown.claim.spec.renew;
+        let renewal = &observed.claim.spec.renew;
         let is_new = older.is_some_and(|seen| seen.claim.spec.renew != *renewal);
         let of_copy = is_new && !self.sent.contains(renewal);
-        let theirs = shown.claim.spec.session != self.session || of_copy;
-        let over = shown.claim.status.phase.is_final();
-        if (theirs || over) && self.stage != Stage::Asking {
-            if self.is_stubborn && self.has_begun() {
+        let theirs = observed.claim.spec.session != self.session || of_copy;
+        let over = observed.claim.status.phase.is_final();
+        if (theirs || over) && self.state != HolderState::Creating {
+            if self.ignores_revocation && self.has_begun() {
                 return;
             }
-            let revoked = shown.claim.status.phase == ClaimPhase::Revoked && !theirs;
+            let revoked = observed.claim.status.phase == ClaimPhase::Revoked && !theirs;
             self.lose();
             if revoked && self.works_for.is_multiple_of(2) {
                 // The process confirms the revoke by releasing the claim.
-                self.stage = Stage::Leaving;
+                self.state = HolderState::Releasing;
             }
         }
-        self.seen = Some(Arc::clone(shown));
+        self.seen = Some(Arc::clone(observed));
     }
 
     /// The process learns that its claim is gone.
     pub(super) fn miss(&mut self) {
-        if !(self.is_stubborn && self.has_begun()) {
+        if !(self.ignores_revocation && self.has_begun()) {
             self.lose();
         }
     }
 
-    /// Whether it works, or keeps the slots of its work.
+    /// Returns `true` if it is working or retains idle slots.
     pub(super) fn has_begun(&self) -> bool {
-        matches!(self.stage, Stage::Holding | Stage::Keeping)
+        matches!(self.state, HolderState::Holding | HolderState::Idle)
     }
 
-    /// The process has got a claim. `sent`: when it sent the patch that took the claim over, if it knows that. All times are
-    /// by its own clock.
+    /// Records that the process owns a claim. `sent` is when it sent the takeover patch, if known. All times are by its own
+    /// clock.
     pub(super) fn take(&mut self, seen: &Arc<SeenClaim>, sent: Option<u64>, clock: u64) {
         self.seen = Some(Arc::clone(seen));
-        self.tries = 0;
-        let Some(former) = &self.adopts else {
+        self.attempts = 0;
+        let Some(previous) = &self.adopts else {
             return;
         };
-        let is_dead = former.is_dead && former.session != self.session;
+        let is_dead = previous.is_dead && previous.session != self.session;
         self.first_sent = None;
         self.renews_first = true;
         if !seen.claim.is_granted() {
@@ -240,20 +240,20 @@ impl Holder {
             sent.into_iter().for_each(|sent| self.prove(sent));
         } else {
             let lease = self.lease().unwrap_or(u64::MAX);
-            self.believes_from = clock.saturating_add(lease);
+            self.trusts_from = clock.saturating_add(lease);
             self.proven = sent.or(self.proven);
         }
     }
 
-    /// The process begins to release its claim.
+    /// Starts releasing the claim.
     pub(super) fn leave(&mut self) {
-        self.stage = Stage::Leaving;
-        self.tries = 0;
+        self.state = HolderState::Releasing;
+        self.attempts = 0;
     }
 
-    /// The process ends without a release.
+    /// Exits without a release.
     pub(super) fn lose(&mut self) {
-        self.stage = Stage::Over;
+        self.state = HolderState::Done;
     }
 
     /// A renewal was acknowledged. `sent`: when the process sent it, by its own clock.
@@ -262,31 +262,32 @@ impl Holder {
         self.renews_first = false;
     }
 
-    /// How many acquisitions may use the claim at the same time, as the controller says. A stubborn process ignores that.
+    /// Returns how many concurrent acquisitions the controller allows on the claim. A process that ignores revocations also
+    /// ignores this.
     pub(super) fn allowed(&self) -> u32 {
-        let seen = self.seen.as_ref().filter(|_| !self.is_stubborn);
+        let seen = self.seen.as_ref().filter(|_| !self.ignores_revocation);
         let allowed = seen.and_then(|seen| seen.claim.status.allowed_copies);
         let allowed = allowed.and_then(|copies| u32::try_from(copies).ok());
         allowed.unwrap_or(u32::MAX)
     }
 
-    /// Whether fewer acquisitions use the claim than it says.
+    /// Returns `true` if fewer acquisitions use the claim than it declares.
     pub(super) fn needs_fewer(&self) -> bool {
         let seen = self.seen.as_ref();
-        self.stage == Stage::Holding
+        self.state == HolderState::Holding
             && seen.is_some_and(|seen| self.uses < seen.claim.spec.copies_in(&seen.claim.status))
     }
 
-    /// Begins to work, if its lease still protects it. Returns whether it does.
+    /// Starts working if the lease is still valid. Returns whether it did.
     pub(super) fn begin(&mut self, now: u64) -> bool {
         let clock = self.clock(now);
-        let ready = self.stage == Stage::Waiting
+        let ready = self.state == HolderState::Waiting
             && self.is_granted()
             && !self.renews_first
-            && clock >= self.believes_from
+            && clock >= self.trusts_from
             && self.deadline().is_some_and(|at| clock < at);
         if ready {
-            self.stage = Stage::Holding;
+            self.state = HolderState::Holding;
             let seen = self.seen.as_ref();
             self.uses = seen.map_or(1, |seen| seen.claim.spec.copies_in(&seen.claim.status));
             self.works_until = clock.saturating_add(self.works_for);
@@ -294,10 +295,10 @@ impl Holder {
         ready
     }
 
-    /// Decides, once it has seen its grant, whether a renewal has to confirm the grant. That is so if more than 0.4 of the
+    /// Decides, once the grant is observed, whether a renewal must confirm it. That is the case if more than 0.4 of the
     /// lease has passed since the process sent its first create, and always if it did not create the claim itself.
     pub(super) fn notice_grant(&mut self, now: u64) {
-        if self.stage != Stage::Waiting || !self.is_granted() || self.proven.is_some() {
+        if self.state != HolderState::Waiting || !self.is_granted() || self.proven.is_some() {
             return;
         }
         let (Some(lease), clock) = (self.lease(), self.clock(now)) else {
@@ -321,47 +322,47 @@ impl Holder {
 #[derive(Clone, Debug, Default)]
 pub struct Processes {
     pub(super) all: BTreeMap<usize, Holder>,
-    /// Sessions of processes that have ended.
+    /// Sessions of processes that have exited.
     pub(super) dead: BTreeSet<String>,
     /// Every session that a claim ever had.
     pub(super) guards: BTreeMap<Uid, BTreeSet<String>>,
-    /// With which fencing tokens processes held claims.
+    /// The fencing tokens with which processes held claims.
     pub tokens: Tokens,
-    /// Processes that began to work, or saw a renewal acknowledged, and were not judged since.
+    /// Processes that started working, or had a renewal acknowledged, since the last check.
     pub(super) begun: Vec<usize>,
 }
 
 impl Processes {
-    /// All processes that work under the protection of a claim now, except those that may be wrong.
-    pub fn believers(&self, now: u64) -> impl Iterator<Item = (usize, &Arc<SeenClaim>)> {
+    /// Returns all processes that are working under a claim, except recent clones.
+    pub fn active_holders(&self, now: u64) -> impl Iterator<Item = (usize, &Arc<SeenClaim>)> {
         self.all.iter().filter_map(move |(number, holder)| {
             let seen = holder.seen.as_ref()?;
-            let counts = holder.believes(now) && !holder.may_be_wrong(now);
+            let counts = holder.is_active(now) && !holder.is_recent_clone(now);
             counts.then_some((*number, seen))
         })
     }
 
     /// A process that works under the protection of this claim now.
-    pub fn believer(&self, uid: &Uid, now: u64) -> Option<usize> {
-        self.believers(now)
+    pub fn active_holder(&self, uid: &Uid, now: u64) -> Option<usize> {
+        self.active_holders(now)
             .find(|(_, seen)| seen.claim.uid == *uid)
             .map(|(number, _)| number)
     }
 
-    /// A copy of this process began to run. It and all other copies may not know of each other.
-    pub(super) fn note_copy(&mut self, original: usize, now: u64) {
+    /// Records that a clone of this process started. Its clones may be unaware of each other.
+    pub(super) fn record_clone(&mut self, original: usize, now: u64) {
         let copies = self.all.values_mut().filter(|it| it.original == original);
-        copies.for_each(|it| it.copied_at = Some(now));
+        copies.for_each(|it| it.cloned_at = Some(now));
     }
 
     /// How many acquisitions use this claim now, if any does.
     pub fn uses(&self, uid: &Uid, now: u64) -> Option<u32> {
-        let number = self.believer(uid, now)?;
+        let number = self.active_holder(uid, now)?;
         self.all.get(&number).map(|holder| holder.uses)
     }
 
-    /// Whether all processes that ever had this claim have ended. It is not enough that the last one has: it may have just
-    /// taken the claim over, and the process before it may still believe to hold.
+    /// Returns `true` if all processes that ever had this claim have exited. The last one is not enough: it may have just
+    /// taken over the claim, and its predecessor may still consider its lease valid.
     pub(super) fn are_all_dead(&self, uid: &Uid) -> bool {
         let guards = self.guards.get(uid).into_iter().flatten();
         guards
@@ -369,7 +370,7 @@ impl Processes {
             .all(|session| self.dead.contains(session))
     }
 
-    /// Processes that began to work, or went on, since the last call.
+    /// Returns the processes that started or continued working since the last call.
     pub(super) fn take_begun(&mut self) -> Vec<usize> {
         std::mem::take(&mut self.begun)
     }
@@ -379,16 +380,16 @@ impl Processes {
         self.all.get(&number)
     }
 
-    /// All processes, a line each.
-    pub fn told(&self, now: u64) -> String {
+    /// Describes all processes, one per line.
+    pub fn describe(&self, now: u64) -> String {
         let line = |(number, holder): (&usize, &Holder)| {
             format!(
-                "process {number} of {} ({:?}), session {}: {:?}, believes {}, clock {} deadline {:?}, frozen until {}, cut until {}",
+                "process {number} of {} ({:?}), session {}: {:?}, active {}, clock {} deadline {:?}, frozen until {}, cut until {}",
                 holder.name,
                 holder.uid(),
                 holder.session,
-                holder.stage,
-                holder.believes(now),
+                holder.state,
+                holder.is_active(now),
                 holder.clock(now),
                 holder.deadline(),
                 holder.frozen_until,

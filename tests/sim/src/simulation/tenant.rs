@@ -3,7 +3,7 @@
 //! Each tenant has a dedicated namespace and limit. Its requests are ordinary, but the API server
 //! either rejects updates to its objects (annotations at the size limit, a policy that an old pod
 //! violates, a change freeze) or does not respond (a hung webhook). These faults last until
-//! [`World::end_persistent_faults`], long after the nemesis stops.
+//! [`Simulation::end_persistent_faults`], long after the nemesis stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,32 +13,31 @@ use sluice::ledger::{LimitKey, LimitKind, LimitSpec, Mode, Name};
 
 use super::owners::plain;
 use super::persistent_faults::PersistentFault;
-use super::{SECOND, What, World};
+use super::{Event, SECOND, Simulation};
 use crate::server::{Call, Pod};
 
-/// How many pods take no patch: more than the attempts that recounts may raise at the same time.
+/// The number of pods whose patches are rejected: more than the attempts that recounts may raise concurrently.
 const FROZEN_PODS: u64 = 20;
-/// How many gates have to be opened while the webhook hangs: more than the patches that may be on their way at the same
-/// time.
+/// The number of gates to open while the webhook hangs: more than the patches that may be in flight.
 const SLOW_PODS: u64 = 80;
-/// How far the `Date` of an answer is off, in microseconds.
+/// The error of a wrong `Date` header, in microseconds.
 const DATE_OFF: i64 = 7_200 * SECOND as i64;
 
 /// The state of the tenants.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tenant {
-    /// Troubles whose pods have been created.
-    came: BTreeSet<PersistentFault>,
-    /// Troubles that have begun, so that the server refuses or delays writes.
-    troubled: BTreeSet<PersistentFault>,
-    /// All troubles have ended.
+    /// Faults whose pods have been created.
+    created: BTreeSet<PersistentFault>,
+    /// Faults that have started, so that the server rejects or delays writes.
+    active: BTreeSet<PersistentFault>,
+    /// Whether all persistent faults have stopped.
     is_over: bool,
 }
 
-/// The namespace that a trouble is in.
-fn namespace(trouble: PersistentFault) -> Option<Name> {
-    match trouble {
-        PersistentFault::Refusals => Some("frozen".into()),
+/// Returns the namespace that a fault affects.
+fn namespace(fault: PersistentFault) -> Option<Name> {
+    match fault {
+        PersistentFault::Rejections => Some("frozen".into()),
         PersistentFault::Hanging => Some("slow".into()),
         _ => None,
     }
@@ -48,19 +47,19 @@ fn namespace(trouble: PersistentFault) -> Option<Name> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Admission {
     Plain,
-    Refuses,
+    Rejects,
     Hangs,
 }
 
-impl World {
+impl Simulation {
     pub(super) fn start_persistent_faults(&mut self) {
-        for trouble in self.plan.troubles.clone() {
-            let at = self.luck.between(SECOND, 20 * SECOND);
-            match trouble {
-                PersistentFault::Refusals | PersistentFault::Hanging => {
-                    self.schedule(at, What::Tenant(trouble))
+        for fault in self.plan.persistent_faults.clone() {
+            let at = self.fault_rng.between(SECOND, 20 * SECOND);
+            match fault {
+                PersistentFault::Rejections | PersistentFault::Hanging => {
+                    self.schedule(at, Event::Tenant(fault))
                 }
-                PersistentFault::Dates => self.schedule(at, What::Date),
+                PersistentFault::Dates => self.schedule(at, Event::Date),
                 PersistentFault::Kubelets
                 | PersistentFault::Edits
                 | PersistentFault::Outage
@@ -69,30 +68,32 @@ impl World {
         }
     }
 
-    /// Whether all troubles of tenants in the plan have begun.
+    /// Returns `true` if all tenant faults in the plan have started.
     pub(super) fn persistent_faults_started(&self) -> bool {
-        let missing = |it: &&PersistentFault| {
-            namespace(**it).is_some() && !self.tenant.troubled.contains(*it)
-        };
-        !self.plan.troubles.iter().any(|it| missing(&it))
+        let missing =
+            |it: &&PersistentFault| namespace(**it).is_some() && !self.tenant.active.contains(*it);
+        !self.plan.persistent_faults.iter().any(|it| missing(&it))
     }
 
-    /// Admission works again, and clocks are right.
+    /// Restores admission and the `Date` header.
     pub(super) fn end_persistent_faults(&mut self) {
-        self.tenant.troubled.clear();
+        self.tenant.active.clear();
         self.tenant.is_over = true;
         self.date_ahead = 0;
     }
 
     /// Whether no account can write the objects of this namespace.
-    pub(super) fn has_persistent_fault(&self, place: &Name) -> bool {
-        let mut troubled = self.tenant.troubled.iter();
-        troubled.any(|it| namespace(*it).as_ref() == Some(place))
+    pub(super) fn has_persistent_fault(&self, name: &Name) -> bool {
+        let mut active = self.tenant.active.iter();
+        active.any(|it| namespace(*it).as_ref() == Some(name))
     }
 
-    /// Namespaces that exist only for troubles.
+    /// Returns the namespaces that exist only for persistent faults.
     pub(super) fn tenants(&self) -> impl Iterator<Item = Name> {
-        self.plan.troubles.iter().filter_map(|it| namespace(*it))
+        self.plan
+            .persistent_faults
+            .iter()
+            .filter_map(|it| namespace(*it))
     }
 
     /// How the server treats a controller's write of a tenant's pod.
@@ -100,46 +101,49 @@ impl World {
         let Call::Patch(at, ..) = call else {
             return Admission::Plain;
         };
-        let of = |trouble: PersistentFault| {
-            let here = at.kind == Kind::Pod && at.namespace == namespace(trouble);
-            here && self.tenant.troubled.contains(&trouble)
+        let of = |fault: PersistentFault| {
+            let here = at.kind == Kind::Pod && at.namespace == namespace(fault);
+            here && self.tenant.active.contains(&fault)
         };
-        match (of(PersistentFault::Refusals), of(PersistentFault::Hanging)) {
-            (true, _) => Admission::Refuses,
+        match (
+            of(PersistentFault::Rejections),
+            of(PersistentFault::Hanging),
+        ) {
+            (true, _) => Admission::Rejects,
             (_, true) => Admission::Hangs,
             _ => Admission::Plain,
         }
     }
 
-    /// Creates the pods of a tenant. At the next call its trouble begins, and the pods could be granted.
-    pub(super) fn tenant_acts(&mut self, trouble: PersistentFault) {
-        let Some(namespace) = namespace(trouble).filter(|_| self.plan.has(trouble)) else {
+    /// Creates a tenant's pods. The next call starts its fault and makes the pods grantable.
+    pub(super) fn tenant_acts(&mut self, fault: PersistentFault) {
+        let Some(namespace) = namespace(fault).filter(|_| self.plan.has(fault)) else {
             return;
         };
-        self.note(12, 0);
+        self.trace_event(12, 0);
         let own = LimitKey::new(LimitKind::Limit, namespace.clone(), "own".into());
-        if self.tenant.came.insert(trouble) {
+        if self.tenant.created.insert(fault) {
             self.server.set_namespace(&namespace, BTreeMap::new());
-            if trouble == PersistentFault::Hanging {
+            if fault == PersistentFault::Hanging {
                 let closed = LimitSpec {
                     mode: Mode::Paused,
                     ..plain(SLOW_PODS)
                 };
                 self.server.create_limit(&own, closed);
             }
-            let pods = match trouble {
+            let pods = match fault {
                 PersistentFault::Hanging => SLOW_PODS,
                 _ => FROZEN_PODS,
             };
             for number in 0..pods {
-                self.create_plain(&namespace, &format!("{namespace}-{number}"), "own");
+                self.create_plain_pod(&namespace, &format!("{namespace}-{number}"), "own");
             }
-            let pause = self.luck.between(2 * SECOND, 10 * SECOND);
-            self.schedule(pause, What::Tenant(trouble));
+            let delay = self.fault_rng.between(2 * SECOND, 10 * SECOND);
+            self.schedule(delay, Event::Tenant(fault));
             return;
         }
-        self.tenant.troubled.insert(trouble);
-        match trouble {
+        self.tenant.active.insert(fault);
+        match fault {
             PersistentFault::Hanging => {
                 self.server.edit_spec(&own, |spec| spec.mode = Mode::Active);
                 self.reach("tenant: a webhook hangs");
@@ -148,20 +152,20 @@ impl World {
                 // A new limit recounts, which raises the attempts of all requests that wait for it.
                 let limit = plain(2);
                 self.server.create_limit(&own, limit);
-                self.reach("tenant: pods take no patch");
+                self.reach("tenant: pod patches are rejected");
             }
         }
     }
 
-    /// Creates a pod that asks for these slots and has defaults for everything else.
-    pub(super) fn create_plain(
+    /// Creates a pod that requests these slots and has defaults for everything else.
+    pub(super) fn create_plain_pod(
         &mut self,
         namespace: &Name,
         name: &str,
         slots: &str,
     ) -> Option<sluice::ledger::Uid> {
         let mut pod = Pod::new(namespace.clone(), name.into());
-        pod.note(names::SLOTS, slots);
+        pod.annotate(names::SLOTS, slots);
         self.server.create_pod(pod, false)
     }
 
@@ -170,21 +174,21 @@ impl World {
         self.date_ahead = if is_wrong { DATE_OFF } else { 0 };
     }
 
-    /// Makes the `Date` of answers wrong for some seconds, then right again.
+    /// Makes the `Date` of responses wrong for a few seconds, then correct again.
     pub(super) fn change_date(&mut self) {
         if self.tenant.is_over {
             return;
         }
         let right = self.date_ahead != 0;
-        let pause = if right {
+        let delay = if right {
             self.date_ahead = 0;
-            self.luck.between(10 * SECOND, 60 * SECOND)
+            self.fault_rng.between(10 * SECOND, 60 * SECOND)
         } else {
-            let ahead = self.luck.one_in(2);
+            let ahead = self.fault_rng.one_in(2);
             self.date_ahead = if ahead { DATE_OFF } else { -DATE_OFF };
-            self.reach("clock: the Date of answers is wrong");
-            self.luck.between(SECOND, 5 * SECOND)
+            self.reach("clock: wrong Date header");
+            self.fault_rng.between(SECOND, 5 * SECOND)
         };
-        self.schedule(pause, What::Date);
+        self.schedule(delay, Event::Date);
     }
 }

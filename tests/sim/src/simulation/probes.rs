@@ -9,23 +9,23 @@ use sluice::ledger::testing::server::limit;
 
 use super::owners::plain;
 use super::persistent_faults::PersistentFault;
-use super::{SECOND, World, home};
+use super::{SECOND, Simulation, main_namespace};
 use crate::check::Violation;
 
-/// How soon the gate of a probe has to open: time for some thirty round trips, and for the pauses after a conflict.
+/// The deadline for a probe's gate to open: about thirty round trips, plus the backoff after a conflict.
 const PROBED_WITHIN: u64 = 5 * SECOND;
 /// After this time, all back-offs that began during the faults are over.
 pub(super) const SETTLED_AFTER: u64 = 60 * SECOND;
 /// The number of probes in a run.
 const PROBES: u64 = 3;
 /// Pods that wait for the limit that is edited.
-const CROWD: u64 = 150;
+const WAITERS: u64 = 150;
 /// The time between two edits of this limit: shorter than its recount, longer than a write.
 const EDITED_EVERY: u64 = SECOND / 10;
-/// How long people go on editing this limit.
+/// How long this limit is edited.
 const EDITED_FOR: u64 = 20 * SECOND;
 
-impl World {
+impl Simulation {
     pub(super) fn probe(&mut self) -> Result<(), Violation> {
         self.pass(SETTLED_AFTER)?;
         if self.plan.has_holds {
@@ -33,23 +33,27 @@ impl World {
         }
         for number in 0..PROBES {
             let name = format!("probe-{number}");
-            let uid = self.create_plain(&home(), &name, &name);
+            let uid = self.create_plain_pod(&main_namespace(), &name, &name);
             self.pass(2 * SECOND)?;
             self.server.create_limit(&limit(&name), plain(1));
-            self.goes_soon(uid, "a new limit grants to who waits for it")?;
+            self.expect_prompt_grant(uid, "a new limit grants its waiters")?;
             self.pass(7 * SECOND)?;
         }
         if self.plan.has(PersistentFault::Edits) {
-            self.edit_without_end()?;
+            self.edit_continuously()?;
         }
         if self.plan.has(PersistentFault::Outage) {
-            self.come_back()?;
+            self.recover_from_outage()?;
         }
         Ok(())
     }
 
     /// The gate of a pod has to open within [`PROBED_WITHIN`].
-    fn goes_soon(&mut self, uid: Option<Uid>, what: &'static str) -> Result<(), Violation> {
+    fn expect_prompt_grant(
+        &mut self,
+        uid: Option<Uid>,
+        what: &'static str,
+    ) -> Result<(), Violation> {
         let Some(uid) = uid else { return Ok(()) };
         let from = self.now;
         while self.server.is_gated(&uid) {
@@ -67,28 +71,30 @@ impl World {
             .pod(uid)
             .map_or_else(String::new, |seen| seen.pod.name.to_string());
         let rule = "liveness in time";
-        if !self.plan.minds(rule) {
+        if !self.plan.checks_rule(rule) {
             return Ok(());
         }
         Err(Violation {
             rule,
             what: format!(
-                "not within {} s: {what} ({name}); troubles {:?}",
+                "not within {} s: {what} ({name}); persistent faults {:?}",
                 PROBED_WITHIN / SECOND,
-                self.plan.troubles
+                self.plan.persistent_faults
             ),
             about: vec![name],
         })
     }
 
-    /// A limit is edited again and again from its creation on, as by an autoscaler or by two tools that fight.
-    fn edit_without_end(&mut self) -> Result<(), Violation> {
-        let uids: Vec<Uid> = (0..CROWD)
-            .filter_map(|number| self.create_plain(&home(), &format!("crowd-{number}"), "crowd"))
+    /// Edits a limit continuously from its creation, like an autoscaler or two conflicting tools.
+    fn edit_continuously(&mut self) -> Result<(), Violation> {
+        let uids: Vec<Uid> = (0..WAITERS)
+            .filter_map(|number| {
+                self.create_plain_pod(&main_namespace(), &format!("crowd-{number}"), "crowd")
+            })
             .collect();
         self.pass(3 * SECOND)?;
         let key = limit("crowd");
-        self.server.create_limit(&key, plain(CROWD));
+        self.server.create_limit(&key, plain(WAITERS));
         // Controllers that do not elect a leader recount one after the other, and each undoes grants of the others.
         let rivals = if self.plan.elects {
             1
@@ -99,30 +105,30 @@ impl World {
         while self.now < end {
             self.pass(EDITED_EVERY)?;
             self.server.edit_spec(&key, |spec| {
-                spec.capacity = CROWD.saturating_add(spec.capacity.saturating_add(1) % 2);
+                spec.capacity = WAITERS.saturating_add(spec.capacity.saturating_add(1) % 2);
             });
         }
-        self.reach("people: edited a limit without end");
+        self.reach("users: edited a limit continuously");
         let waits = uids.iter().find(|uid| self.server.is_gated(uid));
         match waits {
-            Some(uid) => self.too_late("a limit that is edited without end grants", uid),
+            Some(uid) => self.too_late("a continuously edited limit grants", uid),
             None => Ok(()),
         }
     }
 
     /// The server cannot be reached for minutes. Soon after that, free slots are granted again.
-    fn come_back(&mut self) -> Result<(), Violation> {
+    fn recover_from_outage(&mut self) -> Result<(), Violation> {
         let name = "after-outage";
         self.server.create_limit(&limit(name), plain(1));
         self.pass(5 * SECOND)?;
-        let lasts = self.luck.between(60 * SECOND, 180 * SECOND);
-        self.away_until = self.now.saturating_add(lasts);
-        for place in 0..self.replicas.len() {
-            self.strike_watches(place);
+        let lasts = self.fault_rng.between(60 * SECOND, 180 * SECOND);
+        self.unavailable_until = self.now.saturating_add(lasts);
+        for replica_id in 0..self.replicas.len() {
+            self.disconnect_watches(replica_id);
         }
-        self.reach("server: away for minutes");
+        self.reach("server: unavailable for minutes");
         self.pass(lasts)?;
-        let uid = self.create_plain(&home(), name, name);
-        self.goes_soon(uid, "grants go on after an outage")
+        let uid = self.create_plain_pod(&main_namespace(), name, name);
+        self.expect_prompt_grant(uid, "grants resume after an outage")
     }
 }

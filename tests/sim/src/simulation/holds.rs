@@ -12,7 +12,7 @@ use sluice::ledger::{Micros, Span, Uid};
 use super::claimants::CLAIMS_MAX;
 use super::holders::{add, test};
 use super::probes::SETTLED_AFTER;
-use super::{SECOND, What, World, home};
+use super::{Event, SECOND, Simulation, main_namespace};
 use crate::check::Stability;
 use crate::server::pod::time_text;
 use crate::server::{Claim, Writer};
@@ -35,18 +35,18 @@ pub(super) enum Step {
     Delete,
 }
 
-impl World {
+impl Simulation {
     /// A user runs `sluice hold` for a random request.
     pub(super) fn start_hold(&mut self) {
         if self.server.claims().count() >= CLAIMS_MAX {
             return;
         }
-        let spec = self.some_request();
+        let spec = self.random_request();
         let uid = self.create_hold(&format!("hold-{}", self.server.log.len()), spec);
         if self.rng.one_in(5) {
             self.reach("hold: a waiter died");
         } else {
-            self.schedule(0, What::Hold(uid, Step::Read));
+            self.schedule(0, Event::Hold(uid, Step::Read));
         }
     }
 
@@ -63,7 +63,10 @@ impl World {
             renew: renewal(0, self.server.clock()),
             ..spec
         };
-        match self.server.create_claim(USER, &home(), &name.into(), &spec) {
+        match self
+            .server
+            .create_claim(USER, &main_namespace(), &name.into(), &spec)
+        {
             Ok(seen) => seen.claim.uid.clone(),
             Err(failure) => crate::bug(&format!("failed to create {name}: {failure:?}")),
         }
@@ -89,13 +92,13 @@ impl World {
                 None
             }
             Step::Delete => {
-                self.server.remove_claim(Writer::Person, uid);
+                self.server.remove_claim(Writer::User, uid);
                 self.reach("hold: deleted");
                 None
             }
         };
         if let Some((delay, step)) = next {
-            self.schedule(delay, What::Hold(uid.clone(), step));
+            self.schedule(delay, Event::Hold(uid.clone(), step));
         }
     }
 
@@ -168,14 +171,14 @@ impl World {
     pub(super) fn stability(&self) -> Stability {
         let replicas = self.replicas.iter();
         let running_since = replicas.map(|it| match it.process {
-            Some(_) => it.born.max(it.frozen_until),
+            Some(_) => it.started_at.max(it.frozen_until),
             None => self.now,
         });
         let election = if self.plan.elects { 5 * SECOND } else { 0 };
         Stability {
             // A watch that lost an event of an older hold may stay stale until the next audit.
             created_after: self.disturbed_at.map_or(0, |at| at + SETTLED_AFTER),
-            leader_since: running_since.fold(self.away_until, u64::max) + election,
+            leader_since: running_since.fold(self.unavailable_until, u64::max) + election,
             reaction: 2 * SECOND + 2 * self.plan.lag_max_us,
         }
     }

@@ -9,8 +9,8 @@ use sluice::ledger::testing::server::{entries, limit};
 use sluice::ledger::testing::{set_names, set_paused};
 use sluice::ledger::{LimitKey, LimitSpec, Name, Uid};
 
-use super::owners::furniture;
-use super::{SECOND, World};
+use super::owners::default_manifests;
+use super::{SECOND, Simulation};
 use crate::rng::Rng;
 
 /// The limits that may have names. Rate limits and locks cannot.
@@ -38,10 +38,10 @@ impl NameOwners {
     }
 }
 
-impl World {
+impl Simulation {
     /// Returns the manifests that owners apply, with names where they have added them.
     pub(super) fn manifests(&self) -> Vec<(LimitKey, LimitSpec)> {
-        let mut manifests = furniture();
+        let mut manifests = default_manifests();
         for (key, spec) in &mut manifests {
             if self.name_owners.named.contains(&key.name) {
                 set_names(spec, NAMES);
@@ -56,7 +56,7 @@ impl World {
             return;
         }
         let name = self.name_owners.rng.one_of(&NAMEABLE);
-        let mut keys = furniture().into_iter().map(|(key, _)| key);
+        let mut keys = default_manifests().into_iter().map(|(key, _)| key);
         let Some(key) = keys.find(|key| key.name.as_str() == name) else {
             crate::bug("a nameable limit has no manifest");
         };
@@ -217,10 +217,10 @@ impl World {
                 self.server.prune_claim(&uid);
             }
         }
-        for place in 0..self.replicas.len() {
-            if self.replicas[place].process.is_some() {
+        for replica_id in 0..self.replicas.len() {
+            if self.replicas[replica_id].process.is_some() {
                 let delay = self.name_owners.rng.roll(2 * SECOND);
-                self.crash(place, delay);
+                self.crash(replica_id, delay);
             }
         }
         self.fault("names: pruned by older CRDs", String::new);

@@ -7,32 +7,37 @@ use sluice::ledger::{
     LimitState, Micros, OpenGate, RequestAction, RequestPatch, RequestView, StatusWrite, Token,
 };
 
-use super::Site;
+use super::Backend;
 
-pub(crate) async fn limit(site: &impl Site, name: &str) -> LimitObject {
+pub(crate) async fn limit(backend: &impl Backend, name: &str) -> LimitObject {
     let at = Address {
         kind: Kind::Limit,
-        namespace: Some(site.namespace()),
+        namespace: Some(backend.namespace()),
         name: name.into(),
     };
-    match site.transport().get(&at).await.unwrap() {
+    match backend.transport().get(&at).await.unwrap() {
         Some(Object::Limit(object)) => *object,
         other => panic!("{name}: {other:?}"),
     }
 }
 
-pub(crate) async fn pod(site: &impl Site, name: &str) -> Option<RequestView> {
-    match site.transport().get(&pod_at(site, name)).await.unwrap() {
+pub(crate) async fn pod(backend: &impl Backend, name: &str) -> Option<RequestView> {
+    match backend
+        .transport()
+        .get(&pod_at(backend, name))
+        .await
+        .unwrap()
+    {
         Some(Object::Request(view)) => Some(*view),
         None => None,
         other => panic!("{name}: {other:?}"),
     }
 }
 
-pub(crate) fn pod_at(site: &impl Site, name: &str) -> Address {
+pub(crate) fn pod_at(backend: &impl Backend, name: &str) -> Address {
     Address {
         kind: Kind::Pod,
-        namespace: Some(site.namespace()),
+        namespace: Some(backend.namespace()),
         name: name.into(),
     }
 }
@@ -55,7 +60,7 @@ pub(crate) fn lease(name: &str, slots: u32, token: u64) -> Lease {
     }
 }
 
-/// A status with these leases, based on the present one.
+/// Returns a status with these leases, based on the current one.
 pub(crate) fn next(object: &LimitObject, batch: &str, leases: Vec<Lease>) -> LimitState {
     let old = object.status.read().cloned().unwrap_or_default();
     let last = leases.iter().map(|it| it.token).max().unwrap_or_default();
@@ -80,19 +85,25 @@ pub(crate) fn write(object: &LimitObject, status: LimitState) -> StatusWrite {
     }
 }
 
-pub(crate) async fn put(site: &impl Site, write: &StatusWrite) -> Result<LimitObject, Failure> {
-    match site.transport().replace_status(write).await? {
+pub(crate) async fn put(
+    backend: &impl Backend,
+    write: &StatusWrite,
+) -> Result<LimitObject, Failure> {
+    match backend.transport().replace_status(write).await? {
         Object::Limit(object) => Ok(*object),
         other => panic!("{other:?}"),
     }
 }
 
-pub(crate) fn is_conflict<T: std::fmt::Debug>(answer: Result<T, Failure>) {
-    assert!(matches!(answer, Err(Failure::Conflict(_))), "{answer:?}");
+pub(crate) fn is_conflict<T: std::fmt::Debug>(response: Result<T, Failure>) {
+    assert!(
+        matches!(response, Err(Failure::Conflict(_))),
+        "{response:?}"
+    );
 }
 
-pub(crate) fn is_invalid<T: std::fmt::Debug>(answer: Result<T, Failure>) {
-    assert!(matches!(answer, Err(Failure::Invalid(_))), "{answer:?}");
+pub(crate) fn is_invalid<T: std::fmt::Debug>(response: Result<T, Failure>) {
+    assert!(matches!(response, Err(Failure::Invalid(_))), "{response:?}");
 }
 
 pub(crate) fn open_gate_of(view: &RequestView) -> RequestPatch {
@@ -131,10 +142,13 @@ pub(crate) fn raise_of(view: &RequestView) -> RequestPatch {
     }
 }
 
-pub(crate) async fn patch(site: &impl Site, patch: &RequestPatch) -> Result<RequestView, Failure> {
+pub(crate) async fn patch(
+    backend: &impl Backend,
+    patch: &RequestPatch,
+) -> Result<RequestView, Failure> {
     let (part, operations) = request_patch(patch);
-    let at = pod_at(site, patch.name.as_str());
-    match site.transport().patch(&at, part, &operations).await? {
+    let at = pod_at(backend, patch.name.as_str());
+    match backend.transport().patch(&at, part, &operations).await? {
         Object::Request(view) => Ok(*view),
         other => panic!("{other:?}"),
     }

@@ -12,26 +12,26 @@ pub struct Plan {
     pub seed: u64,
     /// Events until the faults stop.
     pub events: u64,
-    /// How the server is set up.
+    /// The server's configuration.
     pub setup: Setup,
-    /// Controllers.
+    /// The number of controllers.
     pub controllers: usize,
-    /// They elect a leader; otherwise all of them lead, all the time.
+    /// Whether they elect a leader. Otherwise all of them always act as the leader.
     pub elects: bool,
-    /// They serve two listed namespaces instead of all.
+    /// Whether they serve two listed namespaces instead of all.
     pub scoped: bool,
-    /// How many of a thousand requests meet a fault on their way.
+    /// How many of a thousand requests suffer a network fault.
     pub faulty_per_mille: u64,
     /// The average time between two faults of the nemesis, in milliseconds; 0: no such faults.
-    pub nemesis_every_ms: u64,
-    /// The average time between two actions of people, in milliseconds.
-    pub people_every_ms: u64,
-    /// The longest time that a message travels without a fault, in microseconds.
+    pub nemesis_interval_ms: u64,
+    /// The average time between two user actions, in milliseconds.
+    pub user_interval_ms: u64,
+    /// The maximum message latency without a fault, in microseconds.
     pub latency_max_us: u64,
-    /// The longest time that a watch lags without a fault, in microseconds.
+    /// The maximum watch lag without a fault, in microseconds.
     pub lag_max_us: u64,
-    /// Troubles, which go on when the faults have stopped.
-    pub troubles: Vec<PersistentFault>,
+    /// Faults that continue after the nemesis has stopped.
+    pub persistent_faults: Vec<PersistentFault>,
     /// Whether limits have slot names, and users edit them.
     pub has_names: bool,
     /// Whether users create holds.
@@ -70,11 +70,11 @@ impl Plan {
             elects: rng.one_in(2),
             scoped: rng.one_in(5),
             faulty_per_mille: rng.one_of(&[5, 20, 50, 120]),
-            nemesis_every_ms: rng.one_of(&[2_000, 8_000, 20_000]),
-            people_every_ms: rng.one_of(&[150, 500, 1_500]),
+            nemesis_interval_ms: rng.one_of(&[2_000, 8_000, 20_000]),
+            user_interval_ms: rng.one_of(&[150, 500, 1_500]),
             latency_max_us: rng.one_of(&[3_000, 20_000, 200_000]),
             lag_max_us: rng.one_of(&[2_000, 50_000, 2_000_000]),
-            troubles: PersistentFault::of(seed),
+            persistent_faults: PersistentFault::of(seed),
             // A quarter of all seeds, in blocks of four, so that some also have persistent faults.
             has_names: seed / 4 % 4 == 1,
             // Coprime with the periods above, so that holds meet all rules, names and persistent faults.
@@ -86,29 +86,29 @@ impl Plan {
     }
 
     /// Whether violations of this rule count.
-    pub fn minds(&self, rule: &str) -> bool {
+    pub fn checks_rule(&self, rule: &str) -> bool {
         !self.ignored.iter().any(|it| rule.contains(it.as_str()))
     }
 
-    /// Whether the plan has this trouble.
-    pub fn has(&self, trouble: PersistentFault) -> bool {
-        self.troubles.contains(&trouble)
+    /// Returns `true` if the plan has this persistent fault.
+    pub fn has(&self, fault: PersistentFault) -> bool {
+        self.persistent_faults.contains(&fault)
     }
 
     /// Returns how stale the cache behind a status write can be, in milliseconds. Only a single controller on a fast
     /// network without faults has such a bound.
     pub fn lag_max_ms(&self) -> Option<i64> {
-        let has_faults = self.faulty_per_mille > 0 || self.nemesis_every_ms > 0;
+        let has_faults = self.faulty_per_mille > 0 || self.nemesis_interval_ms > 0;
         let is_fast = self.latency_max_us.max(self.lag_max_us) <= 50_000;
         (self.controllers == 1 && is_fast && !has_faults).then_some(2_000)
     }
 
-    /// A cluster in which nothing happens by itself.
+    /// Returns a plan without faults or user activity.
     pub fn quiet(seed: u64) -> Self {
         Self {
             latency_max_us: 50_000,
             lag_max_us: 50_000,
-            people_every_ms: 0,
+            user_interval_ms: 0,
             controllers: 1,
             scoped: false,
             elects: false,
@@ -120,8 +120,8 @@ impl Plan {
     pub fn calm(seed: u64) -> Self {
         Self {
             faulty_per_mille: 0,
-            nemesis_every_ms: 0,
-            troubles: Vec::new(),
+            nemesis_interval_ms: 0,
+            persistent_faults: Vec::new(),
             has_names: false,
             ..Self::of(seed)
         }

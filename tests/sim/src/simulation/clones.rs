@@ -6,7 +6,8 @@
 //! conditional on the last sequence number that their process knows, so only one of the two can
 //! continue. Both work until the other one finds out, so their lease state is not counted for one
 //! lease duration after a clone starts running
-//! ([`Processes::believers`](super::processes::Processes::believers)). This is the only exemption.
+//! ([`Processes::active_holders`](super::processes::Processes::active_holders)). This is the only
+//! exemption.
 //!
 //! Assumes that two clones never send a renewal in the same microsecond by their clocks.
 
@@ -15,43 +16,43 @@ use std::ops::Range;
 use sluice::api::claim::SlotClaimSpec;
 use sluice::controller::transport::{Address, Kind, Subresource};
 
-use super::processes::{Holder, Stage};
-use super::{SECOND, What, World, home};
+use super::processes::{Holder, HolderState};
+use super::{Event, SECOND, Simulation, main_namespace};
 use crate::bugs::Bug;
 use crate::bugs::client_bugs::NAMES_FROM_THE_CLOCK;
 use crate::server::{SeenClaim, Writer};
 
-/// The longest time until a copy of a machine runs, in microseconds.
+/// The maximum delay until a cloned machine starts, in microseconds.
 const ASLEEP_MAX: u64 = 90 * SECOND;
 
-impl World {
+impl Simulation {
     /// Whether this bug is seeded.
     pub(super) fn has_bug(&self, bug: &Bug) -> bool {
         self.plan.bug.is_some_and(|it| it.name == bug.name)
     }
 
-    /// A process starts that has something of another one.
-    pub(super) fn repeat(&mut self) {
+    /// Starts a process that shares part of its identity with another.
+    pub(super) fn start_duplicate(&mut self) {
         let numbers: Vec<usize> = self.processes.all.keys().copied().collect();
         let Some(number) = self.rng.pick(&numbers).copied() else {
             return;
         };
         match self.rng.roll(4) {
             0 => {
-                let spec = self.some_request();
+                let spec = self.random_request();
                 self.fork(&spec, 2);
             }
             1 => self.use_name_of(number),
             _ => {
-                let pause = self.rng.between(0, ASLEEP_MAX);
-                let pause = if self.rng.one_in(2) { 0 } else { pause };
-                self.copy_machine(number, pause);
+                let delay = self.rng.between(0, ASLEEP_MAX);
+                let delay = if self.rng.one_in(2) { 0 } else { delay };
+                self.clone_machine(number, delay);
             }
         }
     }
 
-    /// Starts processes that ask for the same at the same moment, as forked children do. Each draws its own name and
-    /// session. Returns their numbers.
+    /// Starts processes with the same request simultaneously, like forked children. Each generates its own name and session.
+    /// Returns their numbers.
     pub(crate) fn fork(&mut self, spec: &SlotClaimSpec, children: usize) -> Range<usize> {
         let first = self.holders.saturating_add(1);
         for _ in 0..children {
@@ -65,20 +66,20 @@ impl World {
                 session: format!("s-{own}"),
                 ..spec.clone()
             };
-            self.begin_holder(home(), name.as_str().into(), spec, None);
+            self.start_holder(main_namespace(), name.as_str().into(), spec, None);
         }
-        self.reach("claim: processes asked at the same moment");
+        self.reach("claim: processes started simultaneously");
         first..first.saturating_add(children)
     }
 
-    /// Starts a process that uses the session of another one, and perhaps its name too, and asks for something else.
+    /// Starts a process with another's session, and possibly its name, but with a different request.
     fn use_name_of(&mut self, number: usize) {
         let Some(other) = self.processes.get(number).cloned() else {
             return;
         };
         let spec = SlotClaimSpec {
             session: other.session.clone(),
-            ..self.some_request()
+            ..self.random_request()
         };
         let own = format!("claim-{}", self.holders.saturating_add(1));
         let differs = spec.slots != other.spec.slots || spec.locks != other.spec.locks;
@@ -87,23 +88,23 @@ impl World {
         } else {
             own.as_str().into()
         };
-        self.begin_holder(other.namespace, name, spec, None);
-        self.reach("claim: a process has the session of another one");
+        self.start_holder(other.namespace, name, spec, None);
+        self.reach("claim: a process reused another's session");
     }
 
-    /// Copies the machine of a process. The copy begins to run after `pause`, and its clock goes on where it was.
-    pub(crate) fn copy_machine(&mut self, number: usize, pause: u64) {
+    /// Clones the machine of a process. The clone starts after `delay`, and its clock resumes from the snapshot.
+    pub(crate) fn clone_machine(&mut self, number: usize, delay: u64) {
         if let Some(holder) = self.processes.get(number).cloned() {
-            self.schedule(pause, What::Copy(Box::new(holder), self.now));
-            self.fault("process: copied", || {
-                format!("process {number}, and the copy runs after {pause} us")
+            self.schedule(delay, Event::Copy(Box::new(holder), self.now));
+            self.fault("process: cloned", || {
+                format!("process {number}, and the clone starts after {delay} us")
             });
         }
     }
 
-    /// The copy of a process that was saved at this time begins to run. Its connections are broken.
-    pub(super) fn wake_copy(&mut self, saved: Holder, at: u64) {
-        if self.calm || saved.stage == Stage::Over {
+    /// Starts the clone of a process that was saved at time `at`. Its connections are broken.
+    pub(super) fn start_clone(&mut self, saved: Holder, at: u64) {
+        if self.calm || saved.state == HolderState::Done {
             return;
         }
         self.holders = self.holders.saturating_add(1);
@@ -111,7 +112,7 @@ impl World {
         let copy = Holder {
             number: self.holders,
             asleep: saved.asleep.saturating_add(asleep),
-            is_unanswered: saved.is_unanswered || saved.is_busy,
+            is_outcome_unknown: saved.is_outcome_unknown || saved.is_busy,
             is_busy: false,
             is_renewing: false,
             frozen_until: 0,
@@ -121,12 +122,12 @@ impl World {
         let (number, original) = (copy.number, copy.original);
         self.processes.dead.remove(&copy.session);
         self.processes.all.insert(number, copy);
-        self.processes.note_copy(original, self.now);
-        self.schedule(0, What::Holder(number));
-        self.reach("claim: a copy of a process runs");
+        self.processes.record_clone(original, self.now);
+        self.schedule(0, Event::Holder(number));
+        self.reach("claim: a cloned process started");
     }
 
-    /// With a bug, a process sees a claim of its session that it does not follow, and releases it.
+    /// Seeded bug: a process observes an untracked claim with its session, and releases it.
     pub(super) fn release_stray(&mut self, about: &SeenClaim) {
         let claim = &about.claim;
         let is_stray = |it: &&Holder| it.session == claim.spec.session && it.name != claim.name;

@@ -7,30 +7,30 @@
 
 use crate::rng::Rng;
 
-/// A kind of trouble.
+/// A kind of persistent fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, clap::ValueEnum)]
 pub enum PersistentFault {
-    /// Pods have init containers that run long or fail, kubelets refuse pods, `kubectl debug` asks for a missing image.
+    /// Init containers run long or fail, kubelets reject pods, and `kubectl debug` requests a missing image.
     Kubelets,
-    /// The pods of one tenant take no patch, while its limit is fenced and after.
-    Refusals,
-    /// The admission webhook of one tenant's namespace does not answer, while many of its pods are let go.
+    /// Patches to one tenant's pods are rejected, during its limit's recount and afterwards.
+    Rejections,
+    /// The admission webhook of one tenant's namespace hangs while many of its pods are being granted.
     Hanging,
-    /// A limit for which many wait is edited again and again from its creation on.
+    /// A limit with many waiters is edited continuously from its creation.
     Edits,
-    /// Answers carry a `Date` that is two hours ahead or behind, for seconds.
+    /// Responses have a `Date` that is two hours ahead or behind, for a few seconds.
     Dates,
-    /// The API server is away for minutes.
+    /// The API server is unavailable for minutes.
     Outage,
-    /// Holders write a `renew.time` that the schema takes and no reader understands.
+    /// Holders write a `renew.time` that the schema accepts but no reader can parse.
     Renewals,
 }
 
 impl PersistentFault {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 7] = [
         Self::Kubelets,
-        Self::Refusals,
+        Self::Rejections,
         Self::Hanging,
         Self::Edits,
         Self::Dates,
@@ -38,8 +38,8 @@ impl PersistentFault {
         Self::Renewals,
     ];
 
-    /// The troubles of a seed. Every fourth seed has some, each with a chance of one in three, because they make a run three
-    /// times as long.
+    /// Returns the persistent faults of a seed. Only every fourth seed has any, each with a chance of one in three, because
+    /// they make a run three times as long.
     pub(super) fn of(seed: u64) -> Vec<Self> {
         let mut rng = Rng::new(seed ^ 0x7a0b_1e55);
         if !seed.is_multiple_of(4) {

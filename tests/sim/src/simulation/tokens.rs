@@ -18,7 +18,7 @@ impl Tokens {
             return;
         };
         let claim = &seen.claim;
-        // A limit that counts nothing gives no tokens.
+        // A limit that counts nothing issues no tokens.
         let last = claim.status.grants.first().map_or(0, |grant| grant.token);
         if last == 0 {
             return;
@@ -28,8 +28,8 @@ impl Tokens {
         held.push((holder.original, token));
     }
 
-    /// The token of the present holder of a claim, if an earlier one had the same or a higher one. Copies of a process have
-    /// one token.
+    /// Returns the token of a claim's current holder if an earlier holder had the same or a higher one. Clones share one
+    /// token.
     pub fn repeated(&self, uid: &Uid) -> Option<i64> {
         let (present, before) = self.0.get(uid)?.split_last()?;
         let not_lower = |it: &&(usize, i64)| it.0 != present.0 && it.1 >= present.1;

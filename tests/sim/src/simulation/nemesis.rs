@@ -2,88 +2,94 @@
 
 use sluice::ledger::Uid;
 
-use super::{SECOND, What, World, nodes};
+use super::{Event, SECOND, Simulation, nodes};
 use crate::server::{Pod, Snapshot};
 
-/// Enough time for a controller to accept a new time of the server: all answers have to agree on it for ten seconds.
+/// Enough time for a controller to accept a new server time: all responses must agree on it for ten seconds.
 pub(super) const TIME_AGREED: u64 = 60 * SECOND;
 
-impl World {
+impl Simulation {
     pub(super) fn nemesis_acts(&mut self) {
         if self.calm {
             return;
         }
-        self.note(8, 0);
-        let place = self.rng.index(self.replicas.len());
+        self.trace_event(8, 0);
+        let replica_id = self.rng.index(self.replicas.len());
         match self.rng.roll(22) {
-            0..=2 => self.strike_crash(place),
-            3 | 4 => self.strike_freeze(place),
-            5 | 6 => self.strike_cut(place),
-            7 => self.strike_clock(place),
-            8 => self.strike_watches(place),
-            9 => self.strike_silence(place),
-            10 => self.strike_skip(place),
-            11 => self.strike_stop(place),
-            12 => self.strike_policy(),
-            13 => self.strike_node(),
-            14 => self.strike_collection(),
+            0..=2 => self.inject_crash(replica_id),
+            3 | 4 => self.inject_freeze(replica_id),
+            5 | 6 => self.inject_partition(replica_id),
+            7 => self.inject_clock_fault(replica_id),
+            8 => self.disconnect_watches(replica_id),
+            9 => self.inject_watch_stall(replica_id),
+            10 => self.inject_lost_event(replica_id),
+            11 => self.inject_stop(replica_id),
+            12 => self.inject_policy_denial(),
+            13 => self.inject_node_failure(),
+            14 => self.inject_pod_gc(),
             15 => self.take_snapshot(),
             16 => {
                 self.server.delete_lease();
                 self.fault("server: the Lease is deleted", String::new);
             }
-            17 => self.strike_restore(),
-            _ => self.strike_holder(),
+            17 => self.inject_restore(),
+            _ => self.inject_holder_fault(),
         }
-        let pause = self.about_ms(self.plan.nemesis_every_ms);
-        self.schedule(pause, What::Nemesis);
+        let delay = self.about_ms(self.plan.nemesis_interval_ms);
+        self.schedule(delay, Event::Nemesis);
     }
 
-    /// Kills a controller. Another one starts in its place after `pause`.
-    pub(crate) fn crash(&mut self, place: usize, pause: u64) {
-        self.kill(place);
-        self.schedule(pause, What::Start(place));
+    /// Kills a controller. A replacement starts after `delay`.
+    pub(crate) fn crash(&mut self, replica_id: usize, delay: u64) {
+        self.kill(replica_id);
+        self.schedule(delay, Event::Start(replica_id));
     }
 
-    fn strike_crash(&mut self, place: usize) {
-        if self.replicas[place].process.is_some() {
-            let pause = self.rng.between(0, 20 * SECOND);
+    fn inject_crash(&mut self, replica_id: usize) {
+        if self.replicas[replica_id].process.is_some() {
+            let delay = self.rng.between(0, 20 * SECOND);
             self.fault("crash", || {
-                format!("controller {place}, back after {pause} us")
+                format!("controller {replica_id}, restarts after {delay} us")
             });
-            self.crash(place, pause);
+            self.crash(replica_id, delay);
         }
     }
 
-    fn strike_stop(&mut self, place: usize) {
-        let Some(process) = &self.replicas[place].process else {
+    fn inject_stop(&mut self, replica_id: usize) {
+        let Some(process) = &self.replicas[replica_id].process else {
             return;
         };
-        process.tell_to_stop();
-        self.fault("stop", || format!("controller {place} is told to stop"));
-        if self.frozen_until(place).is_none() {
-            self.run_process(place);
+        process.request_stop();
+        self.fault("stop", || {
+            format!("controller {replica_id} receives SIGTERM")
+        });
+        if self.frozen_until(replica_id).is_none() {
+            self.run_process(replica_id);
         }
     }
 
-    fn strike_freeze(&mut self, place: usize) {
+    fn inject_freeze(&mut self, replica_id: usize) {
         let lasts = self.rng.between(SECOND, 300 * SECOND);
         let until = self.now.saturating_add(lasts);
-        let replica = &mut self.replicas[place];
+        let replica = &mut self.replicas[replica_id];
         replica.frozen_until = replica.frozen_until.max(until);
-        self.fault("freeze", || format!("controller {place} for {lasts} us"));
+        self.fault("freeze", || {
+            format!("controller {replica_id} for {lasts} us")
+        });
     }
 
-    fn strike_cut(&mut self, place: usize) {
+    fn inject_partition(&mut self, replica_id: usize) {
         let lasts = self.rng.between(SECOND, 90 * SECOND);
         let until = self.now.saturating_add(lasts);
-        let replica = &mut self.replicas[place];
+        let replica = &mut self.replicas[replica_id];
         replica.cut_until = replica.cut_until.max(until);
-        self.fault("partition", || format!("controller {place} for {lasts} us"));
+        self.fault("partition", || {
+            format!("controller {replica_id} for {lasts} us")
+        });
     }
 
     /// The server's wall clock jumps ahead, or a machine is suspended and its monotonic clock stands still.
-    fn strike_clock(&mut self, place: usize) {
+    fn inject_clock_fault(&mut self, replica_id: usize) {
         if self.rng.one_in(2) {
             let jump = self.rng.between(SECOND, 600 * SECOND);
             self.jump_server_clock(jump);
@@ -91,12 +97,13 @@ impl World {
         }
         let lasts = self.rng.between(SECOND, 300 * SECOND);
         let until = self.now.saturating_add(lasts);
-        self.checker.doubt_tokens(until.saturating_add(TIME_AGREED));
-        let replica = &mut self.replicas[place];
+        self.checker
+            .suspend_token_check(until.saturating_add(TIME_AGREED));
+        let replica = &mut self.replicas[replica_id];
         replica.frozen_until = replica.frozen_until.max(until);
         replica.suspended_us = replica.suspended_us.saturating_add(lasts);
-        self.fault("clock: stands still in suspension", || {
-            format!("controller {place} for {lasts} us")
+        self.fault("clock: stopped during suspension", || {
+            format!("controller {replica_id} for {lasts} us")
         });
     }
 
@@ -104,46 +111,46 @@ impl World {
     pub(crate) fn jump_server_clock(&mut self, jump: u64) {
         self.server.clock_ahead = self.server.clock_ahead.saturating_add(jump);
         self.checker
-            .doubt_tokens(self.now.saturating_add(TIME_AGREED));
+            .suspend_token_check(self.now.saturating_add(TIME_AGREED));
         self.fault("clock: the server's jumps ahead", || format!("{jump} us"));
     }
 
-    /// The watches of a controller break, and begin anew with lists.
-    pub(crate) fn strike_watches(&mut self, place: usize) {
-        for watch in &mut self.replicas[place].watches {
-            watch.break_off();
+    /// Disconnects a controller's watches, which then relist.
+    pub(crate) fn disconnect_watches(&mut self, replica_id: usize) {
+        for watch in &mut self.replicas[replica_id].watches {
+            watch.disconnect();
         }
-        self.fault("watch: compacted, lists anew", || {
-            format!("controller {place}")
+        self.fault("watch: compacted, relists", || {
+            format!("controller {replica_id}")
         });
     }
 
-    fn strike_silence(&mut self, place: usize) {
+    fn inject_watch_stall(&mut self, replica_id: usize) {
         let lasts = self.rng.between(SECOND, 60 * SECOND);
         let until = self.now.saturating_add(lasts);
-        let watches = &mut self.replicas[place].watches;
+        let watches = &mut self.replicas[replica_id].watches;
         let index = self.rng.index(watches.len());
         if let Some(watch) = watches.get_mut(index) {
             watch.silent_until = until;
             self.fault("watch: silent", || {
-                format!("watch {index} of controller {place} for {lasts} us")
+                format!("watch {index} of controller {replica_id} for {lasts} us")
             });
         }
     }
 
-    fn strike_skip(&mut self, place: usize) {
-        let watches = &mut self.replicas[place].watches;
+    fn inject_lost_event(&mut self, replica_id: usize) {
+        let watches = &mut self.replicas[replica_id].watches;
         let index = self.rng.index(watches.len());
         if let Some(watch) = watches.get_mut(index) {
             watch.skips_next = true;
             self.fault("watch: loses an event", || {
-                format!("watch {index} of controller {place}")
+                format!("watch {index} of controller {replica_id}")
             });
         }
     }
 
-    /// A policy refuses every write of controllers to a pod, or to a limit.
-    fn strike_policy(&mut self) {
+    /// A policy denies every controller write to one pod or limit.
+    fn inject_policy_denial(&mut self) {
         let until = self
             .now
             .saturating_add(self.rng.between(SECOND, 200 * SECOND));
@@ -164,7 +171,7 @@ impl World {
     }
 
     /// A machine is off. An operator marks its node as out of service with a taint, or removes the node.
-    fn strike_node(&mut self) {
+    fn inject_node_failure(&mut self) {
         let node = nodes::node_name(self.rng.any());
         if self.server.node(&node) == Some(false) {
             self.nodes.power_off(&node);
@@ -180,12 +187,12 @@ impl World {
         }
     }
 
-    /// The pod garbage collector ends a pod although its kubelet said nothing.
-    fn strike_collection(&mut self) {
+    /// The pod garbage collector fails a running pod without a report from its kubelet.
+    fn inject_pod_gc(&mut self) {
         let running: Vec<Uid> = self.nodes.running().map(|(uid, _)| uid.clone()).collect();
         if let Some(uid) = self.rng.pick(&running).cloned() {
-            self.server.node_writes(&uid, Pod::end_by_gc);
-            self.fault("node: PodGC ended a pod that runs", || uid.to_string());
+            self.server.edit_pod_as_node(&uid, Pod::end_by_gc);
+            self.fault("node: PodGC failed a running pod", || uid.to_string());
         }
     }
 
@@ -195,14 +202,14 @@ impl World {
     }
 
     /// The server's disk is restored from an earlier snapshot. Kubelets stop pods that the snapshot does not have.
-    fn strike_restore(&mut self) {
+    fn inject_restore(&mut self) {
         if self.snapshots.is_empty() || !self.rng.one_in(3) {
             return;
         }
         let index = self.rng.index(self.snapshots.len());
         let snapshot = self.snapshots.swap_remove(index);
-        // Without `bump` the server gives versions twice. Only the rule about batches notices that, so without this rule
-        // `bump` is always set.
+        // Without `bump` the server reuses versions. Only the batch rule detects that, so without this rule `bump` is always
+        // set.
         let bump = self.server.setup.rules != crate::server::Rules::All || self.rng.one_in(2);
         self.restore(snapshot, bump);
         self.snapshots.clear();
@@ -211,7 +218,7 @@ impl World {
         });
     }
 
-    /// The server goes on from a snapshot, and all watches begin anew.
+    /// Restores the server from a snapshot, and makes all watches relist.
     pub(crate) fn restore(&mut self, snapshot: Snapshot, bump: bool) {
         self.server.restore(snapshot, bump);
         let unknown: Vec<Uid> = self
@@ -229,7 +236,7 @@ impl World {
         }
         for replica in &mut self.replicas {
             for watch in &mut replica.watches {
-                watch.break_off();
+                watch.disconnect();
             }
         }
     }
