@@ -18,53 +18,53 @@ pub struct Assumptions {
     lag_max_ms: Option<i64>,
 }
 
-/// How long a controller keeps ended claims by default, in seconds.
+/// Default retention of finished claims, in seconds.
 const ENDED_CLAIMS_SECONDS: i64 = 300;
 
 impl Assumptions {
-    /// Assumes nothing: every write was the product's, the API server's or a kubelet's.
+    /// Assumes nothing: every write came from Sluice, the API server or a kubelet.
     #[must_use]
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// The test itself made the write of this revision (the `resourceVersion` of the answer): a status edited by
-    /// hand, a gate removed by hand, a forged annotation. What follows from it is still judged.
+    /// Declares that the test made the write at this revision (the `resourceVersion` in the response), such as an
+    /// edited status, a removed gate or a forged annotation. Its consequences are still checked.
     #[must_use]
     pub fn written_by_hand(mut self, revision: i64) -> Self {
         self.by_hand.insert(revision);
         self
     }
 
-    /// Writes of this object may break this invariant, as a consequence of what the test did by hand.
+    /// Allows writes to this object to violate this invariant, as a consequence of a manual intervention.
     #[must_use]
     pub fn except(mut self, invariant: Invariant, object: ObjectRef) -> Self {
         self.excepted.insert((invariant, object));
         self
     }
 
-    /// From this revision on gates are removed without grants: `sluice ungate-all` runs.
+    /// Declares that `sluice ungate-all` removes gates without grants from this revision on.
     #[must_use]
     pub fn gates_opened_from(mut self, revision: i64) -> Self {
         self.gates_opened_from = Some(revision);
         self
     }
 
-    /// The controllers were told to keep ended claims for this long.
+    /// Declares how long the controllers are configured to retain finished claims.
     #[must_use]
     pub fn finished_claims_retained(mut self, seconds: i64) -> Self {
         self.ended_claims_seconds = Some(seconds);
         self
     }
 
-    /// Clocks of controllers run up to this many percent faster or slower than the server's clock.
+    /// Declares that controller clocks run up to this many percent faster or slower than the server's clock.
     #[must_use]
     pub fn clocks_differ(mut self, percent: i64) -> Self {
         self.clocks_differ_percent = percent;
         self
     }
 
-    /// Writes come with the millisecond in which they were made. Without this, only their second is known.
+    /// Declares that write times have millisecond precision. The default is whole seconds.
     #[must_use]
     pub fn exact_times(mut self) -> Self {
         self.has_exact_times = true;
@@ -93,8 +93,8 @@ impl Assumptions {
         self.lag_max_ms
     }
 
-    /// How many milliseconds longer than it looks the time between two writes may be.
-    pub(super) fn blur_ms(&self) -> i64 {
+    /// Returns how much longer the interval between two writes may be than their timestamps suggest, in milliseconds.
+    pub(super) fn uncertainty_ms(&self) -> i64 {
         if self.has_exact_times { 2 } else { 1000 }
     }
 

@@ -18,7 +18,7 @@
 //! | `send a gpu`, `arrive a` | like `open_gate`, in two steps |
 //! | `holder a gpu`, `claimant a gpu` | creates a pod, or a claim, and grants it one slot |
 //! | `raise a`, `run a`, `finish a`, `fail a` | increments the attempt; runs the pod; terminates it; marks it Failed without proof |
-//! | `renew a 3`, `give-back a`, `revoke a Expired` | renews, releases or revokes a claim |
+//! | `renew a 3`, `release-claim a`, `revoke a Expired` | renews, releases or revokes a claim |
 //! | `hold a gpu`, `extend a 1 90` | creates a claim with a 24 h lease and `until` = now; renews it with this `seq` and `until` |
 //! | `linger gpu 30` | rewrites the `lingerSeconds` of the first lease |
 //! | `release gpu a` | releases the slots of `a` as an operator |
@@ -39,29 +39,29 @@ use super::version::{History, Kind, ObjectRef};
 
 /// Namespace of the objects in a script, except for names like `far/gpu`.
 const NAMESPACE: &str = "ns";
-/// Start of the clock of a script, in seconds since 1970.
+/// Start time of a script, in seconds since 1970.
 pub(super) const START_SECONDS: i64 = 1_800_000_000;
 
-/// A history that is being written.
+/// A history under construction.
 #[derive(Clone, Default)]
 pub(super) struct Script {
     pub(super) revision: i64,
-    /// What the test did by hand.
+    /// The test's manual interventions.
     pub(super) assumptions: Assumptions,
     writes: Vec<(i64, ObjectRef, Option<Value>)>,
     /// The objects that exist, by name. No two objects of a script have the same name.
     objects: BTreeMap<String, (Kind, Value)>,
-    /// Records of grants that are on their way to their holders.
+    /// Grant records in flight to their holders.
     sent: BTreeMap<String, Value>,
-    made: usize,
+    created: usize,
     batches: usize,
     token: i64,
-    /// Time of the server's clock, in seconds since the start; 0: writes are not stamped.
+    /// The server's clock, in seconds since the start. If 0, writes have no timestamp.
     seconds: i64,
 }
 
 impl From<&str> for Script {
-    /// Plays these commands in a cluster with one node.
+    /// Runs these commands in a cluster with one node.
     fn from(commands: &str) -> Self {
         let mut script = Self {
             token: 100,
@@ -90,27 +90,27 @@ impl Script {
         uid.unwrap().to_owned()
     }
 
-    /// Goes on with these commands.
+    /// Runs more commands.
     pub(super) fn play(&mut self, commands: &str) {
         for command in commands.split([';', '\n']) {
             let words: Vec<&str> = command.split_whitespace().collect();
-            match self.in_other_words(&words) {
+            match self.expand(&words) {
                 Some(commands) => self.play(&commands),
                 None => self.command(&words),
             }
         }
     }
 
-    /// The simpler commands that this command stands for.
-    fn in_other_words(&self, words: &[&str]) -> Option<String> {
+    /// Expands a composite command into simpler ones.
+    fn expand(&self, words: &[&str]) -> Option<String> {
         Some(match *words {
             ["limit", name, ref spec @ ..] => {
                 let spec = spec.join(" ");
                 format!("create {name} {spec}; floor {name}; write {name} fenced=true")
             }
             ["floor", name] => format!("write {name} lastToken={} fenced=false", self.token),
-            ["open_gate", name, ref places @ ..] => {
-                format!("send {name} {}; arrive {name}", places.join(" "))
+            ["open_gate", name, ref limits @ ..] => {
+                format!("send {name} {}; arrive {name}", limits.join(" "))
             }
             ["holder", name, key] => {
                 format!("pod {name} {key}; write {key} +{name}; open_gate {name} {key}")
@@ -133,7 +133,7 @@ impl Script {
                 let until = time(until.parse().unwrap());
                 format!(r#"edit {name} renew={{"seq":{seq},"until":"{until}"}}"#)
             }
-            ["give-back", name] => format!("edit {name} release=true"),
+            ["release-claim", name] => format!("edit {name} release=true"),
             ["revoke", name, reason] => format!("write {name} phase=Revoked reason={reason}"),
             _ => return None,
         })
@@ -176,11 +176,11 @@ impl Script {
                 let kind = self.objects[name].0;
                 self.edit(name, |it| set(kind, it, fields));
             }
-            ["send", name, ref places @ ..] => {
-                let record = self.record(name, places);
+            ["send", name, ref limits @ ..] => {
+                let record = self.record(name, limits);
                 self.sent.insert(name.to_owned(), record);
             }
-            ["arrive", name] => self.tell(name),
+            ["arrive", name] => self.deliver_grant(name),
             ["run", name] => self.edit(name, |pod| {
                 pod["spec"]["nodeName"] = json!("node-1");
                 pod["status"] = status("Running", json!({"running": {}}));
@@ -202,17 +202,17 @@ impl Script {
                 self.edit(name, |it| it["metadata"]["annotations"] = annotations);
             }
             ["delete", name] => self.write(self.objects[name].0, name, None),
-            ref other => panic!("there is no command {other:?}"),
+            ref other => panic!("unknown command {other:?}"),
         }
     }
 
-    /// Creates an object with a uid of its own and these fields.
+    /// Creates an object with a unique UID and these fields.
     fn create(&mut self, kind: Kind, name: &str, mut object: Value, fields: &[&str]) {
-        self.made += 1;
-        let made = self.made;
+        self.created += 1;
+        let created = self.created;
         set(kind, &mut object, fields);
-        object["metadata"]["uid"] = json!(format!("{name}-{made}"));
-        object["metadata"]["creationTimestamp"] = json!(format!("2026-11-21T10:00:{made:02}Z"));
+        object["metadata"]["uid"] = json!(format!("{name}-{created}"));
+        object["metadata"]["creationTimestamp"] = json!(format!("2026-11-21T10:00:{created:02}Z"));
         self.write(kind, name, Some(object));
     }
 
@@ -235,8 +235,8 @@ impl Script {
         };
         let own = if kind == Kind::Node { "" } else { NAMESPACE };
         let (namespace, name) = name.split_once('/').unwrap_or((own, name));
-        let place = ObjectRef::new(kind, namespace, name);
-        self.writes.push((self.revision, place, object));
+        let object_ref = ObjectRef::new(kind, namespace, name);
+        self.writes.push((self.revision, object_ref, object));
     }
 
     /// Writes a changed status. A limit or lock also gets the next batch.
@@ -270,17 +270,17 @@ impl Script {
         self.edit(name, |object| object["status"] = status);
     }
 
-    /// The last lease that this holder had there, or a new one with token 0.
-    fn last_lease(&self, place: &str, holder: &str) -> Value {
+    /// Returns the holder's last lease on this limit, or a new one with token 0.
+    fn last_lease(&self, limit: &str, holder: &str) -> Value {
         let uid = self.uid(holder);
-        let versions = self.writes.iter().rev().filter(|it| it.1.name == place);
+        let versions = self.writes.iter().rev().filter(|it| it.1.name == limit);
         let leases = versions.filter_map(|it| it.2.as_ref()?["status"]["leases"].as_array());
         let last = leases.flatten().find(|it| it["uid"] == uid).cloned();
-        last.unwrap_or_else(|| self.lease(place, holder, 0))
+        last.unwrap_or_else(|| self.lease(limit, holder, 0))
     }
 
     /// A lease of one slot, or an exclusive one.
-    fn lease(&self, place: &str, holder: &str, token: i64) -> Value {
+    fn lease(&self, limit: &str, holder: &str, token: i64) -> Value {
         let (kind, object) = &self.objects[holder];
         let annotations = &object["metadata"]["annotations"];
         let takes = object["spec"]["kind"] == "RateLimit"
@@ -293,14 +293,14 @@ impl Script {
             lease["kind"] = json!("Claim");
             lease["lingerSeconds"] = json!(self.lease_seconds(holder) * 21 / 20 + 5);
         }
-        match self.objects[place].0 {
+        match self.objects[limit].0 {
             Kind::Lock => lease["mode"] = json!("Exclusive"),
             _ => lease["slots"] = json!(1),
         }
         lease
     }
 
-    /// The lease that a claim requests, and is granted.
+    /// Returns the lease duration that a claim requests and is granted.
     fn lease_seconds(&self, claim: &str) -> u64 {
         let spec = &self.objects[claim].1["spec"];
         spec["leaseDurationSeconds"].as_u64().unwrap_or(20)
@@ -315,24 +315,24 @@ impl Script {
         annotation.as_str().map_or(0, |it| it.parse().unwrap())
     }
 
-    /// The record of a grant of these limits and locks, from their present state.
-    fn record(&self, holder: &str, places: &[&str]) -> Value {
-        let lease = |place: &&str| {
-            let (place, fields) = split(place);
-            let mut lease = self.last_lease(place, holder);
+    /// Builds a grant record from the current state of these limits and locks.
+    fn record(&self, holder: &str, limits: &[&str]) -> Value {
+        let lease = |limit: &&str| {
+            let (limit, fields) = split(limit);
+            let mut lease = self.last_lease(limit, holder);
             fields.for_each(|field| put(&mut lease, field));
-            let is_lock = self.objects[place].0 == Kind::Lock;
+            let is_lock = self.objects[limit].0 == Kind::Lock;
             lease["kind"] = json!(if is_lock { "Lock" } else { "ConcurrencyLimit" });
-            lease["uid"] = json!(self.uid(place));
-            lease["key"] = json!(place.replace("--", ":"));
+            lease["uid"] = json!(self.uid(limit));
+            lease["key"] = json!(limit.replace("--", ":"));
             lease
         };
-        let leases: Value = places.iter().map(lease).collect();
+        let leases: Value = limits.iter().map(lease).collect();
         json!({"attempt": self.attempt(holder), "leases": leases})
     }
 
-    /// The record of a grant arrives at its holder, and opens the gate.
-    fn tell(&mut self, holder: &str) {
+    /// Delivers the grant record to its holder and opens the gate.
+    fn deliver_grant(&mut self, holder: &str) {
         let record = self.sent[holder].clone();
         if self.objects[holder].0 == Kind::Pod {
             self.edit(holder, |pod| {

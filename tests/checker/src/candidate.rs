@@ -8,8 +8,8 @@ use super::evidence::has_ended;
 use super::limit::Limit;
 use super::request::{Attempt, Record};
 
-/// One claim, from its creation on. Times are the server's, in milliseconds
-/// since 1970, and never later than the real ones. 0 means unknown.
+/// The tracked state of one claim since its creation. Times are server timestamps in milliseconds since 1970, and never
+/// later than the real times. 0 means unknown.
 #[derive(Debug)]
 pub(super) struct Claimant {
     pub(super) last: Arc<Claim>,
@@ -20,7 +20,7 @@ pub(super) struct Claimant {
     pub(super) granted_at: Option<i64>,
     /// The `seq` with which it was granted.
     pub(super) granted_seq: i64,
-    /// When it was granted or renewed last.
+    /// When it was last granted or renewed.
     pub(super) renewed_at: i64,
     /// Whether any of its versions was a hold.
     pub(super) was_hold: bool,
@@ -28,7 +28,7 @@ pub(super) struct Claimant {
     pub(super) revoked_at: Option<i64>,
     /// When a final phase, or its release, was written.
     pub(super) ended_at: Option<i64>,
-    /// When its object went.
+    /// When its object was deleted.
     pub(super) gone_at: Option<i64>,
 }
 
@@ -48,8 +48,8 @@ impl Claimant {
         }
     }
 
-    /// Takes the next version, or the deletion of the last one.
-    pub(super) fn take(&mut self, claim: &Arc<Claim>, gone: bool, now: i64) {
+    /// Applies the next version, or the deletion of the last one.
+    pub(super) fn apply(&mut self, claim: &Arc<Claim>, gone: bool, now: i64) {
         if claim.phase == Phase::Granted && self.granted_at.is_none() {
             self.granted_at = Some(now);
             self.granted_seq = claim.seq;
@@ -72,15 +72,15 @@ impl Claimant {
         self.last = Arc::clone(claim);
     }
 
-    /// Whether it holds: its controller has granted it, and its holder has not released it.
+    /// Returns `true` if the claim is granted and its holder has not released it.
     pub(super) fn holds(&self) -> bool {
         self.last.phase == Phase::Granted && !self.last.release && !self.gone
     }
 
-    /// Whether its holder may still believe that it holds, although the claim was taken away or is gone.
-    pub(super) fn may_believe(&self) -> bool {
-        let told = matches!(self.last.phase, Phase::Granted | Phase::Revoked);
-        told && !self.last.release && !self.last.ran_out()
+    /// Returns `true` if the holder may still consider its lease valid, even if the claim was revoked or deleted.
+    pub(super) fn may_consider_valid(&self) -> bool {
+        let was_granted = matches!(self.last.phase, Phase::Granted | Phase::Revoked);
+        was_granted && !self.last.release && !self.last.has_expired()
     }
 }
 
@@ -92,23 +92,23 @@ pub(super) enum Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    /// Whether it was told that it holds: its gate is gone, or its claim was granted.
-    pub(super) fn is_told(self) -> bool {
+    /// Returns `true` if the pod's gate was removed or the claim was granted.
+    pub(super) fn is_granted(self) -> bool {
         match self {
             Self::Pod(pod) => !pod.last.gated,
             Self::Claim(claim) => claim.granted_at.is_some(),
         }
     }
 
-    /// When it was told that it holds.
-    pub(super) fn told_at(self) -> Option<i64> {
+    /// Returns when the pod's gate was removed or the claim was granted.
+    pub(super) fn granted_at(self) -> Option<i64> {
         match self {
-            Self::Pod(pod) => pod.told_at,
+            Self::Pod(pod) => pod.granted_at,
             Self::Claim(claim) => claim.granted_at,
         }
     }
 
-    /// The record of its grant, if that can be read.
+    /// Returns the grant record, if it can be parsed.
     pub(super) fn record(self) -> Option<&'a Record> {
         match self {
             Self::Pod(pod) => pod.last.record(),
@@ -116,7 +116,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// The attempt that its leases must have to count: that of its record, or else its own.
+    /// Returns the attempt that its leases must have to count: that of its record, or else its current attempt.
     pub(super) fn attempt(self) -> Option<Attempt> {
         let own = match self {
             Self::Pod(pod) => pod.last.attempt,
@@ -139,14 +139,14 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn kind_name(self) -> &'static str {
         match self {
             Self::Pod(_) => "pod",
             Self::Claim(_) => "claim",
         }
     }
 
-    /// Whether its object is gone. Then a controller cannot read any more whether it was granted its slots.
+    /// Returns `true` if its object was deleted. A controller can then no longer read whether it was granted.
     pub(super) fn is_gone(self) -> bool {
         match self {
             Self::Pod(pod) => pod.gone,
@@ -154,7 +154,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether it may work, by all that is known of the object itself.
+    /// Returns `true` if it may be using its slots, based on the object alone.
     pub(super) fn may_work(self, limit: &Limit) -> bool {
         match self {
             Self::Pod(pod) => !pod.last.gated && !pod.gone && !has_ended(pod, limit),
@@ -162,7 +162,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether it does not count here any more, so that its lease may be gone for good.
+    /// Returns `true` if it no longer counts against this limit, so that its lease may be removed permanently.
     pub(super) fn is_over(self, limit: &Limit) -> bool {
         match self {
             Self::Pod(pod) => has_ended(pod, limit),

@@ -8,7 +8,7 @@ use super::pod::Pod;
 use super::request::Entry;
 use super::version::ObjectRef;
 
-/// What a version changed.
+/// The change made by one write.
 #[derive(Debug)]
 pub(super) enum Change {
     Limit(LimitChange),
@@ -18,7 +18,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// The uid of the pod or claim that was written.
+    /// The UID of the pod or claim that was written.
     pub(super) fn holder(&self) -> Option<&str> {
         match self {
             Self::Pod(change) => Some(&change.uid),
@@ -31,8 +31,8 @@ impl Change {
 /// A write of a limit or lock.
 #[derive(Debug)]
 pub(super) struct LimitChange {
-    pub(super) place: ObjectRef,
-    /// The version before. A name gets a new uid only after a deletion, so both versions are of the same incarnation.
+    pub(super) object_ref: ObjectRef,
+    /// The previous version. A name gets a new UID only after a deletion, so both versions are of the same incarnation.
     pub(super) old: Option<Arc<Limit>>,
     pub(super) new: Option<Arc<Limit>>,
     /// Entries with a token that was never issued before.
@@ -44,14 +44,14 @@ pub(super) struct LimitChange {
 /// A write of a pod or a claim.
 #[derive(Debug)]
 pub(super) struct HolderChange<T> {
-    pub(super) place: ObjectRef,
+    pub(super) object_ref: ObjectRef,
     pub(super) uid: String,
     pub(super) old: Option<Arc<T>>,
     pub(super) new: Option<Arc<T>>,
 }
 
 impl<T> HolderChange<T> {
-    /// The new version, if `is` holds for it and there was no version before for which `is` held.
+    /// Returns the new version if it satisfies `is` and the previous version, if any, did not.
     pub(super) fn became(&self, is: impl Fn(&T) -> bool) -> Option<&T> {
         let new = self.new.as_deref().filter(|it| is(it))?;
         let was = self.old.as_deref().is_some_and(is);

@@ -16,17 +16,17 @@ pub struct Claim {
     pub uid: String,
     pub namespace: String,
     pub name: String,
-    /// What it asks for, or which entry cannot be read.
+    /// The request entries, or an error that names the invalid entry.
     pub mentions: Result<Vec<Mention>, String>,
     pub ignores_missing: bool,
-    /// It asks for a rate. Such a claim holds nothing.
+    /// Whether it requests a rate. Such a claim holds nothing.
     pub rate: bool,
     /// Higher priorities go first.
     pub priority: i64,
     pub created: String,
-    /// It lives as long as a pod, and needs no renewals.
+    /// Whether it lives as long as a pod and needs no renewals.
     pub follows_pod: bool,
-    /// It can stop waiting for another reason than a grant: a timeout, or a newer request.
+    /// Whether it can stop waiting without a grant, because of a timeout or a newer request.
     pub has_timeout: bool,
     pub seq: i64,
     /// The end of a hold on the server's clock, in milliseconds since 1970. `None` if the claim is not a hold.
@@ -34,12 +34,11 @@ pub struct Claim {
     pub release: bool,
     pub phase: Phase,
     pub reason: String,
-    /// `None` if it cannot be read.
+    /// `None` if it cannot be parsed.
     pub attempt: Option<Attempt>,
-    /// How many acquisitions of its program may use it at the same time.
+    /// How many of its client's acquisitions may use it concurrently.
     pub copies: i64,
-    /// What all these acquisitions together were granted and still
-    /// keep, or why that cannot be read. `None` before the grant.
+    /// The total that these acquisitions were granted and still retain, or a parse error. `None` before the grant.
     pub record: Option<Result<Record, String>>,
     pub lease_seconds: i64,
     pub lock_delay_seconds: i64,
@@ -55,13 +54,13 @@ pub enum Phase {
     TimedOut,
     Revoked,
     Released,
-    /// An unknown word.
+    /// An unrecognised phase.
     Unknown,
 }
 
 impl Phase {
-    fn read(word: Option<&str>) -> Self {
-        match word {
+    fn read(phase: Option<&str>) -> Self {
+        match phase {
             None | Some("Pending") => Self::Pending,
             Some("Granted") => Self::Granted,
             Some("Denied") => Self::Denied,
@@ -87,7 +86,7 @@ impl Claim {
         let granted = status["copies"].as_i64().unwrap_or(1);
         let copies = spec["copies"].as_i64().map_or(1, |most| most.min(granted));
         let record = matches!(phase, Phase::Granted | Phase::Revoked).then(|| {
-            let attempt = attempt.ok_or("its attempt cannot be read")?;
+            let attempt = attempt.ok_or("its attempt cannot be parsed")?;
             let mut record = Record::of(attempt, grants.map_or(&[], Vec::as_slice), namespace)?;
             for lease in &mut record.leases {
                 lease.amount = lease.amount.times(copies);
@@ -126,7 +125,7 @@ impl Claim {
         self.phase == Phase::Granted
     }
 
-    /// The record, when there is one that can be read.
+    /// Returns the grant record, if there is a valid one.
     pub(super) fn record(&self) -> Option<&Record> {
         self.record.as_ref()?.as_ref().ok()
     }
@@ -136,14 +135,14 @@ impl Claim {
         self.lease_seconds.saturating_mul(1050)
     }
 
-    /// How long slots stay taken when the holder may not know of its loss, in milliseconds.
+    /// How long slots stay reserved when the holder may be unaware that it lost them, in milliseconds.
     pub(super) fn linger_ms(&self) -> i64 {
         self.expiry_ms()
             .saturating_add(self.lock_delay_seconds.saturating_mul(1000))
     }
 
-    /// Whether it was revoked after its holder had to stop believing that it holds.
-    pub(super) fn ran_out(&self) -> bool {
+    /// Returns `true` if it was revoked after its holder had to stop using the lease.
+    pub(super) fn has_expired(&self) -> bool {
         self.phase == Phase::Revoked && matches!(self.reason.as_str(), "Expired" | "PodEnded")
     }
 }
@@ -163,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_without_a_phase_is_pending_and_has_a_record_once_granted() {
+    fn claim_defaults_to_pending_and_has_record_once_granted() {
         let spec = json!({"slots": [{"limit": "gpu"}], "renew": {"seq": 7}, "priority": 5});
         let pending = Claim::read("ns", "c", &json!({"spec": spec, "status": {}}));
         assert_eq!(pending.phase, Phase::Pending);

@@ -19,47 +19,46 @@ use super::write::Write;
 /// All objects that exist or existed.
 #[derive(Debug, Default)]
 pub(super) struct ClusterState {
-    pub(super) places: BTreeMap<ObjectRef, Place>,
+    pub(super) limits: BTreeMap<ObjectRef, LimitHistory>,
     pub(super) pods: BTreeMap<String, Holder>,
     pub(super) claims: BTreeMap<String, Claimant>,
-    /// When the latest write so far was made, in milliseconds since 1970.
-    /// Later writes are not earlier than that. 0: no write had a time.
+    /// Time of the latest write, in milliseconds since 1970. Later writes are never earlier. 0 if no write had a timestamp.
     pub(super) now: i64,
-    /// uids of the pods and claims that are there.
+    /// UIDs of the existing pods and claims.
     uids: BTreeMap<ObjectRef, String>,
-    /// The number of limits, pods and claims that were created before this uid.
-    born: BTreeMap<String, usize>,
-    /// Nodes that are there and not declared to be off.
+    /// For each UID, the number of limits, pods and claims created before it.
+    creation_order: BTreeMap<String, usize>,
+    /// Nodes that exist and are not marked out of service.
     nodes: BTreeSet<String>,
-    /// Pods and claims of which nothing is proven.
-    pub(super) excused: BTreeSet<String>,
+    /// Pods and claims that are exempt from all checks.
+    pub(super) exempt_holders: BTreeSet<String>,
     /// How far the server's clock is ahead of the times of the writes, in milliseconds.
     pub(super) clock_ahead_ms: i64,
-    /// The last time at which a controller's estimate of the server's clock was too late.
+    /// The last time at which a controller overestimated the server's clock.
     pub(super) clock_misread_at: Option<i64>,
     /// The revision up to which a controller's watch may have skipped or reordered writes.
     pub(super) watch_gap: i64,
     clocks_differ_percent: i64,
-    blur_ms: i64,
+    uncertainty_ms: i64,
 }
 
-/// One name of a limit or lock, with all objects that ever had it.
+/// All incarnations of the limit or lock with one name.
 #[derive(Debug, Default)]
-pub(super) struct Place {
+pub(super) struct LimitHistory {
     pub(super) current: Option<Arc<Limit>>,
     pub(super) incarnations: BTreeMap<String, Incarnation>,
-    /// It was once a family with another label, or no family. Patches with grants from then may still arrive.
+    /// Whether it once had a different family label, or was not a family. Grant patches from that time may still arrive.
     pub(super) was_other_family: bool,
-    /// uid of the incarnation before the present one.
-    pub(super) former: Option<String>,
-    /// Every (holder, token) that a status here ever named.
+    /// UID of the previous incarnation.
+    pub(super) previous: Option<String>,
+    /// Every (holder, token) pair that appeared in any of its statuses.
     issued: BTreeSet<(String, i64)>,
     pub(super) highest_token: i64,
     /// The highest `leaseDurationSeconds` of any version.
     pub(super) longest_lease_seconds: i64,
     /// Whether any version had no `leaseDurationSeconds`.
     pub(super) had_default_lease: bool,
-    /// Holders whose end was proven, or who were released by an operator: their leases are gone for good.
+    /// Holders whose leases were removed permanently, because their termination was proven or an operator released them.
     pub(super) settled: BTreeSet<String>,
 }
 
@@ -69,7 +68,7 @@ pub(super) struct Incarnation {
     /// Its last version.
     pub(super) last: Arc<Limit>,
     pub(super) deleted: bool,
-    /// What each holder last had here.
+    /// The last entry of each holder.
     pub(super) held: BTreeMap<String, Held>,
     /// Holders that an operator ever released here.
     pub(super) released: BTreeSet<String>,
@@ -85,67 +84,67 @@ pub(super) struct Held {
     pub(super) longest_linger_seconds: Option<i64>,
 }
 
-/// One pod, from its creation on.
+/// The tracked state of one pod since its creation.
 #[derive(Debug)]
 pub(super) struct Holder {
     pub(super) last: Arc<Pod>,
     pub(super) gone: bool,
-    /// Strongest evidence of its end so far; evidence does not go away.
+    /// The strongest evidence of termination so far. It never weakens.
     pub(super) end: End,
-    /// Its node was gone, or declared to be off, while the pod was bound to that node.
+    /// Whether its node was deleted or marked out of service while the pod was bound to it.
     pub(super) node_out: bool,
-    /// When its gate was seen to be gone.
-    pub(super) told_at: Option<i64>,
+    /// When its gate was first observed to be removed.
+    pub(super) granted_at: Option<i64>,
 }
 
 impl ClusterState {
     pub(super) fn new(assumptions: &Assumptions) -> Self {
         Self {
             clocks_differ_percent: assumptions.clocks_differ_percent(),
-            blur_ms: assumptions.blur_ms(),
+            uncertainty_ms: assumptions.uncertainty_ms(),
             ..Self::default()
         }
     }
 
-    /// An empty world that remembers the tokens of this one, and proves nothing about its holders.
+    /// Returns an empty state that retains the highest tokens and exempts all known holders.
     pub(super) fn restored(self) -> Self {
-        let places = self.places.into_iter().map(|(place, at)| {
-            let tokens = Place {
+        let limits = self.limits.into_iter().map(|(object_ref, at)| {
+            let tokens = LimitHistory {
                 highest_token: at.highest_token,
-                ..Place::default()
+                ..LimitHistory::default()
             };
-            (place, tokens)
+            (object_ref, tokens)
         });
         let known = self.pods.into_keys().chain(self.claims.into_keys());
         Self {
-            places: places.collect(),
-            excused: self.excused.into_iter().chain(known).collect(),
+            limits: limits.collect(),
+            exempt_holders: self.exempt_holders.into_iter().chain(known).collect(),
             now: self.now,
             clock_ahead_ms: self.clock_ahead_ms,
             clock_misread_at: self.clock_misread_at,
             clocks_differ_percent: self.clocks_differ_percent,
-            blur_ms: self.blur_ms,
+            uncertainty_ms: self.uncertainty_ms,
             ..Self::default()
         }
     }
 
-    /// The most milliseconds that can have passed since this time. Times may be known only to the second.
+    /// Returns an upper bound on the milliseconds elapsed since `since`. Timestamps may have only second precision.
     pub(super) fn passed_ms(&self, since: i64) -> i64 {
         self.longest_ms(since, self.now)
     }
 
-    /// The most milliseconds that can lie between two times.
+    /// Returns an upper bound on the milliseconds between two timestamps.
     pub(super) fn longest_ms(&self, from: i64, to: i64) -> i64 {
-        to.saturating_sub(from).saturating_add(self.blur_ms)
+        to.saturating_sub(from).saturating_add(self.uncertainty_ms)
     }
 
-    /// How much time passes at least by the server's clock, while a controller's clock counts `time`.
+    /// Returns the minimum server time that elapses while a controller's clock advances by `time`.
     pub(super) fn at_least(&self, time: i64) -> i64 {
         time.saturating_mul(100_i64.saturating_sub(self.clocks_differ_percent)) / 100
     }
 
-    /// How much time a controller's clock counts at most, while `time` passes by the server's clock.
-    pub(super) fn shown_at_most(&self, time: i128) -> i128 {
+    /// Returns the maximum that a controller's clock advances while `time` elapses on the server.
+    pub(super) fn at_most(&self, time: i128) -> i128 {
         time.saturating_mul(i128::from(self.clocks_differ_percent).saturating_add(100)) / 100
     }
 
@@ -158,66 +157,71 @@ impl ClusterState {
         Some(if is_misread { 0 } else { until })
     }
 
-    /// Takes the next version. Returns what it changed.
-    pub(super) fn take(&mut self, version: &Version) -> Change {
-        let place = version.object_ref();
-        let write = Write::read(&place, version.object.as_deref());
-        self.write(place, write, version.written_ms)
+    /// Applies the next version and returns the change.
+    pub(super) fn apply(&mut self, version: &Version) -> Change {
+        let object_ref = version.object_ref();
+        let write = Write::read(&object_ref, version.object.as_deref());
+        self.write(object_ref, write, version.written_ms)
     }
 
-    /// Takes the next write, made at this time, if that is known. Returns what it changed.
-    pub(super) fn write(&mut self, place: ObjectRef, write: Write, at_ms: Option<i64>) -> Change {
+    /// Applies the next write, made at `at_ms` if known, and returns the change.
+    pub(super) fn write(
+        &mut self,
+        object_ref: ObjectRef,
+        write: Write,
+        at_ms: Option<i64>,
+    ) -> Change {
         self.now = self.now.max(at_ms.unwrap_or(0));
         match write {
-            Write::Limit(limit) => Change::Limit(self.take_limit(place, limit)),
-            Write::Pod(pod) => Change::Pod(self.take_pod(place, pod)),
-            Write::Claim(claim) => Change::Claim(self.take_claim(place, claim)),
-            Write::Node(works) => {
-                self.take_node(place.name, works);
+            Write::Limit(limit) => Change::Limit(self.apply_limit(object_ref, limit)),
+            Write::Pod(pod) => Change::Pod(self.apply_pod(object_ref, pod)),
+            Write::Claim(claim) => Change::Claim(self.apply_claim(object_ref, claim)),
+            Write::Node(is_in_service) => {
+                self.apply_node(object_ref.name, is_in_service);
                 Change::Node
             }
         }
     }
 
-    /// The limit that is at this place now.
-    pub(super) fn limit(&self, place: &ObjectRef) -> Option<&Arc<Limit>> {
-        self.places.get(place)?.current.as_ref()
+    /// Returns the current version of a limit.
+    pub(super) fn limit(&self, object_ref: &ObjectRef) -> Option<&Arc<Limit>> {
+        self.limits.get(object_ref)?.current.as_ref()
     }
 
-    /// The last version of the object that was at this place before the present one.
-    pub(super) fn former(&self, place: &ObjectRef) -> Option<&Arc<Limit>> {
-        let at = self.places.get(place)?;
-        Some(&at.incarnations.get(at.former.as_ref()?)?.last)
+    /// Returns the last version of a limit's previous incarnation.
+    pub(super) fn previous(&self, object_ref: &ObjectRef) -> Option<&Arc<Limit>> {
+        let at = self.limits.get(object_ref)?;
+        Some(&at.incarnations.get(at.previous.as_ref()?)?.last)
     }
 
-    /// The object with this uid at this place, even if it was deleted.
-    pub(super) fn incarnation(&self, place: &ObjectRef, uid: &str) -> Option<&Incarnation> {
-        self.places.get(place)?.incarnations.get(uid)
+    /// Returns the incarnation with this UID, even if it was deleted.
+    pub(super) fn incarnation(&self, object_ref: &ObjectRef, uid: &str) -> Option<&Incarnation> {
+        self.limits.get(object_ref)?.incarnations.get(uid)
     }
 
-    /// Whether a pod or claim was there before this limit was created.
+    /// Returns `true` if the pod or claim was created before this limit.
     pub(super) fn is_older(&self, uid: &str, limit: &Limit) -> bool {
-        self.born.get(uid) < self.born.get(&limit.uid)
+        self.creation_order.get(uid) < self.creation_order.get(&limit.uid)
     }
 
     /// Returns `true` if this UID belongs to an existing whole Job.
     pub(super) fn is_job(&self, uid: &str) -> bool {
         let mut uids = self.uids.iter();
-        uids.any(|(place, it)| place.kind == Kind::Job && it == uid)
+        uids.any(|(object_ref, it)| object_ref.kind == Kind::Job && it == uid)
     }
 
-    fn note_birth(&mut self, uid: &str) {
-        let before = self.born.len();
-        self.born.entry(uid.to_owned()).or_insert(before);
+    fn record_creation(&mut self, uid: &str) {
+        let before = self.creation_order.len();
+        self.creation_order.entry(uid.to_owned()).or_insert(before);
     }
 
-    /// The pod or claim with this uid.
+    /// The pod or claim with this UID.
     pub(super) fn candidate(&self, uid: &str) -> Option<Candidate<'_>> {
         let pod = self.pods.get(uid).map(Candidate::Pod);
         pod.or_else(|| self.claims.get(uid).map(Candidate::Claim))
     }
 
-    /// All pods and claims there ever were.
+    /// Returns all pods and claims, including deleted ones.
     pub(super) fn candidates(&self) -> impl Iterator<Item = (&String, Candidate<'_>)> {
         let pods = self
             .pods
@@ -227,33 +231,36 @@ impl ClusterState {
         pods.chain(claims.map(|(uid, claim)| (uid, Candidate::Claim(claim))))
     }
 
-    fn take_limit(&mut self, place: ObjectRef, limit: Option<Limit>) -> LimitChange {
+    fn apply_limit(&mut self, object_ref: ObjectRef, limit: Option<Limit>) -> LimitChange {
         let new = limit.map(Arc::new);
         if let Some(limit) = &new {
-            self.note_birth(&limit.uid);
+            self.record_creation(&limit.uid);
         }
         let fresh = new
             .as_ref()
-            .map_or_else(Vec::new, |limit| self.fresh_entries(&place, limit));
-        let old = self.places.get_mut(&place).and_then(|at| at.current.take());
-        let gone_for_good = match (&old, &new) {
-            (Some(old), Some(new)) => self.gone_for_good(&place, old, new),
+            .map_or_else(Vec::new, |limit| self.fresh_entries(&object_ref, limit));
+        let old = self
+            .limits
+            .get_mut(&object_ref)
+            .and_then(|at| at.current.take());
+        let permanently_removed = match (&old, &new) {
+            (Some(old), Some(new)) => self.permanently_removed(&object_ref, old, new),
             _ => Vec::new(),
         };
-        let at = self.places.entry(place.clone()).or_default();
+        let at = self.limits.entry(object_ref.clone()).or_default();
         let highest_before = at.highest_token;
-        at.settled.extend(gone_for_good);
+        at.settled.extend(permanently_removed);
         match (&old, &new) {
-            (Some(old), None) => at.bury(old),
+            (Some(old), None) => at.mark_deleted(old),
             (Some(old), Some(new)) => at.was_other_family |= old.family_label != new.family_label,
             _ => {}
         }
         if let Some(limit) = &new {
-            at.note(limit);
+            at.record_version(limit);
         }
         at.current.clone_from(&new);
         LimitChange {
-            place,
+            object_ref,
             old,
             new,
             fresh,
@@ -263,24 +270,24 @@ impl ClusterState {
 
     /// The entries that carry a token for the first time. A recount gives a running holder the token of its record, or 0
     /// if it has no record; such tokens are not new.
-    fn fresh_entries(&self, place: &ObjectRef, limit: &Limit) -> Vec<Entry> {
-        let issued = self.places.get(place).map(|it| &it.issued);
+    fn fresh_entries(&self, object_ref: &ObjectRef, limit: &Limit) -> Vec<Entry> {
+        let issued = self.limits.get(object_ref).map(|it| &it.issued);
         let is_fresh = |entry: &&Entry| {
             let seen = issued.is_some_and(|it| it.contains(&(entry.uid.clone(), entry.token)));
             let holder = self.candidate(&entry.uid);
-            let runs = holder.is_none_or(Candidate::is_told);
-            let untold = runs && entry.token == 0;
+            let runs = holder.is_none_or(Candidate::is_granted);
+            let has_no_token = runs && entry.token == 0;
             let recorded = holder
-                .and_then(|holder| holder.record()?.lease_on(place))
+                .and_then(|holder| holder.record()?.lease_on(object_ref))
                 .is_some_and(|lease| lease.token == entry.token);
-            !(seen || recorded || untold || self.excused.contains(&entry.uid))
+            !(seen || recorded || has_no_token || self.exempt_holders.contains(&entry.uid))
         };
         limit.status.entries().filter(is_fresh).cloned().collect()
     }
 
-    fn take_pod(&mut self, place: ObjectRef, pod: Option<Pod>) -> HolderChange<Pod> {
+    fn apply_pod(&mut self, object_ref: ObjectRef, pod: Option<Pod>) -> HolderChange<Pod> {
         let new = pod.map(Arc::new);
-        let uid = self.uid_at(&place, new.as_ref().map(|pod| &pod.uid));
+        let uid = self.uid_at(&object_ref, new.as_ref().map(|pod| &pod.uid));
         let old = self.pods.get(&uid).filter(|pod| !pod.gone);
         let old = old.map(|pod| Arc::clone(&pod.last));
         if let Some(pod) = new.as_ref().or(old.as_ref()) {
@@ -289,12 +296,12 @@ impl ClusterState {
                 gone: false,
                 end: End::Live,
                 node_out: false,
-                told_at: None,
+                granted_at: None,
             });
             holder.last = Arc::clone(pod);
             holder.gone = new.is_none();
             if !pod.gated {
-                holder.told_at.get_or_insert(self.now);
+                holder.granted_at.get_or_insert(self.now);
             }
             holder.end = holder.end.max(End::classify(pod, holder.gone));
             holder.node_out |= pod
@@ -303,16 +310,16 @@ impl ClusterState {
                 .is_some_and(|node| !self.nodes.contains(node));
         }
         HolderChange {
-            place,
+            object_ref,
             uid,
             old,
             new,
         }
     }
 
-    fn take_claim(&mut self, place: ObjectRef, claim: Option<Claim>) -> HolderChange<Claim> {
+    fn apply_claim(&mut self, object_ref: ObjectRef, claim: Option<Claim>) -> HolderChange<Claim> {
         let new = claim.map(Arc::new);
-        let uid = self.uid_at(&place, new.as_ref().map(|claim| &claim.uid));
+        let uid = self.uid_at(&object_ref, new.as_ref().map(|claim| &claim.uid));
         let old = self.claims.get(&uid).filter(|claim| !claim.gone);
         let old = old.map(|claim| Arc::clone(&claim.last));
         let now = self.now;
@@ -321,31 +328,33 @@ impl ClusterState {
             let claimant = self.claims.entry(uid.clone());
             claimant
                 .or_insert_with(fresh)
-                .take(claim, new.is_none(), now);
+                .apply(claim, new.is_none(), now);
         }
         HolderChange {
-            place,
+            object_ref,
             uid,
             old,
             new,
         }
     }
 
-    /// The uid of the pod or claim with this name. If it was just deleted, the uid that it had.
-    fn uid_at(&mut self, place: &ObjectRef, new: Option<&String>) -> String {
+    /// Returns the UID of the pod or claim with this name, including one that was just deleted.
+    fn uid_at(&mut self, object_ref: &ObjectRef, new: Option<&String>) -> String {
         match new {
             Some(uid) => {
-                self.note_birth(uid);
-                self.uids.insert(place.clone(), uid.clone());
+                self.record_creation(uid);
+                self.uids.insert(object_ref.clone(), uid.clone());
                 uid.clone()
             }
-            None => self.uids.remove(place).unwrap_or_default(),
+            None => self.uids.remove(object_ref).unwrap_or_default(),
         }
     }
 
-    /// Holders whose entries this write removed for good.
-    fn gone_for_good(&self, place: &ObjectRef, old: &Limit, new: &Limit) -> Vec<String> {
-        let released = self.incarnation(place, &new.uid).map(|it| &it.released);
+    /// Returns the holders whose entries this write removed permanently.
+    fn permanently_removed(&self, object_ref: &ObjectRef, old: &Limit, new: &Limit) -> Vec<String> {
+        let released = self
+            .incarnation(object_ref, &new.uid)
+            .map(|it| &it.released);
         let is_over = |uid: &String| {
             let ended = self.candidate(uid).is_none_or(|it| it.is_over(new));
             let freed = new.released.contains(uid) || released.is_some_and(|it| it.contains(uid));
@@ -357,8 +366,8 @@ impl ClusterState {
             .collect()
     }
 
-    fn take_node(&mut self, name: String, works: bool) {
-        if works {
+    fn apply_node(&mut self, name: String, is_in_service: bool) {
+        if is_in_service {
             self.nodes.insert(name);
             return;
         }
@@ -370,16 +379,16 @@ impl ClusterState {
     }
 }
 
-impl Place {
-    fn bury(&mut self, deleted: &Limit) {
-        self.former = Some(deleted.uid.clone());
+impl LimitHistory {
+    fn mark_deleted(&mut self, deleted: &Limit) {
+        self.previous = Some(deleted.uid.clone());
         if let Some(incarnation) = self.incarnations.get_mut(&deleted.uid) {
             incarnation.deleted = true;
         }
     }
 
-    /// Remembers what a version says.
-    fn note(&mut self, limit: &Arc<Limit>) {
+    /// Records a new version.
+    fn record_version(&mut self, limit: &Arc<Limit>) {
         let incarnation = self
             .incarnations
             .entry(limit.uid.clone())

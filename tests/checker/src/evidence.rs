@@ -6,19 +6,19 @@ use super::limit::Limit;
 use super::pod::Pod;
 use super::version::ObjectRef;
 
-/// Evidence that nothing of a pod runs any more.
+/// Evidence that a pod has terminated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
-    /// The holder lives.
+    /// The holder is live.
     Live,
-    /// It has most likely ended, but there is no proof.
+    /// The holder has most likely terminated, but there is no proof.
     Presumed,
-    /// Its end is proven.
+    /// Termination is proven.
     Confirmed,
 }
 
 impl End {
-    /// Judges one version of a pod, or its last version if the object is gone.
+    /// Classifies one version of a pod, or its last version if the object was deleted.
     pub(super) fn classify(pod: &Pod, gone: bool) -> Self {
         let never_ran = pod.node.is_none();
         // The API server binds no pod that is being deleted. But the gate of such a pod may still open.
@@ -34,7 +34,7 @@ impl End {
     }
 }
 
-/// Whether a holder's end is proven as far as this limit or lock asks for.
+/// Returns `true` if the evidence of the holder's termination satisfies this limit's release policy.
 pub(super) fn has_ended(holder: &Holder, limit: &Limit) -> bool {
     match holder.end {
         End::Live => false,
@@ -45,13 +45,13 @@ pub(super) fn has_ended(holder: &Holder, limit: &Limit) -> bool {
 
 /// Whether an operator ever released this holder from this object.
 pub(super) fn was_released(
-    world: &ClusterState,
-    place: &ObjectRef,
+    cluster: &ClusterState,
+    object_ref: &ObjectRef,
     limit: &Limit,
     uid: &str,
 ) -> bool {
-    world
-        .incarnation(place, &limit.uid)
+    cluster
+        .incarnation(object_ref, &limit.uid)
         .is_some_and(|it| it.released.contains(uid))
 }
 
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn only_proof_confirms_the_end_of_a_pod() {
+    fn pod_termination_is_confirmed_only_with_proof() {
         let bound = || json!({"nodeName": "n", "containers": [{}]});
         let stopped = json!([{"state": {"terminated": {}}}]);
         let running = json!([{"state": {"running": {}}}]);

@@ -11,10 +11,10 @@ use super::version::{Kind, ObjectRef};
 /// Maximum number of slots of one entry.
 const WEIGHT_MAX: i64 = 1_000_000;
 
-/// One entry of a request: the limit or lock that its key names, before families are resolved, and how much of it.
+/// One entry of a request: the limit or lock that its key names, before families are resolved, and the amount.
 pub type Mention = (ObjectRef, Amount);
 
-/// Reads both annotations of a pod in this namespace; says which entry is wrong.
+/// Parses both annotations of a pod in this namespace. The error names the invalid entry.
 pub(super) fn mentions(
     namespace: &str,
     slots: Option<&str>,
@@ -23,7 +23,7 @@ pub(super) fn mentions(
     let slots = entries(slots).map(|it| limit(namespace, it).ok_or(("slots", it)));
     let locks = entries(locks).map(|it| lock(namespace, it).ok_or(("locks", it)));
     let mentions: Result<_, _> = slots.chain(locks).collect();
-    mentions.map_err(|(list, entry)| format!("{list} entry {entry:?} cannot be read"))
+    mentions.map_err(|(list, entry)| format!("{list} entry {entry:?} cannot be parsed"))
 }
 
 fn entries(text: Option<&str>) -> impl Iterator<Item = &str> {
@@ -31,13 +31,13 @@ fn entries(text: Option<&str>) -> impl Iterator<Item = &str> {
     entries.map(str::trim)
 }
 
-/// Reads what the spec of a claim in this namespace asks for; says which entry is wrong.
+/// Parses the request in the spec of a claim in this namespace. The error names the invalid entry.
 pub(super) fn claim_mentions(namespace: &str, spec: &Value) -> Result<Vec<Mention>, String> {
     let entries = |list: &str| spec[list].as_array().into_iter().flatten();
     let slots = entries("slots").map(|it| claim_limit(namespace, it).ok_or(("slots", it)));
     let locks = entries("locks").map(|it| claim_lock(namespace, it).ok_or(("locks", it)));
     let mentions: Result<_, _> = slots.chain(locks).collect();
-    mentions.map_err(|(list, entry)| format!("{list} entry {entry} cannot be read"))
+    mentions.map_err(|(list, entry)| format!("{list} entry {entry} cannot be parsed"))
 }
 
 fn claim_limit(namespace: &str, entry: &Value) -> Option<Mention> {
@@ -48,7 +48,10 @@ fn claim_limit(namespace: &str, entry: &Value) -> Option<Mention> {
         None => key.to_owned(),
     };
     let legal = (1..=WEIGHT_MAX).contains(&slots);
-    legal.then_some((place(Kind::Limit, namespace, &key)?, Amount::Slots(slots)))
+    legal.then_some((
+        object_ref(Kind::Limit, namespace, &key)?,
+        Amount::Slots(slots),
+    ))
 }
 
 fn claim_lock(namespace: &str, entry: &Value) -> Option<Mention> {
@@ -58,7 +61,7 @@ fn claim_lock(namespace: &str, entry: &Value) -> Option<Mention> {
         Some(_) => return None,
     };
     let key = entry.get("lock")?.as_str()?;
-    Some((place(Kind::Lock, namespace, key)?, amount))
+    Some((object_ref(Kind::Lock, namespace, key)?, amount))
 }
 
 fn limit(namespace: &str, entry: &str) -> Option<Mention> {
@@ -67,8 +70,8 @@ fn limit(namespace: &str, entry: &str) -> Option<Mention> {
         None => (entry, 1),
     };
     let weight_is_legal = (1..=WEIGHT_MAX).contains(&weight);
-    let place = place(Kind::Limit, namespace, bare(key, "climit/"))?;
-    weight_is_legal.then_some((place, Amount::Slots(weight)))
+    let object_ref = object_ref(Kind::Limit, namespace, bare(key, "climit/"))?;
+    weight_is_legal.then_some((object_ref, Amount::Slots(weight)))
 }
 
 fn lock(namespace: &str, entry: &str) -> Option<Mention> {
@@ -77,22 +80,25 @@ fn lock(namespace: &str, entry: &str) -> Option<Mention> {
         Some((key, "exclusive")) => (key, Amount::Exclusive),
         _ => (entry, Amount::Exclusive),
     };
-    Some((place(Kind::Lock, namespace, bare(key, "lock/"))?, amount))
+    Some((
+        object_ref(Kind::Lock, namespace, bare(key, "lock/"))?,
+        amount,
+    ))
 }
 
-/// The key without its kind: in an annotation `lock/deploy` is `deploy`.
+/// Strips the kind prefix from a key: in an annotation, `lock/deploy` means `deploy`.
 fn bare<'a>(key: &'a str, kind: &str) -> &'a str {
     let rest = key.strip_prefix(kind).filter(|rest| !rest.contains('/'));
     rest.unwrap_or(key)
 }
 
-fn place(kind: Kind, namespace: &str, key: &str) -> Option<ObjectRef> {
+fn object_ref(kind: Kind, namespace: &str, key: &str) -> Option<ObjectRef> {
     let (namespace, key) = key.split_once('/').unwrap_or((namespace, key));
     let legal = !namespace.is_empty() && key.split(':').all(is_segment);
     legal.then(|| ObjectRef::new(kind, namespace, key.replace(':', "--")))
 }
 
-/// Whether a text may be a segment of a key, and so the name of a worker.
+/// Returns `true` if `text` is a valid key segment, and thus a valid worker name.
 pub(super) fn is_segment(text: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
@@ -114,7 +120,7 @@ mod tests {
         let mentions = mentions("ns", some(slots), some(locks))?;
         Ok(mentions
             .into_iter()
-            .map(|(place, amount)| format!("{place} {amount}"))
+            .map(|(object_ref, amount)| format!("{object_ref} {amount}"))
             .collect())
     }
 
@@ -144,13 +150,13 @@ mod tests {
             "slots": [{"limit": "gpu", "worker": "w1", "slots": 2}, {"limit": "licences/matlab"}],
             "locks": [{"lock": "db", "mode": "Shared"}, {"lock": "door"}],
         });
-        let told: Vec<String> = claim_mentions("ns", &spec)
+        let actual: Vec<String> = claim_mentions("ns", &spec)
             .unwrap()
             .into_iter()
-            .map(|(place, amount)| format!("{place} {amount}"))
+            .map(|(object_ref, amount)| format!("{object_ref} {amount}"))
             .collect();
         assert_eq!(
-            told,
+            actual,
             [
                 "limit ns/gpu--w1 2 slots",
                 "limit licences/matlab 1 slot",
@@ -167,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_entries_are_rejected() {
         for slots in [
             ",",
             "gpu=0",

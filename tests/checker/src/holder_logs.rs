@@ -26,78 +26,85 @@ use super::violation::{Invariant, Violation};
 
 /// One second in microseconds. The server stamps writes to the second.
 const SECOND_MICROS: i64 = 1_000_000;
-/// How long after its lease was written a holder may begin to believe, in microseconds.
-const HEARD_WITHIN_MICROS: i64 = 60 * SECOND_MICROS;
+/// Maximum delay between writing a lease and its holder starting to use it, in microseconds.
+const GRANT_DELAY_MAX_MICROS: i64 = 60 * SECOND_MICROS;
 
-/// A time span in which a holder believed that it held what its claim was granted.
+/// An interval during which a holder considered its claim's lease valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderInterval {
-    /// uid of the claim.
+    /// UID of the claim.
     pub claim: String,
     /// Its start, in microseconds since 1970.
     pub from_micros: i64,
-    /// Its end, in microseconds since 1970: the release was sent, the holder learned of a loss, or its own deadline came.
+    /// Its end, in microseconds since 1970: when the holder sent the release, learned of a loss, or reached its deadline.
     pub until_micros: i64,
 }
 
-/// A time span in which a holder believed or ran.
-struct Stretch {
+/// An interval during which a claim's holder considered its lease valid, or a pod ran.
+struct Usage {
     name: String,
     amount: Amount,
     from: i64,
     until: i64,
 }
 
-/// What the server's history says about holders.
+/// Facts about holders, collected from the server's history.
 #[derive(Default)]
 struct Evidence {
-    /// Slots of each limit, each with the time from which they were set.
+    /// Each limit's capacities, with the time at which each took effect.
     slots: BTreeMap<ObjectRef, Vec<(i64, i64)>>,
-    pods: BTreeMap<ObjectRef, BTreeMap<String, Stretch>>,
-    /// What each claim was granted.
+    pods: BTreeMap<ObjectRef, BTreeMap<String, Usage>>,
+    /// The name and granted amounts of each claim.
     grants: BTreeMap<String, (String, Vec<(ObjectRef, Amount)>)>,
-    /// The time from which nothing is promised of a claim on a limit.
-    excused: BTreeMap<(String, ObjectRef), i64>,
+    /// The time from which a claim has no guarantee on a limit.
+    exempt_from: BTreeMap<(String, ObjectRef), i64>,
 }
 
-/// Judges what holders believed. To believe in a claim that was never granted breaks the invariant as well.
+/// Checks holder intervals against the history. An interval for a claim that was never granted is also a violation.
 #[must_use]
 pub fn check_holder_intervals(
     history: &History,
-    beliefs: &[HolderInterval],
+    intervals: &[HolderInterval],
     assumptions: &Assumptions,
 ) -> Vec<Violation> {
     let mut report = Report::new(assumptions);
     report.revision = history.revision();
     let evidence = Evidence::of(history);
-    let mut stretches: BTreeMap<ObjectRef, Vec<Stretch>> = BTreeMap::new();
-    for (place, pods) in evidence.pods {
-        stretches
-            .entry(place)
+    let mut usages: BTreeMap<ObjectRef, Vec<Usage>> = BTreeMap::new();
+    for (object_ref, pods) in evidence.pods {
+        usages
+            .entry(object_ref)
             .or_default()
             .extend(pods.into_values());
     }
-    for belief in beliefs {
-        let Some((name, leases)) = evidence.grants.get(&belief.claim) else {
-            let place = ObjectRef::new(Kind::Claim, "", belief.claim.clone());
-            let message = "its holder believed to hold, and it was never granted".to_owned();
-            report.add(Invariant::HolderInterval, &place, message);
+    for interval in intervals {
+        let Some((name, leases)) = evidence.grants.get(&interval.claim) else {
+            let object_ref = ObjectRef::new(Kind::Claim, "", interval.claim.clone());
+            let message =
+                "its holder considered the lease valid, but the claim was never granted".to_owned();
+            report.add(Invariant::HolderInterval, &object_ref, message);
             continue;
         };
-        for (place, amount) in leases {
-            let excused = evidence.excused.get(&(belief.claim.clone(), place.clone()));
-            stretches.entry(place.clone()).or_default().push(Stretch {
+        for (object_ref, amount) in leases {
+            let exempt_from = evidence
+                .exempt_from
+                .get(&(interval.claim.clone(), object_ref.clone()));
+            usages.entry(object_ref.clone()).or_default().push(Usage {
                 name: name.clone(),
                 amount: *amount,
-                from: belief.from_micros,
-                until: excused.map_or(belief.until_micros, |it| belief.until_micros.min(*it)),
+                from: interval.from_micros,
+                until: exempt_from
+                    .map_or(interval.until_micros, |it| interval.until_micros.min(*it)),
             });
         }
     }
-    for (place, stretches) in &stretches {
-        let slots = evidence.slots.get(place).map_or(&[][..], Vec::as_slice);
-        for message in too_many(place, stretches, slots) {
-            report.add(Invariant::HolderInterval, place, message);
+    for (object_ref, usages) in &usages {
+        let slots = evidence
+            .slots
+            .get(object_ref)
+            .map_or(&[][..], Vec::as_slice);
+        for message in overcommits(object_ref, usages, slots) {
+            report.add(Invariant::HolderInterval, object_ref, message);
         }
     }
     report.violations
@@ -106,22 +113,22 @@ pub fn check_holder_intervals(
 impl Evidence {
     fn of(history: &History) -> Self {
         let mut evidence = Self::default();
-        let mut world = ClusterState::default();
+        let mut cluster = ClusterState::default();
         for version in history.versions() {
-            match world.take(version) {
-                Change::Limit(change) => evidence.note_limit(&world, &change),
-                Change::Pod(change) => evidence.note_told(&world, &change.uid),
-                Change::Claim(change) => evidence.note_told(&world, &change.uid),
+            match cluster.apply(version) {
+                Change::Limit(change) => evidence.record_limit(&cluster, &change),
+                Change::Pod(change) => evidence.record_holder(&cluster, &change.uid),
+                Change::Claim(change) => evidence.record_holder(&cluster, &change.uid),
                 Change::Node => {}
             }
         }
         evidence
     }
 
-    fn note_limit(&mut self, world: &ClusterState, change: &LimitChange) {
-        let now = world.now.saturating_mul(1_000);
+    fn record_limit(&mut self, cluster: &ClusterState, change: &LimitChange) {
+        let now = cluster.now.saturating_mul(1_000);
         if let Some(new) = &change.new {
-            let slots = self.slots.entry(change.place.clone()).or_default();
+            let slots = self.slots.entry(change.object_ref.clone()).or_default();
             if slots.last().is_none_or(|(_, last)| *last != new.slots) {
                 slots.push((now, new.slots));
             }
@@ -133,40 +140,41 @@ impl Evidence {
                 .new
                 .as_ref()
                 .is_some_and(|new| new.status.entry(&entry.uid).is_some());
-            let word = super::evidence::was_released(world, &change.place, old, &entry.uid);
-            let claim = world.claims.get(&entry.uid);
-            let lost = claim.is_some_and(|claim| word || !counted && !claim.holds());
+            let is_released =
+                super::evidence::was_released(cluster, &change.object_ref, old, &entry.uid);
+            let claim = cluster.claims.get(&entry.uid);
+            let lost = claim.is_some_and(|claim| is_released || !counted && !claim.holds());
             if !stays && lost {
-                let key = (entry.uid.clone(), change.place.clone());
-                self.excused.entry(key).or_insert(now);
+                let key = (entry.uid.clone(), change.object_ref.clone());
+                self.exempt_from.entry(key).or_insert(now);
             }
         }
     }
 
-    /// Notes a pod whose gate opened or that has ended, or a claim that was granted.
-    fn note_told(&mut self, world: &ClusterState, uid: &str) {
-        let now = world.now.saturating_mul(1_000);
-        let Some(holder) = world.candidate(uid).filter(|it| it.is_told()) else {
+    /// Records a pod whose gate opened or that has terminated, or a claim that was granted.
+    fn record_holder(&mut self, cluster: &ClusterState, uid: &str) {
+        let now = cluster.now.saturating_mul(1_000);
+        let Some(holder) = cluster.candidate(uid).filter(|it| it.is_granted()) else {
             return;
         };
         let record = holder.record().into_iter().flat_map(|it| &it.leases);
         let counted = record.filter(|lease| lease.token != 0 && !lease.rate);
         match holder {
             Candidate::Claim(claim) => {
-                // Each acquisition believes that it holds its own part.
+                // Each acquisition uses only its share.
                 let copies = claim.last.copies;
                 let leases = counted.map(|it| (it.limit.clone(), it.amount.shared_by(copies)));
                 let leases: Vec<_> = leases.collect();
-                for (place, _) in leases
+                for (object_ref, _) in leases
                     .iter()
-                    .filter(|_| claim.may_believe() && !claim.holds())
+                    .filter(|_| claim.may_consider_valid() && !claim.holds())
                 {
-                    let limit = world.limit(place);
+                    let limit = cluster.limit(object_ref);
                     let forgets = limit
                         .is_none_or(|limit| !counts(limit) && limit.status.entry(uid).is_none());
                     if forgets {
-                        let key = (uid.to_owned(), place.clone());
-                        self.excused.entry(key).or_insert(now);
+                        let key = (uid.to_owned(), object_ref.clone());
+                        self.exempt_from.entry(key).or_insert(now);
                     }
                 }
                 let grant = (holder.name().to_owned(), leases);
@@ -176,14 +184,14 @@ impl Evidence {
                 let over = pod.gone || pod.last.deleting || pod.last.is_terminal();
                 for lease in counted {
                     let pods = self.pods.entry(lease.limit.clone()).or_default();
-                    let stretch = pods.entry(uid.to_owned()).or_insert_with(|| Stretch {
+                    let usage = pods.entry(uid.to_owned()).or_insert_with(|| Usage {
                         name: holder.name().to_owned(),
                         amount: lease.amount,
                         from: now.saturating_add(SECOND_MICROS),
                         until: i64::MAX,
                     });
                     if over {
-                        stretch.until = stretch.until.min(now);
+                        usage.until = usage.until.min(now);
                     }
                 }
             }
@@ -196,46 +204,46 @@ fn counts(limit: &Limit) -> bool {
     limit.mode != Mode::Disabled && limit.status.fenced
 }
 
-/// Reports where too many holders believe or run at the same time. It looks whenever one of them begins.
-fn too_many(place: &ObjectRef, stretches: &[Stretch], slots: &[(i64, i64)]) -> Vec<String> {
-    let mut ordered: Vec<&Stretch> = stretches.iter().filter(|it| it.from < it.until).collect();
+/// Reports overlapping intervals that exceed the capacity. Checks at the start of each interval.
+fn overcommits(object_ref: &ObjectRef, usages: &[Usage], slots: &[(i64, i64)]) -> Vec<String> {
+    let mut ordered: Vec<&Usage> = usages.iter().filter(|it| it.from < it.until).collect();
     ordered.sort_by_key(|it| it.from);
-    let mut active: Vec<&Stretch> = Vec::new();
-    let mut told = Vec::new();
+    let mut active: Vec<&Usage> = Vec::new();
+    let mut messages = Vec::new();
     let mut sets = BTreeSet::new();
-    for newcomer in ordered {
-        active.retain(|it| it.until > newcomer.from);
-        active.push(newcomer);
+    for latest in ordered {
+        active.retain(|it| it.until > latest.from);
+        active.push(latest);
         let since = active.iter().map(|it| it.from).min().unwrap_or_default();
         let sum = active
             .iter()
             .fold(0_i64, |sum, it| sum.saturating_add(it.amount.slots()));
-        let excess = match place.kind {
+        let excess = match object_ref.kind {
             Kind::Lock => {
                 let alone = active.iter().any(|it| it.amount == Amount::Exclusive);
                 alone && active.len() > 1
             }
-            _ => sum > most_slots(slots, since, newcomer.from),
+            _ => sum > highest_capacity(slots, since, latest.from),
         };
         let names: Vec<&str> = active.iter().map(|it| it.name.as_str()).collect();
         if excess && sets.insert(names.join(", ")) {
-            let (names, at) = (names.join(", "), newcomer.from);
-            told.push(format!(
-                "at {at} µs these believe or run with {sum} of it together: {names}"
+            let (names, at) = (names.join(", "), latest.from);
+            messages.push(format!(
+                "at {at} µs concurrent holders use a total of {sum}: {names}"
             ));
         }
     }
-    told
+    messages
 }
 
-/// The most slots that a limit may have had in this time span, and shortly before: a lease that fitted stays good.
-fn most_slots(slots: &[(i64, i64)], from: i64, until: i64) -> i64 {
+/// Returns the highest capacity of a limit during or shortly before this interval. A lease that fit remains valid.
+fn highest_capacity(slots: &[(i64, i64)], from: i64, until: i64) -> i64 {
     let mut most = 0;
     for (index, (began, count)) in slots.iter().enumerate() {
         let next = slots
             .get(index.saturating_add(1))
             .map_or(i64::MAX, |it| it.0);
-        let ended = next.saturating_add(HEARD_WITHIN_MICROS);
+        let ended = next.saturating_add(GRANT_DELAY_MAX_MICROS);
         if *began <= until && ended >= from {
             most = most.max(*count);
         }
@@ -248,7 +256,7 @@ mod tests {
     use super::*;
     use crate::builder::{START_SECONDS, Script};
 
-    fn belief(script: &Script, claim: &str, from: i64, until: i64) -> HolderInterval {
+    fn interval(script: &Script, claim: &str, from: i64, until: i64) -> HolderInterval {
         let micros = |seconds: i64| (START_SECONDS + seconds) * SECOND_MICROS;
         HolderInterval {
             claim: script.uid(claim),
@@ -257,54 +265,54 @@ mod tests {
         }
     }
 
-    fn found(script: &Script, beliefs: &[HolderInterval]) -> Vec<String> {
-        let violations = check_holder_intervals(&script.history(), beliefs, &Assumptions::none());
+    fn found(script: &Script, intervals: &[HolderInterval]) -> Vec<String> {
+        let violations = check_holder_intervals(&script.history(), intervals, &Assumptions::none());
         violations.iter().map(ToString::to_string).collect()
     }
 
     #[track_caller]
-    fn is_found(script: &Script, beliefs: &[HolderInterval], reason: &str) {
-        let found = found(script, beliefs);
-        let is_told = found.len() == 1 && found[0].contains(reason);
-        assert!(is_told, "{found:?}");
+    fn assert_reported(script: &Script, intervals: &[HolderInterval], reason: &str) {
+        let found = found(script, intervals);
+        let has_reason = found.len() == 1 && found[0].contains(reason);
+        assert!(has_reason, "{found:?}");
     }
 
     /// One slot. `a` has it until its release after 20 s, and then `b` has it.
     fn handoff() -> (Script, HolderInterval, HolderInterval) {
         let mut script = Script::from("at 1; limit gpu 1; claimant a gpu");
-        let a = belief(&script, "a", 1, 20);
-        script.play("at 20; give-back a; write gpu -a; at 21; claimant b gpu");
-        let b = belief(&script, "b", 21, 30);
+        let a = interval(&script, "a", 1, 20);
+        script.play("at 20; release-claim a; write gpu -a; at 21; claimant b gpu");
+        let b = interval(&script, "b", 21, 30);
         (script, a, b)
     }
 
     #[test]
-    fn holders_that_follow_each_other_are_right() {
+    fn sequential_holders_are_valid() {
         let (script, a, b) = handoff();
         assert_eq!(found(&script, &[b, a]), Vec::<String>::new());
     }
 
     #[test]
-    fn two_holders_that_believe_at_the_same_time_are_found() {
+    fn overlapping_holders_are_reported() {
         let (script, mut a, b) = handoff();
         a.until_micros = b.from_micros + 1;
-        is_found(&script, &[a, b], "with 2 of it together: a, b");
+        assert_reported(&script, &[a, b], "a total of 2: a, b");
     }
 
     #[test]
-    fn two_tasks_of_a_program_that_use_one_claim_at_once_are_found() {
+    fn concurrent_uses_of_one_claim_are_reported() {
         let (script, a, b) = handoff();
         let mut again = a.clone();
         again.from_micros = a.until_micros - 1;
-        is_found(&script, &[a, again, b], "with 2 of it together: a, a");
+        assert_reported(&script, &[a, again, b], "a total of 2: a, a");
     }
 
     #[test]
-    fn a_running_pod_counts_beside_a_holder_that_believes() {
+    fn running_pod_counts_together_with_claims() {
         let (mut script, _, b) = handoff();
         script.play("at 22; holder p gpu; run p");
-        is_found(&script, &[b], "b, p");
-        // A pod that has ended before does not count.
+        assert_reported(&script, &[b], "b, p");
+        // A pod that terminated earlier does not count.
         let (mut script, _, mut b) = handoff();
         script.play("at 22; holder p gpu; at 25; delete p");
         (b.from_micros, b.until_micros) = (b.until_micros, b.until_micros + 1);
@@ -312,36 +320,36 @@ mod tests {
     }
 
     #[test]
-    fn a_belief_in_a_claim_that_was_never_granted_is_found() {
+    fn interval_of_ungranted_claim_is_reported() {
         let script = Script::from("at 1; limit gpu 1; claim a gpu");
-        is_found(&script, &[belief(&script, "a", 1, 2)], "never granted");
+        assert_reported(&script, &[interval(&script, "a", 1, 2)], "never granted");
     }
 
     #[test]
-    fn nothing_is_promised_after_an_operator_has_released_a_holder() {
+    fn holder_released_by_operator_is_exempt() {
         let mut script = Script::from("at 1; limit gpu 1; claimant a gpu");
-        let a = belief(&script, "a", 1, 30);
+        let a = interval(&script, "a", 1, 30);
         script
             .play("at 5; release gpu a; revoke a ReleasedByOperator; write gpu -a; claimant b gpu");
-        let b = belief(&script, "b", 6, 30);
+        let b = interval(&script, "b", 6, 30);
         assert_eq!(found(&script, &[a, b]), Vec::<String>::new());
     }
 
-    /// One slot, which `a` has until this happens. Then the limit is created again, and `b` has the slot.
-    fn over_two_limits(happens: &str) -> Vec<String> {
+    /// `a` holds the only slot until `commands` run. Then the limit is re-created and `b` is granted the slot.
+    fn across_recreation(commands: &str) -> Vec<String> {
         let mut script = Script::from("at 1; limit gpu 1; claimant a gpu");
-        let a = belief(&script, "a", 1, 14);
+        let a = interval(&script, "a", 1, 14);
         script.play(&format!(
-            "at 5; {happens}; delete gpu; limit gpu 1; claimant b gpu"
+            "at 5; {commands}; delete gpu; limit gpu 1; claimant b gpu"
         ));
-        let b = belief(&script, "b", 6, 9);
+        let b = interval(&script, "b", 6, 9);
         found(&script, &[a, b])
     }
 
     #[test]
-    fn a_recreated_limit_counts_claims_that_exist_and_no_others() {
-        assert_eq!(over_two_limits("delete a"), Vec::<String>::new());
-        let found = over_two_limits("");
+    fn recreated_limit_counts_only_existing_claims() {
+        assert_eq!(across_recreation("delete a"), Vec::<String>::new());
+        let found = across_recreation("");
         assert!(found.len() == 1 && found[0].contains("a, b"), "{found:?}");
     }
 }

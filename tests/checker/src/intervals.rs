@@ -38,11 +38,11 @@ pub(super) struct Intervals {
 }
 
 impl Intervals {
-    pub(super) fn record(&mut self, world: &ClusterState, change: &Change) {
+    pub(super) fn record(&mut self, cluster: &ClusterState, change: &Change) {
         if let Change::Limit(change) = change {
-            self.record_status(world, change);
+            self.record_status(cluster, change);
         } else if let Some(uid) = change.holder()
-            && let Some(record) = world.candidate(uid).and_then(Candidate::record)
+            && let Some(record) = cluster.candidate(uid).and_then(Candidate::record)
         {
             let leases = record.leases.iter();
             let keys = leases.map(|it| (it.limit.clone(), uid.to_owned(), it.token));
@@ -50,18 +50,18 @@ impl Intervals {
         }
     }
 
-    fn record_status(&mut self, world: &ClusterState, change: &LimitChange) {
-        let mut ended = self.open.remove(&change.place).unwrap_or_default();
-        let open = self.open.entry(change.place.clone()).or_default();
+    fn record_status(&mut self, cluster: &ClusterState, change: &LimitChange) {
+        let mut ended = self.open.remove(&change.object_ref).unwrap_or_default();
+        let open = self.open.entry(change.object_ref.clone()).or_default();
         let leases = change.new.iter().flat_map(|new| new.status.entries());
         for lease in leases.filter(|it| !it.rate) {
             let key = (lease.uid.clone(), lease.token);
             let index = ended.remove(&key).unwrap_or_else(|| {
                 self.all.push(LeaseInterval {
-                    limit: change.place.clone(),
+                    limit: change.object_ref.clone(),
                     lease: lease.clone(),
                     is_adopted: !change.fresh.contains(lease),
-                    from_ms: world.now,
+                    from_ms: cluster.now,
                     until_ms: None,
                     is_deleted: false,
                 });
@@ -70,7 +70,7 @@ impl Intervals {
             open.insert(key, index);
         }
         for index in ended.into_values() {
-            self.all[index].until_ms = Some(world.now);
+            self.all[index].until_ms = Some(cluster.now);
             self.all[index].is_deleted = change.new.is_none();
         }
     }

@@ -5,22 +5,24 @@
 
 use serde_json::{Value, json};
 
-/// The annotations with which a Job, or its pod template, asks for something.
-const ASKS: [&str; 3] = [
+/// The request annotations of a Job or its pod template.
+const REQUEST_ANNOTATIONS: [&str; 3] = [
     "sluice.dev/slots",
     "sluice.dev/locks",
     "sluice.dev/rate-limits",
 ];
 
-/// One version of a Job, as a pod. A Job that asks for nothing,
-/// or leaves that to its pods, becomes a pod without annotations.
+/// Converts one version of a Job to a pod. A Job that has no request, or whose pods make the request, becomes a pod
+/// without annotations.
 pub(super) fn as_pod(job: &Value) -> Value {
     let (spec, status) = (&job["spec"], &job["status"]);
-    let asks = |metadata: &Value| {
+    let requests = |metadata: &Value| {
         let annotations = &metadata["annotations"];
-        ASKS.iter().any(|key| annotations.get(key).is_some())
+        REQUEST_ANNOTATIONS
+            .iter()
+            .any(|key| annotations.get(key).is_some())
     };
-    let is_whole = asks(&job["metadata"]) && !asks(&spec["template"]["metadata"]);
+    let is_whole = requests(&job["metadata"]) && !requests(&spec["template"]["metadata"]);
     let mut metadata = job["metadata"].clone();
     if !is_whole && let Some(fields) = metadata.as_object_mut() {
         fields.remove("annotations");
@@ -30,9 +32,9 @@ pub(super) fn as_pod(job: &Value) -> Value {
         conditions.any(|it| it["type"] == kind && it["status"] == "True")
     };
     let annotations = &metadata["annotations"];
-    // A Job that waited too long is started without pods, so that it fails.
-    let gave_up = annotations["sluice.dev/attempt"] == "timed-out" && spec["parallelism"] == 0;
-    let is_suspended = spec["suspend"] == true || gave_up;
+    // A Job that timed out is started without pods, so that it fails.
+    let timed_out = annotations["sluice.dev/attempt"] == "timed-out" && spec["parallelism"] == 0;
+    let is_suspended = spec["suspend"] == true || timed_out;
     let waits = is_suspended && annotations["sluice.dev/granted"].is_null();
     let gates = match is_whole && waits {
         true => json!([{"name": "sluice.dev/slots"}]),
@@ -63,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_waits_runs_and_ends_like_a_pod() {
+    fn job_lifecycle_maps_to_pod_lifecycle() {
         let mut job = json!({
             "metadata": {"uid": "u", "annotations": {"sluice.dev/slots": "gpu=4"}}, "spec": {"suspend": true},
         });
@@ -79,8 +81,8 @@ mod tests {
         assert!(read(&failing).gated);
         job["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
         assert_eq!(End::classify(&read(&job), false), End::Confirmed);
-        let asks = json!({"sluice.dev/slots": "gpu"});
-        job["spec"] = json!({"suspend": true, "template": {"metadata": {"annotations": asks}}});
+        let requests = json!({"sluice.dev/slots": "gpu"});
+        job["spec"] = json!({"suspend": true, "template": {"metadata": {"annotations": requests}}});
         assert!(!read(&job).gated && !read(&job).has_request);
     }
 }

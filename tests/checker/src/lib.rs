@@ -40,7 +40,7 @@ mod change;
 mod checker;
 #[allow(
     missing_docs,
-    reason = "fields and words are those of the custom resources"
+    reason = "fields and variants mirror the custom resources"
 )]
 mod claim;
 mod cluster_state;
@@ -51,18 +51,18 @@ mod intervals;
 mod job;
 #[allow(
     missing_docs,
-    reason = "fields and words are those of the custom resources"
+    reason = "fields and variants mirror the custom resources"
 )]
 mod limit;
 #[allow(
     missing_docs,
-    reason = "fields and words are those of the custom resources"
+    reason = "fields and variants mirror the custom resources"
 )]
 mod pod;
 mod quiescence;
 #[allow(
     missing_docs,
-    reason = "fields and words are those of the custom resources"
+    reason = "fields and variants mirror the custom resources"
 )]
 mod request;
 mod resolve;
@@ -91,7 +91,7 @@ pub use version::{History, Kind, ObjectRef, Version};
 pub use violation::{Invariant, Violation};
 pub use write::Write;
 
-/// What the judge reads of the objects, for tests that have them as plain values.
+/// The checker's object types, for tests that build them from plain values.
 pub mod objects {
     pub use crate::claim::{Claim, Phase};
     pub use crate::grammar::Mention;

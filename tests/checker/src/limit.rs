@@ -30,30 +30,30 @@ pub struct Limit {
     pub outside: i64,
     /// How many of these slots the holders of one namespace may have.
     pub namespace_max: Option<i64>,
-    /// The order of the queue depends on what each namespace holds.
+    /// Whether the queue order depends on each namespace's usage.
     pub is_fair: bool,
     pub mode: Mode,
     /// Set for a family: the pod label that names the worker.
     pub family_label: Option<String>,
     /// Maximum number of workers of a family.
     pub workers_max: usize,
-    /// uids of its owners.
+    /// UIDs of its owners.
     pub owners: BTreeSet<String>,
-    /// It was restored from a backup without its owner. Its family recognises it by its annotation.
+    /// Whether it was restored from a backup without its owner. Its family recognises it by its annotation.
     pub has_lost_owner: bool,
     pub allows: Allows,
-    /// Slots are freed only with proof that their holder has ended.
+    /// Whether slots are freed only with proof that their holder has terminated.
     pub confirmed: bool,
     /// The longest lease that it grants to a claim, if its owner has set one.
     pub lease_seconds: Option<i64>,
     /// Holders that an operator released by annotation.
     pub released: BTreeSet<String>,
-    /// How fast slots come back, for a limit with a rate.
+    /// The refill rate, if it is a rate limit.
     pub decay: Option<Decay>,
     pub status: Status,
 }
 
-/// This many slots come back in this many seconds.
+/// A refill rate: `slots` per `seconds`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decay {
     pub slots: i64,
@@ -69,7 +69,7 @@ impl Decay {
     }
 }
 
-/// Slots that were used and have not come back, in parts of slots.
+/// Slots that were used and not yet refilled, in fractional units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Level {
     pub units: i64,
@@ -118,7 +118,7 @@ pub struct Status {
     pub leases: Vec<Entry>,
     pub adopted: Vec<Entry>,
     pub level: Option<Level>,
-    /// Entries that could not be read.
+    /// Number of entries that could not be parsed.
     pub unreadable: usize,
 }
 
@@ -172,13 +172,13 @@ impl Limit {
     }
 
     /// Whether it serves a namespace, or may serve it: labels of namespaces are not known here.
-    pub(super) fn may_serve(&self, place: &ObjectRef, namespace: &str) -> bool {
-        self.allows != Allows::Same || place.namespace == namespace
+    pub(super) fn may_serve(&self, object_ref: &ObjectRef, namespace: &str) -> bool {
+        self.allows != Allows::Same || object_ref.namespace == namespace
     }
 
     /// Whether it certainly serves a namespace.
-    pub(super) fn serves(&self, place: &ObjectRef, namespace: &str) -> bool {
-        self.allows == Allows::All || place.namespace == namespace
+    pub(super) fn serves(&self, object_ref: &ObjectRef, namespace: &str) -> bool {
+        self.allows == Allows::All || object_ref.namespace == namespace
     }
 
     /// Whether it never blocks, and its status is marked `open`: gates may open without a lease.
@@ -187,23 +187,27 @@ impl Limit {
     }
 }
 
-/// What is used outside Sluice. Only limits whose slots are held and unnamed have that.
+/// Returns the external usage. It applies only to plain limits: no family, decay or slot names.
 fn outside(kind: Kind, object: &Value) -> i64 {
     let spec = &object["spec"];
     let counts = kind == Kind::Limit
         && spec["perWorker"].is_null()
         && spec["decay"].is_null()
         && spec["slotNames"].is_null();
-    let said = object["metadata"]["annotations"][OUTSIDE].as_str();
-    let number = said.filter(|_| counts).and_then(|it| it.split(' ').next());
+    let reported = object["metadata"]["annotations"][OUTSIDE].as_str();
+    let number = reported
+        .filter(|_| counts)
+        .and_then(|it| it.split(' ').next());
     number.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
 impl Status {
     fn read(status: &Value) -> Self {
-        let word = |field: &str| {
-            let word = status[field].as_str().filter(|word| !word.is_empty());
-            word.map(ToOwned::to_owned)
+        let non_empty = |field: &str| {
+            let non_empty = status[field]
+                .as_str()
+                .filter(|non_empty| !non_empty.is_empty());
+            non_empty.map(ToOwned::to_owned)
         };
         let mut unreadable = 0;
         let mut entries = |list: &str| -> Vec<Entry> {
@@ -218,9 +222,9 @@ impl Status {
             schema: status["schema"].as_i64().unwrap_or(0),
             last_token: status["lastToken"].as_i64().unwrap_or(0),
             epoch: status["epoch"].as_i64().unwrap_or(0),
-            leader: word("leader"),
-            batch: word("batch"),
-            previous_batch: word("previousBatch"),
+            leader: non_empty("leader"),
+            batch: non_empty("batch"),
+            previous_batch: non_empty("previousBatch"),
             fenced: status["fenced"] == true,
             open: status["open"] == true,
             leases,
@@ -252,8 +256,8 @@ impl Status {
         slots(self.leases.iter())
     }
 
-    /// Whether an exclusive holder of a lock has another holder beside it.
-    pub(super) fn excludes_itself(&self) -> bool {
+    /// Returns `true` if a lock has an exclusive holder and another holder.
+    pub(super) fn has_mode_conflict(&self) -> bool {
         self.entries().count() > 1
             && self
                 .entries()

@@ -32,20 +32,20 @@ pub struct Pod {
     pub namespace: String,
     pub name: String,
     pub labels: BTreeMap<String, String>,
-    /// Whether it asks for anything.
+    /// Whether it has a request annotation.
     pub has_request: bool,
-    /// What it asks to hold, or which entry cannot be read.
+    /// The slots and locks it requests, or an error that names the invalid entry.
     pub mentions: Result<Vec<Mention>, String>,
-    /// What it takes for a rate, or which entry cannot be read.
+    /// The rates it requests, or an error that names the invalid entry.
     pub rates: Result<Vec<Mention>, String>,
     pub ignores_missing: bool,
-    /// It can stop waiting for another reason than a grant: a timeout, or a newer request.
+    /// Whether it can stop waiting without a grant, because of a timeout or a newer request.
     pub has_timeout: bool,
-    /// `None` if it cannot be read.
+    /// `None` if it cannot be parsed.
     pub attempt: Option<Attempt>,
-    /// The record of its grant, as written.
+    /// The raw grant record.
     pub granted: Option<String>,
-    /// The same record as read, or what is wrong with it.
+    /// The parsed grant record, or a parse error.
     pub record: Option<Result<Record, String>>,
     /// Whether it has our gate.
     pub gated: bool,
@@ -53,7 +53,7 @@ pub struct Pod {
     pub deleting: bool,
     pub node: Option<String>,
     pub phase: String,
-    /// Its kubelet reports that nothing of it runs any more.
+    /// Whether its kubelet reports that all its containers have stopped.
     pub stopped: bool,
     /// Higher priorities go first.
     pub priority: i64,
@@ -93,8 +93,8 @@ impl Pod {
         }
     }
 
-    /// Whether our gate is gone, which tells the pod that it holds its slots.
-    pub(super) fn is_told(&self) -> bool {
+    /// Returns `true` if our gate was removed, which means that the pod holds its slots.
+    pub(super) fn is_granted(&self) -> bool {
         !self.gated
     }
 
@@ -102,7 +102,7 @@ impl Pod {
         matches!(self.phase.as_str(), "Succeeded" | "Failed")
     }
 
-    /// The record, when there is one that can be read.
+    /// Returns the grant record, if there is a valid one.
     pub(super) fn record(&self) -> Option<&Record> {
         self.record.as_ref()?.as_ref().ok()
     }
@@ -116,10 +116,9 @@ fn priority(object: &Value, annotation: Option<&str>) -> i64 {
         .map_or(class, |own: i64| own.min(class))
 }
 
-/// Whether the kubelet reports that nothing of the pod runs, or ever will. It
-/// refused the pod, or each container has terminated. A container that is neither
-/// terminated nor running counts too, if the kubelet has stopped the sandbox of a pod that it
-/// knew to be terminal or deleted.
+/// Returns `true` if the kubelet reports that no container is running or ever will: it rejected the pod, or every
+/// container has terminated. A container that is neither terminated nor running also counts, if the kubelet has stopped
+/// the sandbox of a pod that it knew to be terminal or deleted.
 fn is_over(object: &Value) -> bool {
     let status = &object["status"];
     let declared = list(&object["spec"]["containers"]).len();
@@ -150,7 +149,7 @@ fn is_over(object: &Value) -> bool {
     reported >= declared && all.all(is_over)
 }
 
-/// Whether the pod garbage collector wrote the phase. It asks no kubelet.
+/// Returns `true` if the pod garbage collector wrote the phase. It does not consult the kubelet.
 fn by_pod_gc(object: &Value) -> bool {
     list(&object["status"]["conditions"])
         .iter()
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_report_on_every_container_proves_that_they_stopped() {
+    fn termination_requires_a_status_for_every_container() {
         let terminated = json!({"state": {"terminated": {}}});
         let running = json!({"state": {"running": {}}});
         assert!(ended(

@@ -20,66 +20,74 @@ use super::version::{History, Kind, ObjectRef};
 use super::violation::{Invariant, Violation};
 use super::waiters::{LEASES_MAX, grantable};
 
-/// How late a controller may be when it handles a claim, in seconds.
+/// How late a controller may handle a claim, in seconds.
 const OVERDUE_SECONDS: i64 = 10;
 
-/// Judges the end of a history: no ended holder is counted, each live one is, and no request waits for free slots.
+/// Checks the final state: no terminated holder is counted, every live one is, and no grantable request is waiting.
 #[must_use]
 pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Violation> {
-    let mut world = ClusterState::default();
+    let mut cluster = ClusterState::default();
     for version in history.versions() {
-        world.take(version);
+        cluster.apply(version);
     }
     let mut report = Report::new(assumptions);
     report.revision = history.revision();
     let read = history.read_seconds();
-    let now = read.map_or(world.now, |it| it.saturating_mul(1000));
-    for (place, at) in &world.places {
+    let now = read.map_or(cluster.now, |it| it.saturating_mul(1000));
+    for (object_ref, at) in &cluster.limits {
         let Some(limit) = at.current.as_deref().filter(|limit| counts(limit)) else {
             continue;
         };
-        let mut add = |message| report.add(Invariant::Quiescence, place, message);
-        leftovers(&world, place, limit, now)
+        let mut add = |message| report.add(Invariant::Quiescence, object_ref, message);
+        leftovers(&cluster, object_ref, limit, now)
             .into_iter()
             .for_each(&mut add);
-        forgotten(&world, place, limit)
+        uncounted_holders(&cluster, object_ref, limit)
             .into_iter()
             .for_each(&mut add);
         if !limit.status.fenced && limit.status.adopted.len() < LEASES_MAX {
-            add("it has not ended its recount".into());
+            add("it has not finished its recount".into());
         }
     }
-    for claimant in world.claims.values() {
+    for claimant in cluster.claims.values() {
         if let Some(message) = overdue(claimant, now, assumptions) {
             let claim = &claimant.last;
-            let place = ObjectRef::new(Kind::Claim, claim.namespace.clone(), claim.name.clone());
-            report.add(Invariant::Quiescence, &place, message);
+            let object_ref =
+                ObjectRef::new(Kind::Claim, claim.namespace.clone(), claim.name.clone());
+            report.add(Invariant::Quiescence, &object_ref, message);
         }
     }
-    for (place, message) in grantable(&world) {
-        report.add(Invariant::Quiescence, &place, message);
+    for (object_ref, message) in grantable(&cluster) {
+        report.add(Invariant::Quiescence, &object_ref, message);
     }
     report.violations
 }
 
-/// Whether a limit has holders of its own, and has to count them.
+/// Returns `true` if the limit must count holders: it is neither a family nor Disabled.
 fn counts(limit: &Limit) -> bool {
     limit.family_label.is_none() && limit.mode != Mode::Disabled
 }
 
-/// Entries of holders that have ended, of attempts that were given up, or with outdated names.
-fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit, now: i64) -> Vec<String> {
-    let told = |entry: &Entry| match world.candidate(&entry.uid) {
+/// Reports entries of terminated holders, of abandoned attempts, or with outdated names.
+fn leftovers(
+    cluster: &ClusterState,
+    object_ref: &ObjectRef,
+    limit: &Limit,
+    now: i64,
+) -> Vec<String> {
+    let reason = |entry: &Entry| match cluster.candidate(&entry.uid) {
         None => Some("which never existed"),
-        Some(holder) if is_over(holder, limit) => Some("which has ended"),
-        Some(_) if was_released(world, place, limit, &entry.uid) => {
+        Some(holder) if is_over(holder, limit) => Some("which has terminated"),
+        Some(_) if was_released(cluster, object_ref, limit, &entry.uid) => {
             Some("which an operator released")
         }
         Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
-            (!lingers(world, place, claim, now)).then_some("which is gone or was revoked")
+            (!lingers(cluster, object_ref, claim, now)).then_some("which is gone or was revoked")
         }
-        Some(holder) if gave_up(holder, entry) => Some("whose request gave that attempt up"),
-        Some(holder) if limit.is_named() && lacks_names(holder, place, entry) => {
+        Some(holder) if abandoned_attempt(holder, entry) => {
+            Some("whose request abandoned that attempt")
+        }
+        Some(holder) if limit.is_named() && lacks_names(holder, object_ref, entry) => {
             Some("whose record has other names")
         }
         Some(_) => None,
@@ -90,24 +98,24 @@ fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit, now: i64) -
             Some(format!(
                 "it still has a lease of {}, {}",
                 entry.holder(),
-                told(entry)?
+                reason(entry)?
             ))
         })
         .collect()
 }
 
 /// Returns `true` if a deleted or revoked hold still has to occupy its slots.
-fn lingers(world: &ClusterState, place: &ObjectRef, claimant: &Claimant, now: i64) -> bool {
+fn lingers(cluster: &ClusterState, object_ref: &ObjectRef, claimant: &Claimant, now: i64) -> bool {
     let since = claimant.revoked_at.or(claimant.gone_at);
     since
-        .filter(|_| claimant.may_believe())
+        .filter(|_| claimant.may_consider_valid())
         .is_some_and(|since| {
-            let linger = hold::linger_ms(world, place, claimant, since);
+            let linger = hold::linger_ms(cluster, object_ref, claimant, since);
             linger.is_some_and(|linger| now.saturating_sub(since) < linger)
         })
 }
 
-/// Whether the holder does not need its lease any more.
+/// Returns `true` if the holder no longer needs its lease.
 fn is_over(holder: Candidate<'_>, limit: &Limit) -> bool {
     match holder {
         Candidate::Pod(pod) => has_ended(pod, limit),
@@ -121,8 +129,8 @@ fn is_over(holder: Candidate<'_>, limit: &Limit) -> bool {
     }
 }
 
-/// Whether the holder waits, and its attempt is later than that of the entry.
-fn gave_up(holder: Candidate<'_>, entry: &Entry) -> bool {
+/// Returns `true` if the holder is waiting with a later attempt than the entry's.
+fn abandoned_attempt(holder: Candidate<'_>, entry: &Entry) -> bool {
     let (waits, attempt) = match holder {
         Candidate::Pod(pod) => (pod.last.gated, pod.last.attempt),
         Candidate::Claim(claim) => (claim.last.phase == Phase::Pending, claim.last.attempt),
@@ -131,28 +139,28 @@ fn gave_up(holder: Candidate<'_>, entry: &Entry) -> bool {
 }
 
 /// Returns `true` if the holder's record names all its slots, and the entry has other names or none.
-fn lacks_names(holder: Candidate<'_>, place: &ObjectRef, entry: &Entry) -> bool {
-    let lease = holder.record().and_then(|it| it.lease_on(place));
+fn lacks_names(holder: Candidate<'_>, object_ref: &ObjectRef, entry: &Entry) -> bool {
+    let lease = holder.record().and_then(|it| it.lease_on(object_ref));
     lease.is_some_and(|it| {
         is_complete(&it.slot_names, it.amount.slots()) && it.slot_names != entry.slot_names
     })
 }
 
-/// Live holders that the limit does not count, although their own record names it.
-fn forgotten(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
-    let lives = |holder: Candidate<'_>| match holder {
+/// Reports live holders that the limit does not count, although their grant record names it.
+fn uncounted_holders(cluster: &ClusterState, object_ref: &ObjectRef, limit: &Limit) -> Vec<String> {
+    let is_live = |holder: Candidate<'_>| match holder {
         Candidate::Pod(pod) => {
             !pod.last.gated && !pod.gone && !pod.last.is_terminal() && pod.end == End::Live
         }
         Candidate::Claim(claim) => claim.holds(),
     };
-    let uncounted = world.candidates().filter(|(uid, holder)| {
-        let lease = holder.record().and_then(|it| it.lease_on(place));
-        lives(*holder)
-            && limit.serves(place, holder.namespace())
+    let uncounted = cluster.candidates().filter(|(uid, holder)| {
+        let lease = holder.record().and_then(|it| it.lease_on(object_ref));
+        is_live(*holder)
+            && limit.serves(object_ref, holder.namespace())
             && lease.is_some_and(|it| !it.rate)
             && limit.status.entry(uid).is_none()
-            && !was_released(world, place, limit, uid)
+            && !was_released(cluster, object_ref, limit, uid)
     });
     uncounted
         .map(|(uid, _)| {
@@ -161,7 +169,7 @@ fn forgotten(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<Stri
         .collect()
 }
 
-/// What is wrong with a claim that a controller should have revoked, released or deleted by now.
+/// Reports a claim that a controller should have revoked, released or deleted by now.
 fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<String> {
     let claim = &claimant.last;
     if claimant.gone {
@@ -179,14 +187,14 @@ fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<S
             && late > observed
             && silent > observed + OVERDUE_SECONDS
         {
-            return Some(format!("its hold ended {late} s ago, and is Granted still"));
+            return Some(format!("its hold ended {late} s ago, but is still Granted"));
         }
         let most = claim.expiry_ms() / 1000 + OVERDUE_SECONDS;
         return (silent > most)
-            .then(|| format!("it was not renewed for {silent} s, and is Granted still"));
+            .then(|| format!("it was not renewed for {silent} s, but is still Granted"));
     }
     let ended = since(claimant.ended_at.filter(|it| *it > 0)?);
     let most = assumptions.ended_claims_seconds() + OVERDUE_SECONDS;
     (claim.phase.is_final() && ended > most)
-        .then(|| format!("it ended {ended} s ago, and is kept still"))
+        .then(|| format!("it finished {ended} s ago, but is still retained"))
 }

@@ -19,9 +19,9 @@ const LAST_ATTEMPT: u64 = 1 << 32;
 pub enum Amount {
     /// This many slots of a limit.
     Slots(i64),
-    /// A lock, beside other shared holders.
+    /// A lock in shared mode.
     Shared,
-    /// A lock, alone.
+    /// A lock in exclusive mode.
     Exclusive,
 }
 
@@ -44,7 +44,7 @@ impl Amount {
         }
     }
 
-    /// What `copies` acquisitions hold together, if each of them holds this.
+    /// Returns the total for `copies` acquisitions that each hold this amount.
     pub(super) fn times(self, copies: i64) -> Self {
         match self {
             Self::Slots(slots) => Self::Slots(slots.saturating_mul(copies)),
@@ -52,7 +52,7 @@ impl Amount {
         }
     }
 
-    /// What each of `copies` acquisitions holds, if they hold this together.
+    /// Returns the share of each of `copies` acquisitions that together hold this amount.
     pub(super) fn shared_by(self, copies: i64) -> Self {
         match self {
             Self::Slots(slots) => Self::Slots(slots.checked_div(copies).unwrap_or(slots)),
@@ -86,7 +86,7 @@ impl fmt::Display for Amount {
 pub enum Attempt {
     /// 0 is the first attempt, also when there is no annotation.
     Number(u64),
-    /// The request gave up. No other attempt follows.
+    /// The request timed out. No other attempt follows.
     TimedOut,
 }
 
@@ -126,7 +126,7 @@ impl fmt::Display for Attempt {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub uid: String,
-    /// `Pod`, `Claim`, or a kind that a later version knows.
+    /// `Pod`, `Claim`, or a kind added by a later version.
     pub kind: String,
     /// Namespace of the holder, if the entry has one.
     pub namespace: Option<String>,
@@ -139,7 +139,7 @@ pub struct Entry {
     pub attempt: Attempt,
     /// Taken from a limit with `decay`, so it holds nothing.
     pub rate: bool,
-    /// How long the entry stays when its claim is gone, if the entry says so.
+    /// How long the entry stays after its claim is deleted, if set.
     pub linger_seconds: Option<i64>,
     /// The part of the limit's rate that only this holder may use.
     pub comes_back: Option<Decay>,
@@ -170,7 +170,7 @@ impl Entry {
         self.token.saturating_sub(self.uses.saturating_sub(1))
     }
 
-    /// The name of the holder, for people.
+    /// Returns a human-readable name for the holder.
     pub(super) fn holder(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!("{namespace}/{} ({})", self.name, self.uid),
@@ -191,7 +191,7 @@ pub struct Record {
 pub struct RecordedLease {
     /// The limit or lock that serves the key.
     pub limit: ObjectRef,
-    /// uid of its incarnation.
+    /// UID of its incarnation.
     pub limit_uid: String,
     pub amount: Amount,
     pub token: i64,
@@ -202,11 +202,11 @@ pub struct RecordedLease {
 }
 
 impl Record {
-    /// Reads the annotation of a pod in this namespace; says what is wrong with it.
+    /// Parses the annotation of a pod in this namespace.
     pub(super) fn read(text: &str, namespace: &str) -> Result<Self, String> {
         let record: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let attempt =
-            Attempt::from_field(&record["attempt"]).ok_or("its attempt cannot be read")?;
+            Attempt::from_field(&record["attempt"]).ok_or("its attempt cannot be parsed")?;
         let leases = record["leases"].as_array();
         Self::of(
             attempt,
@@ -221,7 +221,7 @@ impl Record {
         let leases: Option<_> = leases
             .map(|lease| RecordedLease::read(lease, namespace))
             .collect();
-        let leases = leases.ok_or("one of its leases cannot be read")?;
+        let leases = leases.ok_or("one of its leases cannot be parsed")?;
         Ok(Self { attempt, leases })
     }
 
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_names_the_objects_that_serve_its_keys() {
+    fn record_keys_resolve_to_objects() {
         let text = r#"{"attempt": 2, "leases": [
             {"kind": "ConcurrencyLimit", "namespace": "a", "key": "gpu:w1", "uid": "u", "slots": 2, "token": 7},
             {"kind": "Lock", "key": "db", "uid": "v", "mode": "Shared", "token": 9}]}"#;
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_record_says_what_is_wrong() {
+    fn invalid_record_is_rejected() {
         for text in [
             "",
             "{}",
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_end_with_timed_out() {
+    fn timed_out_is_the_last_attempt() {
         let read = Attempt::from_annotation;
         assert_eq!(read(None), read(Some("0")));
         assert!(read(Some("10")) > read(Some("9")));

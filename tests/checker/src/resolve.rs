@@ -10,43 +10,49 @@ use super::pod::Pod;
 use super::request::Amount;
 use super::version::ObjectRef;
 
-/// What a pod asks of one limit or lock.
+/// A resolved request for one limit or lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Want {
-    /// All its mentions together.
+    /// The sum of all entries that name it.
     pub(super) amount: Amount,
     /// The family that the entry named.
     pub(super) family: Option<ObjectRef>,
 }
 
-/// Resolves what a pod asks for; says why it cannot.
-pub(super) fn wants(world: &ClusterState, pod: &Pod) -> Result<BTreeMap<ObjectRef, Want>, String> {
-    resolved(world, &pod.labels, pod.mentions.clone()?)
+/// Resolves the slots and locks that a pod requests.
+pub(super) fn wants(
+    cluster: &ClusterState,
+    pod: &Pod,
+) -> Result<BTreeMap<ObjectRef, Want>, String> {
+    resolved(cluster, &pod.labels, pod.mentions.clone()?)
 }
 
-/// Resolves what a pod takes for a rate; says why it cannot.
-pub(super) fn rates(world: &ClusterState, pod: &Pod) -> Result<BTreeMap<ObjectRef, Want>, String> {
-    resolved(world, &pod.labels, pod.rates.clone()?)
+/// Resolves the rates that a pod requests.
+pub(super) fn rates(
+    cluster: &ClusterState,
+    pod: &Pod,
+) -> Result<BTreeMap<ObjectRef, Want>, String> {
+    resolved(cluster, &pod.labels, pod.rates.clone()?)
 }
 
-/// Resolves what a claim asks for, which names the worker of a family itself; says why it cannot.
+/// Resolves a claim's request. A claim names a family's worker explicitly, not by label.
 pub(super) fn claim_wants(
-    world: &ClusterState,
+    cluster: &ClusterState,
     claim: &Claim,
 ) -> Result<BTreeMap<ObjectRef, Want>, String> {
-    resolved(world, &BTreeMap::new(), claim.mentions.clone()?)
+    resolved(cluster, &BTreeMap::new(), claim.mentions.clone()?)
 }
 
 fn resolved(
-    world: &ClusterState,
+    cluster: &ClusterState,
     labels: &BTreeMap<String, String>,
     mentions: Vec<Mention>,
 ) -> Result<BTreeMap<ObjectRef, Want>, String> {
     let mut wants: BTreeMap<ObjectRef, Want> = BTreeMap::new();
     for (named, amount) in mentions {
-        let (place, family) = serving(world, labels, named)?;
+        let (object_ref, family) = serving(cluster, labels, named)?;
         wants
-            .entry(place)
+            .entry(object_ref)
             .and_modify(|want| want.amount = want.amount.merged(amount))
             .or_insert(Want { amount, family });
     }
@@ -54,25 +60,29 @@ fn resolved(
 }
 
 fn serving(
-    world: &ClusterState,
+    cluster: &ClusterState,
     labels: &BTreeMap<String, String>,
     named: ObjectRef,
 ) -> Result<(ObjectRef, Option<ObjectRef>), String> {
     // A grant may arrive after its family was deleted.
-    let deleted_family = || world.former(&named).filter(|it| it.family_label.is_some());
-    let Some(limit) = world.limit(&named).or_else(deleted_family) else {
-        let family = family_of_missing(world, &named);
+    let deleted_family = || {
+        cluster
+            .previous(&named)
+            .filter(|it| it.family_label.is_some())
+    };
+    let Some(limit) = cluster.limit(&named).or_else(deleted_family) else {
+        let family = family_of_missing(cluster, &named);
         return Ok((named, family));
     };
     let Some(label) = &limit.family_label else {
         return Ok((named, None));
     };
     let Some(worker) = labels.get(label) else {
-        // The grant may be from a time when this was no family.
-        return match world.former(&named) {
+        // The grant may date from before this limit became a family.
+        return match cluster.previous(&named) {
             Some(_) => Ok((named, None)),
             None => Err(format!(
-                "no label {label} says which worker of family {named} it is for"
+                "label {label} is missing, so the worker of family {named} is unknown"
             )),
         };
     };
@@ -83,12 +93,12 @@ fn serving(
     }
     let name = format!("{}--{worker}", named.name);
     let child = ObjectRef::new(named.kind, named.namespace.clone(), name);
-    let incarnations = world.places.get(&named).map(|it| &it.incarnations);
+    let incarnations = cluster.limits.get(&named).map(|it| &it.incarnations);
     let is_ours = |uid: &String| incarnations.is_some_and(|it| it.contains_key(uid));
-    match world.limit(&child) {
+    match cluster.limit(&child) {
         Some(foreign) if !foreign.has_lost_owner && !foreign.owners.iter().any(is_ours) => {
-            match world.limit(&named) {
-                Some(_) => Err(format!("{child} is none of family {named}")),
+            match cluster.limit(&named) {
+                Some(_) => Err(format!("{child} does not belong to family {named}")),
                 None => Ok((named, None)),
             }
         }
@@ -96,10 +106,10 @@ fn serving(
     }
 }
 
-/// The family that has to create this limit. The limit is missing, and its name is that of a worker of the family.
-fn family_of_missing(world: &ClusterState, named: &ObjectRef) -> Option<ObjectRef> {
+/// Returns the family that must create this missing limit, if the name is that of one of its workers.
+fn family_of_missing(cluster: &ClusterState, named: &ObjectRef) -> Option<ObjectRef> {
     let (family, _) = named.name.rsplit_once("--")?;
     let family = ObjectRef::new(named.kind, named.namespace.clone(), family);
-    let is_family = world.limit(&family)?.family_label.is_some();
+    let is_family = cluster.limit(&family)?.family_label.is_some();
     is_family.then_some(family)
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-/// Which namespaces a history covers; nodes are always in it.
+/// The namespaces that a history covers. Nodes are always included.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// All namespaces.
     Everything,
-    /// These namespaces, so that tests on one control plane do not see each other.
+    /// Only these namespaces, which isolates tests that share a control plane.
     Namespaces(BTreeSet<String>),
 }
 
@@ -18,7 +18,7 @@ impl Scope {
         Self::namespaces([name])
     }
 
-    /// Covers several namespaces: all that limits, locks and their pods are in.
+    /// Covers several namespaces. They must include those of all limits, locks and their pods.
     #[must_use]
     pub fn namespaces(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::Namespaces(names.into_iter().map(Into::into).collect())

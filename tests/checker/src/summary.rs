@@ -12,7 +12,7 @@ use super::pod::Pod;
 use super::rules::running;
 use super::version::{History, ObjectRef};
 
-/// Figures of a whole history.
+/// Statistics for a whole history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Pods whose gate opened with a record.
@@ -23,35 +23,35 @@ pub struct Summary {
     pub limits: BTreeMap<ObjectRef, LimitSummary>,
 }
 
-/// Figures of one limit or lock, over all its incarnations.
+/// Statistics for one limit or lock, across all its incarnations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitSummary {
     /// Largest capacity it had, in slots; 0 for a lock.
     pub slots: i64,
     /// Maximum number of slots (of a lock: holders) held at the same time by leases and adopted holders together.
     pub highest_held: i64,
-    /// Maximum number of slots (of a lock: holders) of pods that could
-    /// run and claims that held at the same time, by their own records.
+    /// Maximum number of slots (for a lock, holders) used concurrently by runnable pods and held claims, according to
+    /// their grant records.
     pub highest_running: i64,
-    /// Leases given.
+    /// Number of leases granted.
     pub leases: usize,
     /// How many of these leases were taken for a rate.
     pub takes: usize,
     /// How many of these leases have slot names.
     pub named: usize,
-    /// Writes of its status.
+    /// Number of status writes.
     pub status_versions: usize,
 }
 
 impl Summary {
-    /// Counts the slots in use, on each limit that was just granted to this holder.
-    fn note_running(&mut self, world: &ClusterState, uid: &str) {
-        let record = world.candidate(uid).and_then(Candidate::record);
+    /// Records the slots in use on each limit that was just granted to this holder.
+    fn record_running(&mut self, cluster: &ClusterState, uid: &str) {
+        let record = cluster.candidate(uid).and_then(Candidate::record);
         for lease in record.into_iter().flat_map(|record| &record.leases) {
-            let Some(current) = world.limit(&lease.limit) else {
+            let Some(current) = cluster.limit(&lease.limit) else {
                 continue;
             };
-            let sum = running(world, &lease.limit, current)
+            let sum = running(cluster, &lease.limit, current)
                 .iter()
                 .fold(0_i64, |sum, (_, it)| sum.saturating_add(it.slots()));
             let limit = self.limits.entry(lease.limit.clone()).or_default();
@@ -59,7 +59,7 @@ impl Summary {
         }
     }
 
-    /// Writes of statuses for each grant; `None` without grants.
+    /// Returns the number of status writes per grant, or `None` if there were no grants.
     #[must_use]
     pub fn status_writes_per_grant(&self) -> Option<f64> {
         let writes: usize = self
@@ -75,7 +75,7 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, limit) in &self.limits {
+        for (object_ref, limit) in &self.limits {
             let LimitSummary {
                 slots,
                 highest_held,
@@ -96,7 +96,7 @@ impl fmt::Display for Summary {
             };
             writeln!(
                 formatter,
-                "{place}: at most {highest_running}{capacity} running, {highest_held} held; {leases} leases in \
+                "{object_ref}: at most {highest_running}{capacity} running, {highest_held} held; {leases} leases in \
                  {status_versions} status writes{rates}"
             )?;
         }
@@ -115,16 +115,16 @@ impl fmt::Display for Summary {
 }
 
 impl History {
-    /// Counts what happened.
+    /// Computes summary statistics.
     #[must_use]
     pub fn summary(&self) -> Summary {
-        let mut world = ClusterState::default();
+        let mut cluster = ClusterState::default();
         let mut summary = Summary::default();
         for version in self.versions() {
-            match world.take(version) {
+            match cluster.apply(version) {
                 Change::Limit(change) => {
                     let Some(new) = change.new else { continue };
-                    let limit = summary.limits.entry(change.place).or_default();
+                    let limit = summary.limits.entry(change.object_ref).or_default();
                     limit.slots = limit.slots.max(new.slots);
                     limit.highest_held = limit.highest_held.max(new.status.held());
                     limit.leases = limit.leases.saturating_add(change.fresh.len());
@@ -140,16 +140,16 @@ impl History {
                     }
                 }
                 Change::Pod(change) => {
-                    let told = change.became(Pod::is_told);
-                    if told.is_some_and(|pod| pod.record().is_some()) {
+                    let granted = change.became(Pod::is_granted);
+                    if granted.is_some_and(|pod| pod.record().is_some()) {
                         summary.grants = summary.grants.saturating_add(1);
-                        summary.note_running(&world, &change.uid);
+                        summary.record_running(&cluster, &change.uid);
                     }
                 }
                 Change::Claim(change) => {
                     if change.became(Claim::is_granted).is_some() {
                         summary.claims = summary.claims.saturating_add(1);
-                        summary.note_running(&world, &change.uid);
+                        summary.record_running(&cluster, &change.uid);
                     }
                 }
                 Change::Node => {}

@@ -22,7 +22,7 @@ pub enum Kind {
     Pod,
     /// `SlotClaim`.
     Claim,
-    /// `Job`, judged as a pod where it asks for slots as a whole.
+    /// `Job`, checked as a pod if it requests slots as a whole.
     Job,
     /// `Node`.
     Node,
@@ -50,7 +50,7 @@ impl Kind {
         matches!(self, Self::Limit | Self::Lock)
     }
 
-    fn word(self) -> &'static str {
+    fn kind_name(self) -> &'static str {
         match self {
             Self::Limit => "limit",
             Self::Lock => "lock",
@@ -64,11 +64,11 @@ impl Kind {
 
 impl fmt::Display for Kind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.word())
+        formatter.write_str(self.kind_name())
     }
 }
 
-/// The place of an object. Several incarnations may have had it, and only their uids tell them apart.
+/// A reference to an object by kind, namespace and name. Incarnations share it and differ only in their UIDs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectRef {
     /// Its kind.
@@ -112,7 +112,7 @@ pub struct Version {
     pub namespace: String,
     /// Name of the object.
     pub name: String,
-    /// uid of the incarnation that was written or deleted.
+    /// UID of the incarnation that was written or deleted.
     pub uid: String,
     /// The object as written, without `managedFields`; `None` when this write deleted it.
     pub object: Option<Arc<Value>>,
@@ -130,30 +130,30 @@ impl Version {
     }
 }
 
-/// The objects that exist now. A write becomes a version by comparison with them.
+/// The current objects, used to find the previous version of each write.
 #[derive(Debug, Default)]
-struct Present(BTreeMap<ObjectRef, Arc<Value>>);
+struct CurrentObjects(BTreeMap<ObjectRef, Arc<Value>>);
 
-impl Present {
-    /// Takes a write: the object as written, or `None` for a deletion.
+impl CurrentObjects {
+    /// Applies a write: the object as written, or `None` for a deletion.
     fn write(
         &mut self,
         revision: i64,
-        place: ObjectRef,
+        object_ref: ObjectRef,
         object: Option<Value>,
         written_ms: Option<i64>,
     ) -> Version {
         let object = object.map(Arc::new);
         let previous = match &object {
-            Some(object) => self.0.insert(place.clone(), Arc::clone(object)),
-            None => self.0.remove(&place),
+            Some(object) => self.0.insert(object_ref.clone(), Arc::clone(object)),
+            None => self.0.remove(&object_ref),
         };
         let uid = object.as_ref().or(previous.as_ref()).and_then(|it| uid(it));
         Version {
             revision,
-            kind: place.kind,
-            namespace: place.namespace,
-            name: place.name,
+            kind: object_ref.kind,
+            namespace: object_ref.namespace,
+            name: object_ref.name,
             uid: uid.unwrap_or_default().to_owned(),
             object,
             previous,
@@ -172,9 +172,9 @@ pub struct History {
 }
 
 impl History {
-    /// Makes a history of writes: revision, place, and the object as written (`None` for a deletion).
+    /// Builds a history from writes: revision, reference, and the object as written (`None` for a deletion).
     ///
-    /// Puts them in order of their revisions; writes of one revision keep their order.
+    /// Sorts them by revision. Writes with the same revision keep their order.
     #[must_use]
     pub fn from_writes(
         scope: Scope,
@@ -183,13 +183,13 @@ impl History {
     ) -> Self {
         let mut writes: Vec<_> = writes.into_iter().collect();
         writes.sort_by_key(|(revision, _, _)| *revision);
-        let mut present = Present::default();
+        let mut current = CurrentObjects::default();
         let versions = writes
             .into_iter()
-            .map(|(revision, place, mut object)| {
+            .map(|(revision, object_ref, mut object)| {
                 let stamp = object.as_mut().and_then(take_stamp);
                 let written_ms = stamp.map(|it| it.saturating_mul(1000));
-                present.write(revision, place, object, written_ms)
+                current.write(revision, object_ref, object, written_ms)
             })
             .collect();
         Self {
@@ -200,14 +200,14 @@ impl History {
         }
     }
 
-    /// The same history, read from the store at this time, in seconds since 1970.
+    /// Sets the time at which the history was read from the store, in seconds since 1970.
     #[must_use]
     pub fn read_at(mut self, seconds: i64) -> Self {
         self.read_seconds = Some(seconds);
         self
     }
 
-    /// When it was read, as far as that is known.
+    /// Returns when it was read, if known.
     pub(super) fn read_seconds(&self) -> Option<i64> {
         self.read_seconds
     }
@@ -240,9 +240,9 @@ impl History {
     }
 }
 
-/// When an object was written, by the latest of its `managedFields`. Removes these
-/// fields, because they are most of the object and prove nothing else. The server
-/// stamps them while it handles a write, so a write is never durable before its stamp.
+/// Returns the time of the latest `managedFields` entry, and removes those fields: they are most of the object and have
+/// no other use here. The server sets the time while it handles a write, so a write is never durable before its
+/// timestamp.
 pub(super) fn take_stamp(object: &mut Value) -> Option<i64> {
     let managed = object
         .get_mut("metadata")?
@@ -253,7 +253,7 @@ pub(super) fn take_stamp(object: &mut Value) -> Option<i64> {
     seconds.max()
 }
 
-/// Reads a time as the API writes it.
+/// Parses an API timestamp.
 pub(super) fn seconds_of(text: &str) -> Option<i64> {
     text.parse::<Timestamp>().ok().map(Timestamp::as_second)
 }
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_managed_fields_say_when_an_object_was_written() {
+    fn write_time_comes_from_latest_managed_field() {
         let time = |at: &str| json!({"manager": "m", "time": at});
         let times = [time("2026-11-21T10:00:05Z"), time("2026-11-21T10:00:03Z")];
         let mut object = json!({"metadata": {"managedFields": times}});
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_know_what_was_there_before() {
+    fn versions_link_to_previous_object() {
         let pod = ObjectRef::new(Kind::Pod, "ns", "p");
         let object = |uid: &str| json!({"metadata": {"uid": uid}});
         let history = History::from_writes(
@@ -292,7 +292,7 @@ mod tests {
                 (9, pod.clone(), Some(object("b"))),
             ],
         );
-        let told: Vec<_> = history
+        let actual: Vec<_> = history
             .versions()
             .iter()
             .map(|it| {
@@ -305,7 +305,7 @@ mod tests {
             })
             .collect();
         assert_eq!(
-            told,
+            actual,
             [
                 (3, "a", true, false),
                 (7, "a", false, true),

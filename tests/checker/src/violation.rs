@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::version::ObjectRef;
 
-/// A statement that every revision of a history must keep; its number is what tests and messages call it.
+/// A property that every revision of a history must satisfy. Tests and messages refer to it by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Invariant {
@@ -14,29 +14,29 @@ pub enum Invariant {
     OneLease,
     /// 3: a gate opens only when every lease of its request is durable.
     OpenGate,
-    /// 4: leases of a live holder stay, and no new incarnation forgets it.
+    /// 4: a live holder retains its leases, even across incarnations of the limit.
     Release,
-    /// 5: tokens only grow.
+    /// 5: tokens only increase.
     Token,
     /// 6: a holder gets the record of its grant once, and the record never changes.
     OpenGateOnce,
     /// 7: the pods that may run at the same time fit and have disjoint slot names, by their own records.
     Physical,
-    /// 8: attempts never go back, and nothing is granted before the recount.
+    /// 8: attempts never decrease, and nothing is granted before the recount.
     Recount,
     /// 9: each write names the write that it was computed from.
     BatchChain,
-    /// 10: when all is quiet, no ended holder is counted, and no request waits for free slots.
+    /// 10: at quiescence, no terminated holder is counted, and no grantable request is waiting.
     Quiescence,
-    /// 11: epochs never go back, and each has one leader.
+    /// 11: epochs never decrease, and each has one leader.
     Epoch,
-    /// 12: the phases of a claim go forwards, and no claim is taken away while its holder may still renew it.
+    /// 12: claim phases only advance, and no claim is revoked while its holder may still renew it.
     ClaimLife,
-    /// 13: at no time do more holders believe that they hold than there are slots.
+    /// 13: the holders that consider their lease valid never exceed the slots.
     HolderInterval,
-    /// 14: a limit with decay grants no more in a time span than it may, and each used slot comes back once.
+    /// 14: a limit with decay never exceeds its rate, and each used slot is refilled once.
     Rate,
-    /// 15: a limit gives nothing to a namespace that it does not serve.
+    /// 15: a limit grants nothing to a namespace that it does not serve.
     Isolation,
     /// 16: each named slot is granted with a free name, and a holder's lease and record have the same names.
     Names,
@@ -91,16 +91,16 @@ impl Invariant {
     }
 }
 
-/// An invariant that a history breaks.
+/// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Which invariant.
     pub invariant: Invariant,
-    /// The object whose write broke it.
+    /// The object whose write violated it.
     pub object: ObjectRef,
     /// The revision of that write.
     pub revision: i64,
-    /// What was wrong, in a sentence.
+    /// A human-readable description.
     pub message: String,
 }
 

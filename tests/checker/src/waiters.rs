@@ -19,20 +19,20 @@ pub(super) const LEASES_MAX: usize = 1000;
 /// Maximum number of named slots in one request. A larger request is never granted.
 const REQUEST_NAMES_MAX: i64 = 256;
 
-/// A request that only a lack of room can keep waiting.
+/// A request that can be blocked only by insufficient capacity.
 struct Waiter<'a> {
-    asker: Asker<'a>,
+    requester: Requester<'a>,
     wants: BTreeMap<ObjectRef, Want>,
     fits: bool,
     /// Its namespace holds too much of some limit. Requests of other namespaces need not wait for that.
     lacks_share: bool,
-    /// Its place also depends on what its namespace holds, beside its age.
+    /// Whether its queue position depends on its namespace's usage as well as its age.
     is_fair: bool,
 }
 
-/// The pod or claim that asks.
+/// The pod or claim that made a request.
 #[derive(Clone, Copy)]
-struct Asker<'a> {
+struct Requester<'a> {
     kind: Kind,
     namespace: &'a str,
     name: &'a str,
@@ -42,73 +42,74 @@ struct Asker<'a> {
     ignores_missing: bool,
 }
 
-/// Requests that wait although nothing stands in their way.
-pub(super) fn grantable(world: &ClusterState) -> Vec<(ObjectRef, String)> {
-    let pods = world.pods.values().filter(|it| !it.gone);
-    let claims = world.claims.values().filter(|it| !it.gone);
+/// Returns the requests that are still waiting although nothing blocks them.
+pub(super) fn grantable(cluster: &ClusterState) -> Vec<(ObjectRef, String)> {
+    let pods = cluster.pods.values().filter(|it| !it.gone);
+    let claims = cluster.claims.values().filter(|it| !it.gone);
     let waiters: Vec<Waiter<'_>> = pods
-        .filter_map(|it| waiting_pod(world, &it.last))
-        .chain(claims.filter_map(|it| waiting_claim(world, &it.last)))
+        .filter_map(|it| waiting_pod(cluster, &it.last))
+        .chain(claims.filter_map(|it| waiting_claim(cluster, &it.last)))
         .collect();
-    let told = |waiter: &&Waiter<'_>| {
+    let is_grantable = |waiter: &&Waiter<'_>| {
         waiter.fits
             && !waiters.iter().any(|other| {
                 may_go_before(other, waiter)
-                    && (!other.lacks_share || other.asker.namespace == waiter.asker.namespace)
+                    && (!other.lacks_share
+                        || other.requester.namespace == waiter.requester.namespace)
                     && other
                         .wants
                         .keys()
-                        .any(|place| waiter.wants.contains_key(place))
+                        .any(|object_ref| waiter.wants.contains_key(object_ref))
             })
     };
     waiters
         .iter()
-        .filter(told)
+        .filter(is_grantable)
         .map(|waiter| {
-            let Asker {
+            let Requester {
                 kind,
                 namespace,
                 name,
                 ..
-            } = waiter.asker;
-            let places: Vec<_> = waiter.wants.keys().map(ToString::to_string).collect();
+            } = waiter.requester;
+            let limits: Vec<_> = waiter.wants.keys().map(ToString::to_string).collect();
             (
                 ObjectRef::new(kind, namespace, name),
                 format!(
-                    "it waits, is next, and there is room in {}",
-                    places.join(", ")
+                    "it is waiting, is next in the queue, and there is free capacity in {}",
+                    limits.join(", ")
                 ),
             )
         })
         .collect()
 }
 
-/// Returns `true` if this pod or claim is queued for the limit at `place`, and for no other.
-pub(super) fn waits_only_for(world: &ClusterState, uid: &str, place: &ObjectRef) -> bool {
-    let waiter = match world.candidate(uid) {
-        Some(Candidate::Pod(pod)) => waiting_pod(world, &pod.last),
-        Some(Candidate::Claim(claim)) => waiting_claim(world, &claim.last),
+/// Returns `true` if this pod or claim is queued for the limit at `object_ref`, and for no other.
+pub(super) fn waits_only_for(cluster: &ClusterState, uid: &str, object_ref: &ObjectRef) -> bool {
+    let waiter = match cluster.candidate(uid) {
+        Some(Candidate::Pod(pod)) => waiting_pod(cluster, &pod.last),
+        Some(Candidate::Claim(claim)) => waiting_claim(cluster, &claim.last),
         None => None,
     };
-    waiter.is_some_and(|it| it.wants.keys().eq([place]))
+    waiter.is_some_and(|it| it.wants.keys().eq([object_ref]))
 }
 
 /// Where a limit shares fairly, a later request of the same priority may go first.
 fn may_go_before(other: &Waiter<'_>, waiter: &Waiter<'_>) -> bool {
-    let is_other = other.asker.uid != waiter.asker.uid;
+    let is_other = other.requester.uid != waiter.requester.uid;
     let is_fair = (other.is_fair || waiter.is_fair) && is_other;
-    rank(&other.asker) < rank(&waiter.asker)
-        || is_fair && other.asker.priority == waiter.asker.priority
+    rank(&other.requester) < rank(&waiter.requester)
+        || is_fair && other.requester.priority == waiter.requester.priority
 }
 
-/// Its place in the queue; the smallest is first.
-fn rank<'a>(asker: &Asker<'a>) -> (std::cmp::Reverse<i64>, &'a str, &'a str) {
-    let priority = std::cmp::Reverse(asker.priority);
-    (priority, asker.created, asker.uid)
+/// Returns the queue sort key. The smallest is first.
+fn rank<'a>(requester: &Requester<'a>) -> (std::cmp::Reverse<i64>, &'a str, &'a str) {
+    let priority = std::cmp::Reverse(requester.priority);
+    (priority, requester.created, requester.uid)
 }
 
-/// The pod, if only a lack of room can keep it waiting.
-fn waiting_pod<'a>(world: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
+/// Returns the pod as a waiter, if only insufficient capacity can block it.
+fn waiting_pod<'a>(cluster: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
     let waits = pod.gated
         && pod.has_request
         && !pod.other_gates
@@ -117,7 +118,7 @@ fn waiting_pod<'a>(world: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
         && pod
             .attempt
             .is_some_and(|attempt| attempt != Attempt::TimedOut);
-    let asker = Asker {
+    let requester = Requester {
         kind: Kind::Pod,
         namespace: &pod.namespace,
         name: &pod.name,
@@ -126,23 +127,23 @@ fn waiting_pod<'a>(world: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
         priority: pod.priority,
         ignores_missing: pod.ignores_missing,
     };
-    let asks = || {
-        let mut asks = wants(world, pod).ok()?;
-        asks.extend(rates(world, pod).ok()?);
-        Some(asks)
+    let requested = || {
+        let mut requested = wants(cluster, pod).ok()?;
+        requested.extend(rates(cluster, pod).ok()?);
+        Some(requested)
     };
-    waiter(world, asker, waits.then(asks)??)
+    waiter(cluster, requester, waits.then(requested)??)
 }
 
-/// The claim, if only a lack of room can keep it waiting.
-fn waiting_claim<'a>(world: &ClusterState, claim: &'a Claim) -> Option<Waiter<'a>> {
+/// Returns the claim as a waiter, if only insufficient capacity can block it.
+fn waiting_claim<'a>(cluster: &ClusterState, claim: &'a Claim) -> Option<Waiter<'a>> {
     let waits = claim.phase == Phase::Pending
         && !claim.release
         && !claim.deleting
         && claim
             .attempt
             .is_some_and(|attempt| attempt != Attempt::TimedOut);
-    let asker = Asker {
+    let requester = Requester {
         kind: Kind::Claim,
         namespace: &claim.namespace,
         name: &claim.name,
@@ -152,43 +153,47 @@ fn waiting_claim<'a>(world: &ClusterState, claim: &'a Claim) -> Option<Waiter<'a
         ignores_missing: claim.ignores_missing,
     };
     waiter(
-        world,
-        asker,
-        waits.then(|| claim_wants(world, claim).ok())??,
+        cluster,
+        requester,
+        waits.then(|| claim_wants(cluster, claim).ok())??,
     )
 }
 
 fn waiter<'a>(
-    world: &ClusterState,
-    asker: Asker<'a>,
+    cluster: &ClusterState,
+    requester: Requester<'a>,
     wants: BTreeMap<ObjectRef, Want>,
 ) -> Option<Waiter<'a>> {
-    // No version of a limit shows how much its rate still allows.
-    // So a request for a rate may wait, and others may wait for it.
-    let decays = |place: &ObjectRef| {
-        world
-            .limit(place)
+    // A limit's versions do not reveal its remaining rate. So a request for a rate may wait, and others may wait behind it.
+    let decays = |object_ref: &ObjectRef| {
+        cluster
+            .limit(object_ref)
             .is_some_and(|limit| limit.decay.is_some())
     };
     let mut fits = !wants.keys().any(decays);
-    let shares = |place: &ObjectRef| world.limit(place).is_some_and(|limit| limit.is_fair);
+    let shares =
+        |object_ref: &ObjectRef| cluster.limit(object_ref).is_some_and(|limit| limit.is_fair);
     let is_fair = wants.keys().any(shares);
-    let is_named = |place: &ObjectRef| world.limit(place).is_some_and(|limit| limit.is_named());
-    let named = wants.iter().filter(|(place, _)| is_named(place));
+    let is_named = |object_ref: &ObjectRef| {
+        cluster
+            .limit(object_ref)
+            .is_some_and(|limit| limit.is_named())
+    };
+    let named = wants.iter().filter(|(object_ref, _)| is_named(object_ref));
     if named.fold(0, |sum, (_, want)| want.amount.slots().saturating_add(sum)) > REQUEST_NAMES_MAX {
         return None;
     }
     let mut lacks_share = false;
-    for (place, want) in &wants {
-        match standing(world, &asker, place, want) {
-            Standing::Aside => return None,
-            Standing::Waits => fits = false,
-            Standing::WaitsForShare => (fits, lacks_share) = (false, true),
-            Standing::Fits => {}
+    for (object_ref, want) in &wants {
+        match fit(cluster, &requester, object_ref, want) {
+            Fit::NotQueued => return None,
+            Fit::Waits => fits = false,
+            Fit::WaitsForShare => (fits, lacks_share) = (false, true),
+            Fit::Fits => {}
         }
     }
     Some(Waiter {
-        asker,
+        requester,
         wants,
         fits,
         lacks_share,
@@ -196,62 +201,70 @@ fn waiter<'a>(
     })
 }
 
-/// What one limit or lock means for a request.
-enum Standing {
+/// The state of a request with respect to one limit or lock.
+enum Fit {
     Fits,
     Waits,
-    /// Its namespace holds as much as it may.
+    /// Its namespace has used up its share.
     WaitsForShare,
-    /// It waits for something else than room, so it is in no queue.
-    Aside,
+    /// It is blocked by something other than capacity, so it is not queued.
+    NotQueued,
 }
 
-fn standing(world: &ClusterState, asker: &Asker<'_>, place: &ObjectRef, want: &Want) -> Standing {
-    let family = want.family.as_ref().and_then(|family| world.limit(family));
-    let Some(limit) = world.limit(place).or(family) else {
-        return if asker.ignores_missing {
-            Standing::Fits
+fn fit(
+    cluster: &ClusterState,
+    requester: &Requester<'_>,
+    object_ref: &ObjectRef,
+    want: &Want,
+) -> Fit {
+    let family = want
+        .family
+        .as_ref()
+        .and_then(|family| cluster.limit(family));
+    let Some(limit) = cluster.limit(object_ref).or(family) else {
+        return if requester.ignores_missing {
+            Fit::Fits
         } else {
-            Standing::Aside
+            Fit::NotQueued
         };
     };
-    let allowed = asker.namespace == place.namespace || limit.allows == Allows::All;
+    let allowed = requester.namespace == object_ref.namespace || limit.allows == Allows::All;
     let share = limit.namespace_max.filter(|_| limit.decay.is_none());
     let most = share.map_or(limit.slots, |share| share.min(limit.slots));
     let too_small = limit.kind == Kind::Limit && want.amount.slots() > most;
-    let too_small = too_small || exceeds_unpaused_names(place, limit, want.amount);
+    let too_small = too_small || exceeds_unpaused_names(object_ref, limit, want.amount);
     match limit.mode {
-        Mode::Paused => Standing::Aside,
-        _ if !allowed || limit.status.unreadable > 0 => Standing::Aside,
-        _ if limit.has_lost_names() => Standing::Aside,
-        _ if limit.is_named() && world.is_job(asker.uid) => Standing::Aside,
-        Mode::Disabled => Standing::Fits,
-        Mode::Active if limit.family_label.is_some() && want.family.is_none() => Standing::Aside,
-        // The worker has no limit of its own yet. The controller can
-        // create one, unless the family has its maximum of workers.
+        Mode::Paused => Fit::NotQueued,
+        _ if !allowed || limit.status.unreadable > 0 => Fit::NotQueued,
+        _ if limit.has_lost_names() => Fit::NotQueued,
+        _ if limit.is_named() && cluster.is_job(requester.uid) => Fit::NotQueued,
+        Mode::Disabled => Fit::Fits,
+        Mode::Active if limit.family_label.is_some() && want.family.is_none() => Fit::NotQueued,
+        // The worker has no limit yet. The controller can create one, unless the family has reached `maxWorkers`.
         Mode::Active if limit.family_label.is_some() => {
-            let full = workers(world, want.family.as_ref()) >= limit.workers_max;
+            let full = workers(cluster, want.family.as_ref()) >= limit.workers_max;
             if full || too_small {
-                Standing::Aside
+                Fit::NotQueued
             } else {
-                Standing::Fits
+                Fit::Fits
             }
         }
-        Mode::Active if too_small => Standing::Aside,
+        Mode::Active if too_small => Fit::NotQueued,
         Mode::Active
-            if share.is_some_and(|most| !shares(place, limit, asker, want.amount, most)) =>
+            if share
+                .is_some_and(|most| !shares(object_ref, limit, requester, want.amount, most)) =>
         {
-            Standing::WaitsForShare
+            Fit::WaitsForShare
         }
-        Mode::Active if has_room(limit, asker.uid, want.amount) => Standing::Fits,
-        Mode::Active => Standing::Waits,
+        Mode::Active if has_capacity(limit, requester.uid, want.amount) => Fit::Fits,
+        Mode::Active => Fit::Waits,
     }
 }
 
 /// Returns `true` if the request cannot fit until a name is resumed. `limit` is the family if the
-/// worker's limit at `place` does not exist yet.
-fn exceeds_unpaused_names(place: &ObjectRef, limit: &Limit, amount: Amount) -> bool {
-    let worker = place.name.rsplit_once("--").map(|(_, worker)| worker);
+/// worker's limit at `object_ref` does not exist yet.
+fn exceeds_unpaused_names(object_ref: &ObjectRef, limit: &Limit, amount: Amount) -> bool {
+    let worker = object_ref.name.rsplit_once("--").map(|(_, worker)| worker);
     let paused = limit.paused_in_service(worker.filter(|_| limit.family_label.is_some()));
     !paused.is_empty() && amount.slots().saturating_add(count(paused.len())) > limit.slots
 }
@@ -273,31 +286,41 @@ fn count(length: usize) -> i64 {
 }
 
 /// How many workers of a family have limits.
-fn workers(world: &ClusterState, family: Option<&ObjectRef>) -> usize {
+fn workers(cluster: &ClusterState, family: Option<&ObjectRef>) -> usize {
     let Some(family) = family else { return 0 };
     let prefix = format!("{}--", family.name);
-    let is_worker = |place: &ObjectRef| {
-        place.kind == family.kind
-            && place.namespace == family.namespace
-            && place.name.starts_with(&prefix)
-            && world.limit(place).is_some()
+    let is_worker = |object_ref: &ObjectRef| {
+        object_ref.kind == family.kind
+            && object_ref.namespace == family.namespace
+            && object_ref.name.starts_with(&prefix)
+            && cluster.limit(object_ref).is_some()
     };
-    world.places.keys().filter(|place| is_worker(place)).count()
+    cluster
+        .limits
+        .keys()
+        .filter(|object_ref| is_worker(object_ref))
+        .count()
 }
 
-/// Whether the request fits into the share of its namespace, beside all other holders of that namespace.
-fn shares(place: &ObjectRef, limit: &Limit, asker: &Asker<'_>, amount: Amount, most: i64) -> bool {
+/// Returns `true` if the request fits its namespace's share, together with the namespace's other holders.
+fn shares(
+    object_ref: &ObjectRef,
+    limit: &Limit,
+    requester: &Requester<'_>,
+    amount: Amount,
+    most: i64,
+) -> bool {
     let theirs = limit.status.entries().filter(|entry| {
-        let namespace = entry.namespace.as_deref().unwrap_or(&place.namespace);
-        entry.uid != asker.uid && namespace == asker.namespace
+        let namespace = entry.namespace.as_deref().unwrap_or(&object_ref.namespace);
+        entry.uid != requester.uid && namespace == requester.namespace
     });
     theirs.fold(amount.slots(), |sum, it| {
         sum.saturating_add(it.amount.slots())
     }) <= most
 }
 
-/// Whether the request fits beside all other holders. Its own leases from an earlier grant do not count.
-fn has_room(limit: &Limit, uid: &str, amount: Amount) -> bool {
+/// Returns `true` if the request fits together with all other holders. Its leases from an earlier grant do not count.
+fn has_capacity(limit: &Limit, uid: &str, amount: Amount) -> bool {
     let mut others = limit.status.entries().filter(|entry| entry.uid != uid);
     let fits = match amount {
         Amount::Slots(slots) => {

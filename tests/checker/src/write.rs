@@ -25,9 +25,9 @@ pub enum Write {
 impl Write {
     /// Reads the object as the API server stores it.
     #[must_use]
-    pub fn read(place: &ObjectRef, object: Option<&Value>) -> Self {
-        let (namespace, name) = (&place.namespace, &place.name);
-        match place.kind {
+    pub fn read(object_ref: &ObjectRef, object: Option<&Value>) -> Self {
+        let (namespace, name) = (&object_ref.namespace, &object_ref.name);
+        match object_ref.kind {
             kind @ (Kind::Limit | Kind::Lock) => {
                 Self::Limit(object.map(|it| Limit::read(kind, it)))
             }

@@ -7,7 +7,7 @@ use crate::cluster_state::ClusterState;
 use crate::limit::Status;
 use crate::violation::Invariant;
 
-/// Judges the chain of batches of one incarnation.
+/// Checks the chain of batches of one incarnation.
 pub(super) struct BatchChain;
 
 impl Rule for BatchChain {
@@ -26,7 +26,7 @@ impl Rule for BatchChain {
                     "its ledger was changed without a new batch (still {})",
                     name(&old.batch)
                 );
-                report.add(Invariant::BatchChain, &change.place, message);
+                report.add(Invariant::BatchChain, &change.object_ref, message);
             }
         } else if old.batch.is_some() && new.previous_batch != old.batch {
             let message = format!(
@@ -35,7 +35,7 @@ impl Rule for BatchChain {
                 name(&new.previous_batch),
                 name(&old.batch)
             );
-            report.add(Invariant::BatchChain, &change.place, message);
+            report.add(Invariant::BatchChain, &change.object_ref, message);
         }
     }
 }

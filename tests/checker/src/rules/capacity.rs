@@ -12,11 +12,11 @@ use crate::request::Amount;
 use crate::version::{Kind, ObjectRef};
 use crate::violation::Invariant;
 
-/// Judges each version by itself, and against the one before.
+/// Checks each version on its own and against the previous one.
 #[derive(Default)]
 pub(super) struct Capacity {
-    /// The smallest number of slots used outside Sluice that each limit has shown since its status was last written. The writer
-    /// may have known any of these numbers.
+    /// The lowest external usage reported for each limit since its last status write. The writer may have observed any
+    /// of these reports.
     outside: BTreeMap<ObjectRef, i64>,
 }
 
@@ -26,24 +26,24 @@ impl Rule for Capacity {
             return;
         };
         let Some(new) = &change.new else {
-            self.outside.remove(&change.place);
+            self.outside.remove(&change.object_ref);
             return;
         };
-        let outside = self.outside.get(&change.place).copied();
+        let outside = self.outside.get(&change.object_ref).copied();
         let outside = outside.unwrap_or(new.outside).min(new.outside);
         let is_written = change
             .old
             .as_ref()
             .is_none_or(|old| old.status != new.status);
         let next = if is_written { new.outside } else { outside };
-        self.outside.insert(change.place.clone(), next);
-        each_holder_once(&change.place, &new.status, report);
+        self.outside.insert(change.object_ref.clone(), next);
+        each_holder_once(&change.object_ref, &new.status, report);
         if new.status.unreadable > 0 {
             let message = format!(
-                "{} of its entries cannot be read, so they cannot be counted",
+                "{} of its entries cannot be parsed, so they cannot be counted",
                 new.status.unreadable
             );
-            report.add(Invariant::Capacity, &change.place, message);
+            report.add(Invariant::Capacity, &change.object_ref, message);
         }
         let granted_nothing = new.status.leases.is_empty()
             || change
@@ -51,17 +51,17 @@ impl Rule for Capacity {
                 .as_ref()
                 .is_some_and(|old| grants_nothing(&old.status, &new.status));
         if let (Some(excess), false) = (excess(new, outside), granted_nothing) {
-            report.add(Invariant::Capacity, &change.place, excess);
+            report.add(Invariant::Capacity, &change.object_ref, excess);
         }
     }
 }
 
-/// What does not fit, in words.
+/// Describes the excess over the capacity, if any.
 fn excess(limit: &Limit, outside: i64) -> Option<String> {
     let (leased, held) = (limit.status.leased(), limit.status.held());
     if limit.kind == Kind::Lock {
-        return limit.status.excludes_itself().then(|| {
-            format!("an exclusive holder is one of {held}, and this write was no mere release")
+        return limit.status.has_mode_conflict().then(|| {
+            format!("an exclusive holder is one of {held}, and this write was not only a release")
         });
     }
     (held.saturating_add(outside) > limit.slots).then(|| {
@@ -70,7 +70,7 @@ fn excess(limit: &Limit, outside: i64) -> Option<String> {
             slots => format!(" with {slots} that are used outside Sluice"),
         };
         format!(
-            "{leased} slots in leases and {} in adopted{elsewhere} are more than {}, and this write was no mere release",
+            "{leased} slots in leases and {} in adopted{elsewhere} are more than {}, and this write was not only a release",
             held.saturating_sub(leased),
             limit.slots
         )
@@ -91,12 +91,12 @@ fn grants_nothing(old: &Status, new: &Status) -> bool {
         && exclusive(new) <= exclusive(old)
 }
 
-fn each_holder_once(place: &ObjectRef, status: &Status, report: &mut Report<'_>) {
+fn each_holder_once(object_ref: &ObjectRef, status: &Status, report: &mut Report<'_>) {
     let mut seen = BTreeSet::new();
     for entry in status.entries() {
         if !seen.insert(entry.uid.as_str()) {
-            let message = format!("holder {} stands in it twice", entry.holder());
-            report.add(Invariant::OneLease, place, message);
+            let message = format!("holder {} is listed twice", entry.holder());
+            report.add(Invariant::OneLease, object_ref, message);
         }
     }
 }

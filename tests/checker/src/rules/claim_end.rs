@@ -15,66 +15,67 @@ use crate::evidence::was_released;
 use crate::limit::Limit;
 use crate::request::Entry;
 
-/// What is wrong with the removal of a claim's entry.
+/// Checks the removal of a claim's entry.
 pub(super) fn claim_loss(
-    world: &ClusterState,
+    cluster: &ClusterState,
     change: &LimitChange,
     new: &Limit,
     entry: &Entry,
     claimant: &Claimant,
 ) -> Option<String> {
     let claim = &claimant.last;
-    let by_word = was_released(world, &change.place, new, &entry.uid);
+    let by_operator = was_released(cluster, &change.object_ref, new, &entry.uid);
     if entry.rate || claim.release && claim.phase != Phase::Pending {
         return None;
     }
     let is_void = claim.record().is_some_and(|record| {
-        record.lease_on(&change.place).is_none() && entry.attempt < record.attempt
+        record.lease_on(&change.object_ref).is_none() && entry.attempt < record.attempt
     });
     let linger_after = |since: Option<i64>| {
-        let of_hold = since.and_then(|it| hold::linger_ms(world, &change.place, claimant, it));
+        let of_hold =
+            since.and_then(|it| hold::linger_ms(cluster, &change.object_ref, claimant, it));
         of_hold.unwrap_or_else(|| linger_ms(entry, claimant))
     };
     match claim.phase {
         Phase::Denied | Phase::TimedOut | Phase::Released => None,
         Phase::Granted | Phase::Revoked if is_void => None,
         Phase::Pending => {
-            let stands = claim.attempt.is_none_or(|it| it <= entry.attempt);
-            (stands && !claimant.gone && !by_word).then(|| {
+            let is_current = claim.attempt.is_none_or(|it| it <= entry.attempt);
+            (is_current && !claimant.gone && !by_operator).then(|| {
                 let attempt = entry.attempt;
                 format!(
-                    "the lease of claim {} for {attempt} went, and that attempt may still be granted",
+                    "the lease of claim {} for {attempt} was removed, but that attempt may still be granted",
                     entry.holder()
                 )
             })
         }
         Phase::Granted | Phase::Unknown if !claimant.gone => Some(format!(
-            "the lease of claim {} went while it is {:?}, neither released nor revoked",
+            "the lease of claim {} was removed while it is {:?}, neither released nor revoked",
             entry.holder(),
             claim.phase
         )),
-        Phase::Granted | Phase::Unknown | Phase::Revoked if by_word => None,
+        Phase::Granted | Phase::Unknown | Phase::Revoked if by_operator => None,
         Phase::Granted | Phase::Unknown => too_early(
-            world,
+            cluster,
             claimant.gone_at,
             linger_after(claimant.gone_at),
-            "its object went",
+            "its object was deleted",
             entry,
         ),
-        Phase::Revoked if claim.ran_out() => {
-            // The entry says how long it stays: the lease, and the lock delay
-            // of its limit. The lease is over, so only the delay is left.
+        Phase::Revoked if claim.has_expired() => {
+            // The entry's linger time is the lease plus its limit's lock delay. The lease has expired, so only the
+            // delay remains.
             let delay = linger_ms(entry, claimant).saturating_sub(claim.expiry_ms());
             too_early(
-                world,
+                cluster,
                 claimant.revoked_at,
                 delay,
-                "its lease ran out",
+                "its lease expired",
                 entry,
             )
         }
         Phase::Revoked => too_early(
-            world,
+            cluster,
             claimant.revoked_at,
             linger_after(claimant.revoked_at),
             "it was revoked by force",
@@ -83,7 +84,7 @@ pub(super) fn claim_loss(
     }
 }
 
-/// How long a lease stays when its holder may not know of its loss, in milliseconds.
+/// Returns how long a lease stays when its holder may be unaware that it lost it, in milliseconds.
 fn linger_ms(entry: &Entry, claimant: &Claimant) -> i64 {
     let written = entry.linger_seconds.map(|it| it.saturating_mul(1000));
     written.unwrap_or_else(|| claimant.last.linger_ms())
@@ -91,17 +92,17 @@ fn linger_ms(entry: &Entry, claimant: &Claimant) -> i64 {
 
 /// Reports a lease that was removed sooner than `at_least_ms` after `since`.
 fn too_early(
-    world: &ClusterState,
+    cluster: &ClusterState,
     since: Option<i64>,
     at_least_ms: i64,
     what: &str,
     entry: &Entry,
 ) -> Option<String> {
     let since = since.filter(|it| *it > 0)?;
-    let passed = world.passed_ms(since);
-    (passed < world.at_least(at_least_ms)).then(|| {
+    let passed = cluster.passed_ms(since);
+    (passed < cluster.at_least(at_least_ms)).then(|| {
         format!(
-            "the lease of claim {} went {passed} ms after {what}, and its holder may believe for {at_least_ms} ms",
+            "the lease of claim {} was removed {passed} ms after {what}, but its holder may consider it valid for {at_least_ms} ms",
             entry.holder()
         )
     })

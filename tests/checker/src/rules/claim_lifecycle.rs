@@ -18,11 +18,11 @@ use crate::violation::Invariant;
 /// How soon a grant may lapse if its holder has not renewed it, in milliseconds.
 const LAPSE_MS: i64 = 15_000;
 
-/// Judges each version of a claim against the one before.
+/// Checks each version of a claim against the previous one.
 pub(super) struct ClaimLifecycle;
 
 impl Rule for ClaimLifecycle {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Claim(change) = change else {
             return;
         };
@@ -32,40 +32,40 @@ impl Rule for ClaimLifecycle {
         let Some(old) = change.old.as_deref() else {
             return;
         };
-        let mut add = |invariant, message| report.add(invariant, &change.place, message);
+        let mut add = |invariant, message| report.add(invariant, &change.object_ref, message);
         if old.attempt > new.attempt {
             let attempt = |claim: &Claim| claim.attempt.map_or("none".into(), |it| it.to_string());
-            let message = format!("{} went back to {}", attempt(old), attempt(new));
+            let message = format!("{} decreased to {}", attempt(old), attempt(new));
             add(Invariant::Recount, message);
         }
         if old.seq > new.seq {
-            let message = format!("seq went back from {} to {}", old.seq, new.seq);
+            let message = format!("seq decreased from {} to {}", old.seq, new.seq);
             add(Invariant::ClaimLife, message);
         }
         if old.release && !new.release {
-            add(Invariant::ClaimLife, "its release was taken back".into());
+            add(Invariant::ClaimLife, "its release was reverted".into());
         }
         if old.mentions != new.mentions {
-            add(Invariant::ClaimLife, "what it asks for was changed".into());
+            add(Invariant::ClaimLife, "its request was changed".into());
         }
         if !may_follow(old.phase, new.phase) {
             let message = format!("{:?} became {:?}", old.phase, new.phase);
             add(Invariant::ClaimLife, message);
         }
-        let told = matches!(old.phase, Phase::Granted | Phase::Revoked);
-        if told && new.record.is_some() && terms(old) != terms(new) {
-            let message = "what it was told was changed".into();
+        let was_granted = matches!(old.phase, Phase::Granted | Phase::Revoked);
+        if was_granted && new.record.is_some() && terms(old) != terms(new) {
+            let message = "the terms of its grant were changed".into();
             add(Invariant::OpenGateOnce, message);
         }
-        if told && old.copies < new.copies {
+        if was_granted && old.copies < new.copies {
             let message = format!("{} acquisitions use it, not {}", new.copies, old.copies);
             add(Invariant::OpenGateOnce, message);
         }
         if old.phase == Phase::Granted && new.phase == Phase::Revoked && new.reason == "Expired" {
-            let message = world
+            let message = cluster
                 .claims
                 .get(&change.uid)
-                .and_then(|claimant| revoked_early(world, claimant, old));
+                .and_then(|claimant| revoked_early(cluster, claimant, old));
             if let Some(message) = message {
                 add(Invariant::ClaimLife, message);
             }
@@ -79,31 +79,31 @@ impl Rule for ClaimLifecycle {
 
 /// The terms of a grant, which never change.
 fn terms(claim: &Claim) -> impl PartialEq {
-    // The program may keep less of the claim, and the record follows. So compare what one acquisition has.
-    let mut told = claim.record.clone();
-    for lease in told.iter_mut().flatten().flat_map(|it| &mut it.leases) {
+    // The client may retain fewer copies, and the record shrinks accordingly. So compare the share of one acquisition.
+    let mut record = claim.record.clone();
+    for lease in record.iter_mut().flatten().flat_map(|it| &mut it.leases) {
         lease.amount = lease.amount.shared_by(claim.copies);
     }
-    (told, claim.lease_seconds, claim.lock_delay_seconds)
+    (record, claim.lease_seconds, claim.lock_delay_seconds)
 }
 
 fn may_follow(old: Phase, new: Phase) -> bool {
-    let goes_on = match old {
+    let advances = match old {
         Phase::Pending => true,
         Phase::Granted => matches!(new, Phase::Revoked | Phase::Released),
         _ => false,
     };
-    old == new || goes_on && new != Phase::Unknown
+    old == new || advances && new != Phase::Unknown
 }
 
-/// What is wrong with the time of a revoke by expiry.
-fn revoked_early(world: &ClusterState, claimant: &Claimant, old: &Claim) -> Option<String> {
+/// Reports a claim that was revoked as expired too early.
+fn revoked_early(cluster: &ClusterState, claimant: &Claimant, old: &Claim) -> Option<String> {
     if old.follows_pod {
         return Some("a claim that lives as long as a pod has expired".into());
     }
     let renewed_at = Some(claimant.renewed_at).filter(|it| *it > 0)?;
-    let passed = world.passed_ms(renewed_at);
-    let waited = world.longest_ms(claimant.created_at, claimant.granted_at?);
+    let passed = cluster.passed_ms(renewed_at);
+    let waited = cluster.longest_ms(claimant.created_at, claimant.granted_at?);
     let unconfirmed =
         old.seq == claimant.granted_seq && waited > old.lease_seconds.saturating_mul(500);
     let at_least = if unconfirmed {
@@ -111,13 +111,13 @@ fn revoked_early(world: &ClusterState, claimant: &Claimant, old: &Claim) -> Opti
     } else {
         old.expiry_ms()
     };
-    if passed >= world.at_least(at_least) || hold::has_ended(world, claimant) {
+    if passed >= cluster.at_least(at_least) || hold::has_ended(cluster, claimant) {
         return None;
     }
     let seq = old.seq;
     let revoked = format!("it was revoked {passed} ms after its last renewal, seq {seq}");
-    let left = |end: i64| end.saturating_sub(world.now);
-    Some(match world.hold_end(claimant).map(left) {
+    let left = |end: i64| end.saturating_sub(cluster.now);
+    Some(match cluster.hold_end(claimant).map(left) {
         None => format!("{revoked}, and its lease lasts {at_least} ms"),
         Some(left @ 1..) => format!("{revoked}, and {left} ms before the end of its hold"),
         Some(_) => format!("{revoked}, and a hold lasts at least 15 s"),

@@ -6,7 +6,7 @@ use crate::checker::Report;
 use crate::cluster_state::ClusterState;
 use crate::violation::Invariant;
 
-/// Judges the epochs of one incarnation.
+/// Checks the epochs of one incarnation.
 pub(super) struct Epoch;
 
 impl Rule for Epoch {
@@ -27,7 +27,7 @@ impl Rule for Epoch {
                 old.epoch,
                 name(&old.leader)
             );
-            report.add(Invariant::Epoch, &change.place, message);
+            report.add(Invariant::Epoch, &change.object_ref, message);
         } else if new.epoch == old.epoch && new.leader != old.leader {
             let message = format!(
                 "epoch {} has two leaders, {} and {}",
@@ -35,7 +35,7 @@ impl Rule for Epoch {
                 name(&old.leader),
                 name(&new.leader)
             );
-            report.add(Invariant::Epoch, &change.place, message);
+            report.add(Invariant::Epoch, &change.object_ref, message);
         }
     }
 }

@@ -26,18 +26,18 @@ const HOLD_LEASE_MAX_SECONDS: i64 = 86_400;
 pub(super) struct Hold;
 
 impl Rule for Hold {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
         match change {
             Change::Claim(change) => {
-                let found = [moved_end(change), excessive_lease(world, change)];
+                let found = [moved_end(change), excessive_lease(cluster, change)];
                 for message in found.into_iter().flatten() {
-                    report.add(Invariant::ClaimLife, &change.place, message);
+                    report.add(Invariant::ClaimLife, &change.object_ref, message);
                 }
             }
             Change::Limit(change) => {
                 let entries = change.new.iter().flat_map(|new| new.status.entries());
-                for message in entries.filter_map(|it| short_linger(world, change, it)) {
-                    report.add(Invariant::Release, &change.place, message);
+                for message in entries.filter_map(|it| short_linger(cluster, change, it)) {
+                    report.add(Invariant::Release, &change.object_ref, message);
                 }
             }
             Change::Pod(_) | Change::Node => {}
@@ -52,17 +52,17 @@ fn moved_end(change: &HolderChange<Claim>) -> Option<String> {
 }
 
 /// Reports a grant with a longer lease than any version of its limits allowed.
-fn excessive_lease(world: &ClusterState, change: &HolderChange<Claim>) -> Option<String> {
+fn excessive_lease(cluster: &ClusterState, change: &HolderChange<Claim>) -> Option<String> {
     let claim = change.became(Claim::is_granted)?;
-    let default = if world.claims.get(&change.uid)?.was_hold {
+    let default = if cluster.claims.get(&change.uid)?.was_hold {
         HOLD_LEASE_MAX_SECONDS
     } else {
         LEASE_MAX_SECONDS
     };
     let leases = claim.record()?.leases.iter();
-    let places = leases.filter_map(|lease| world.places.get(&lease.limit));
-    let always_capped = places.clone().filter(|it| !it.had_default_lease);
-    let longest = places.map(|it| it.longest_lease_seconds);
+    let limits = leases.filter_map(|lease| cluster.limits.get(&lease.limit));
+    let always_capped = limits.clone().filter(|it| !it.had_default_lease);
+    let longest = limits.map(|it| it.longest_lease_seconds);
     let lowest_cap = always_capped.map(|it| it.longest_lease_seconds).min();
     let most = lowest_cap.unwrap_or_else(|| longest.fold(default, i64::max));
     let lease = claim.lease_seconds;
@@ -70,12 +70,12 @@ fn excessive_lease(world: &ClusterState, change: &HolderChange<Claim>) -> Option
 }
 
 /// Reports a `lingerSeconds` that would let the next leader free a hold's slots too early.
-fn short_linger(world: &ClusterState, change: &LimitChange, entry: &Entry) -> Option<String> {
-    let claimant = world.claims.get(&entry.uid)?;
-    world.hold_end(claimant)?;
+fn short_linger(cluster: &ClusterState, change: &LimitChange, entry: &Entry) -> Option<String> {
+    let claimant = cluster.claims.get(&entry.uid)?;
+    cluster.hold_end(claimant)?;
     let before = change.old.as_ref()?.status.entry(&entry.uid)?;
     let is_shortened = entry.linger_seconds < before.linger_seconds && entry.token == before.token;
-    if !is_shortened || claimant.last.release || world.excused.contains(&entry.uid) {
+    if !is_shortened || claimant.last.release || cluster.exempt_holders.contains(&entry.uid) {
         return None;
     }
     let (holder, seconds) = (entry.holder(), entry.linger_seconds.unwrap_or(0));
@@ -85,31 +85,31 @@ fn short_linger(world: &ClusterState, change: &LimitChange, entry: &Entry) -> Op
         });
     }
     let since = claimant.revoked_at.or(claimant.gone_at);
-    let since = since.filter(|it| *it > 0 && claimant.may_believe())?;
-    let required = linger_ms(world, &change.place, claimant, since)?;
-    let covered = world.passed_ms(since);
+    let since = since.filter(|it| *it > 0 && claimant.may_consider_valid())?;
+    let required = linger_ms(cluster, &change.object_ref, claimant, since)?;
+    let covered = cluster.passed_ms(since);
     let covered = covered.saturating_add(seconds.saturating_mul(1000));
-    (covered < world.at_least(required))
+    (covered < cluster.at_least(required))
         .then(|| format!("the linger of hold {holder} was cut to {seconds} s, before its end"))
 }
 
 /// Returns `true` if the claim is a hold that a controller may revoke because of its `until`.
-pub(super) fn has_ended(world: &ClusterState, claimant: &Claimant) -> bool {
-    let is_past = |end| world.passed_ms(end) > 0;
-    world.hold_end(claimant).is_some_and(is_past)
-        && world.passed_ms(claimant.renewed_at) >= world.at_least(OBSERVED_MS)
+pub(super) fn has_ended(cluster: &ClusterState, claimant: &Claimant) -> bool {
+    let is_past = |end| cluster.passed_ms(end) > 0;
+    cluster.hold_end(claimant).is_some_and(is_past)
+        && cluster.passed_ms(claimant.renewed_at) >= cluster.at_least(OBSERVED_MS)
 }
 
-/// Returns how long a hold's lease at `place` must stay after it was deleted or revoked at `since`,
+/// Returns how long a hold's lease at `object_ref` must stay after it was deleted or revoked at `since`,
 /// in milliseconds. `None` if the claim is not a hold.
 pub(crate) fn linger_ms(
-    world: &ClusterState,
-    place: &ObjectRef,
+    cluster: &ClusterState,
+    object_ref: &ObjectRef,
     claimant: &Claimant,
     since: i64,
 ) -> Option<i64> {
-    let (end, claim) = (world.hold_end(claimant)?, &claimant.last);
-    let held = world.incarnation(place, &world.limit(place)?.uid)?;
+    let (end, claim) = (cluster.hold_end(claimant)?, &claimant.last);
+    let held = cluster.incarnation(object_ref, &cluster.limit(object_ref)?.uid)?;
     let written = held.held.get(&claim.uid)?.longest_linger_seconds;
     let whole = written.map_or(claim.linger_ms(), |it| it.saturating_mul(1000));
     // `lingerSeconds` is the expiry plus this limit's lock delay, rounded up to seconds.

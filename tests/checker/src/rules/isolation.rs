@@ -11,7 +11,7 @@ use crate::cluster_state::ClusterState;
 use crate::limit::Limit;
 use crate::violation::Invariant;
 
-/// Judges the holders that a write adds, both new ones and those that a recount found.
+/// Checks the holders that a write adds, whether newly granted or adopted by a recount.
 pub(super) struct Isolation;
 
 impl Rule for Isolation {
@@ -24,15 +24,15 @@ impl Rule for Isolation {
         for entry in new.status.entries() {
             let was_there = old.is_some_and(|old| old.status.entry(&entry.uid).is_some());
             let namespace = entry.namespace.as_deref();
-            let serves = namespace.is_none_or(|it| new.may_serve(&change.place, it));
+            let serves = namespace.is_none_or(|it| new.may_serve(&change.object_ref, it));
             if !was_there && !serves {
                 let holder = entry.holder();
                 let message = format!("{holder} was added, and its namespace is not served");
-                report.add(Invariant::Isolation, &change.place, message);
+                report.add(Invariant::Isolation, &change.object_ref, message);
             }
         }
         if let Some(message) = over_share(change, new) {
-            report.add(Invariant::Isolation, &change.place, message);
+            report.add(Invariant::Isolation, &change.object_ref, message);
         }
     }
 }

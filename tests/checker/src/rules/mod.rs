@@ -28,10 +28,10 @@ use super::scope::Scope;
 
 pub(super) use physical::running;
 
-/// One rule, with what it remembers.
+/// A rule and its state.
 pub(super) trait Rule {
-    /// Judges a write; `world` is the cluster after it.
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>);
+    /// Checks a write. `cluster` is the state after it.
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>);
 }
 
 /// All rules that hold at every revision.

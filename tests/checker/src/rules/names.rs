@@ -33,25 +33,25 @@ pub(super) struct Names {
 }
 
 impl Rule for Names {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
-        let (place, faults) = match change {
-            Change::Limit(change) => (&change.place, self.check_status(world, change)),
-            Change::Pod(change) if change.became(Pod::is_told).is_some() => {
-                (&change.place, self.check_record(world, &change.uid))
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
+        let (object_ref, faults) = match change {
+            Change::Limit(change) => (&change.object_ref, self.check_status(cluster, change)),
+            Change::Pod(change) if change.became(Pod::is_granted).is_some() => {
+                (&change.object_ref, self.check_record(cluster, &change.uid))
             }
             Change::Claim(change) if change.became(Claim::is_granted).is_some() => {
-                (&change.place, self.check_record(world, &change.uid))
+                (&change.object_ref, self.check_record(cluster, &change.uid))
             }
             _ => return,
         };
         for fault in faults {
-            report.add(Invariant::Names, place, fault);
+            report.add(Invariant::Names, object_ref, fault);
         }
     }
 }
 
 impl Names {
-    fn check_status(&mut self, world: &ClusterState, change: &LimitChange) -> Vec<String> {
+    fn check_status(&mut self, cluster: &ClusterState, change: &LimitChange) -> Vec<String> {
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return Vec::new();
         };
@@ -59,7 +59,7 @@ impl Names {
         for lease in &change.fresh {
             faults.extend(check_grant(new, lease));
             if !lease.slot_names.is_empty() {
-                let key = (lease.uid.clone(), change.place.clone(), lease.token);
+                let key = (lease.uid.clone(), change.object_ref.clone(), lease.token);
                 self.assigned.insert(key, lease.slot_names.clone());
             }
         }
@@ -77,7 +77,7 @@ impl Names {
             let before = old.status.entry(&entry.uid);
             let before = before.filter(|it| it.token == entry.token);
             if before.is_none_or(|it| it.slot_names != entry.slot_names) {
-                faults.extend(self.check_rewrite(world, &change.place, before, entry));
+                faults.extend(self.check_rewrite(cluster, &change.object_ref, before, entry));
             }
         }
         faults
@@ -86,48 +86,48 @@ impl Names {
     /// Checks an entry that was added or whose names changed: the grant record decides its names.
     fn check_rewrite(
         &self,
-        world: &ClusterState,
-        place: &ObjectRef,
+        cluster: &ClusterState,
+        object_ref: &ObjectRef,
         before: Option<&Entry>,
         entry: &Entry,
     ) -> Option<String> {
-        let holder = world.candidate(&entry.uid);
-        let holder = holder.filter(|_| !world.excused.contains(&entry.uid))?;
+        let holder = cluster.candidate(&entry.uid);
+        let holder = holder.filter(|_| !cluster.exempt_holders.contains(&entry.uid))?;
         let (name, names) = (entry.holder(), &entry.slot_names);
-        if !holder.is_told() {
+        if !holder.is_granted() {
             let before = &before?.slot_names;
             return Some(format!(
                 "the lease of {name} changed its names from {before:?} to {names:?}"
             ));
         }
-        let lease = holder.record()?.lease_on(place);
+        let lease = holder.record()?.lease_on(object_ref);
         let recorded = effective_names(lease.filter(|it| it.token == entry.token)?);
-        let original = self.recorded.get(&(entry.uid.clone(), place.clone()));
+        let original = self.recorded.get(&(entry.uid.clone(), object_ref.clone()));
         (names != recorded && Some(names) != original).then(|| {
             format!("the lease of {name} has the names {names:?}, but its record has {recorded:?}")
         })
     }
 
     /// Checks a new grant record against the leases. Invariant 3 reports a missing lease.
-    fn check_record(&mut self, world: &ClusterState, uid: &str) -> Vec<String> {
-        let record = world.candidate(uid).and_then(Candidate::record);
+    fn check_record(&mut self, cluster: &ClusterState, uid: &str) -> Vec<String> {
+        let record = cluster.candidate(uid).and_then(Candidate::record);
         let mut faults = Vec::new();
         for lease in record.into_iter().flat_map(|record| &record.leases) {
-            let (place, names) = (&lease.limit, &lease.slot_names);
+            let (object_ref, names) = (&lease.limit, &lease.slot_names);
             if !names.is_empty() {
-                let key = (uid.to_owned(), place.clone());
+                let key = (uid.to_owned(), object_ref.clone());
                 self.recorded.insert(key, effective_names(lease).to_vec());
             }
-            let incarnation = world.incarnation(place, &lease.limit_uid);
+            let incarnation = cluster.incarnation(object_ref, &lease.limit_uid);
             let held = incarnation.and_then(|it| it.held.get(uid));
             let Some(held) = held.filter(|it| it.entry.token == lease.token) else {
                 continue;
             };
             let durable = &held.entry.slot_names;
-            let key = (uid.to_owned(), place.clone(), lease.token);
+            let key = (uid.to_owned(), object_ref.clone(), lease.token);
             if names != durable && Some(names) != self.assigned.get(&key) {
                 faults.push(format!(
-                    "the record has the names {names:?} of {place}, but the lease has {durable:?}"
+                    "the record has the names {names:?} of {object_ref}, but the lease has {durable:?}"
                 ));
             }
         }

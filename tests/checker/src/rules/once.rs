@@ -25,13 +25,13 @@ impl Rule for Once {
         if opens && !self.opened.insert(change.uid.clone()) {
             report.add(
                 Invariant::OpenGateOnce,
-                &change.place,
+                &change.object_ref,
                 "its gate was removed a second time",
             );
         }
         if !old.gated && old.attempt != new.attempt {
             let message = "its attempt was changed after its gate was removed";
-            report.add(Invariant::OpenGateOnce, &change.place, message);
+            report.add(Invariant::OpenGateOnce, &change.object_ref, message);
         }
         if old.granted != new.granted && !opens {
             let message = match (&old.granted, &new.granted) {
@@ -40,7 +40,7 @@ impl Rule for Once {
                 (_, None) => "its record was removed",
                 _ => "its record was changed",
             };
-            report.add(Invariant::OpenGateOnce, &change.place, message);
+            report.add(Invariant::OpenGateOnce, &change.object_ref, message);
         }
     }
 }

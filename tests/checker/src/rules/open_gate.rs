@@ -21,7 +21,7 @@ use crate::scope::Scope;
 use crate::version::ObjectRef;
 use crate::violation::Invariant;
 
-/// Judges every removal of the gate, and every grant of a claim.
+/// Checks every gate removal and every grant of a claim.
 pub(super) struct OpenGate {
     scope: Scope,
 }
@@ -33,138 +33,144 @@ impl OpenGate {
         }
     }
 
-    /// What is wrong with this grant.
-    fn faults(&self, world: &ClusterState, told: &Told<'_>) -> Vec<String> {
-        let record = match told.record {
+    /// Returns the violations of this grant.
+    fn faults(&self, cluster: &ClusterState, grant: &Grant<'_>) -> Vec<String> {
+        let record = match grant.record {
             None => return vec!["its gate was removed without a record of a grant".into()],
             Some(Err(why)) => {
-                return vec![format!("it was opened with a record that is none: {why}")];
+                return vec![format!("it was opened with an invalid record: {why}")];
             }
             Some(Ok(record)) => record,
         };
         let mut faults = Vec::new();
-        if told.attempt != Some(record.attempt) || record.attempt == Attempt::TimedOut {
+        if grant.attempt != Some(record.attempt) || record.attempt == Attempt::TimedOut {
             faults.push(format!(
-                "its record is of {}, and that is not its attempt",
+                "its record is for {}, which is not its attempt",
                 record.attempt
             ));
         }
         for lease in &record.leases {
-            faults.extend(self.undurable(world, told.uid, record, lease));
+            faults.extend(self.undurable(cluster, grant.uid, record, lease));
         }
-        match &told.rates {
-            Ok(rates) => faults.extend(untaken(world, told, record, rates)),
+        match &grant.rates {
+            Ok(rates) => faults.extend(untaken(cluster, grant, record, rates)),
             Err(why) => faults.push(format!("it was opened although {why}")),
         }
-        match &told.wants {
-            Ok(wants) => faults.extend(uncovered(world, told, record, wants)),
+        match &grant.wants {
+            Ok(wants) => faults.extend(uncovered(cluster, grant, record, wants)),
             Err(why) => faults.push(format!("it was opened although {why}")),
         }
         faults
     }
 
-    /// What is wrong with one lease of the record.
+    /// Checks that one lease of the record is durable.
     fn undurable(
         &self,
-        world: &ClusterState,
+        cluster: &ClusterState,
         uid: &str,
         record: &Record,
         lease: &RecordedLease,
     ) -> Option<String> {
-        let place = &lease.limit;
-        if !self.scope.covers(&place.namespace) {
-            let namespace = &place.namespace;
+        let object_ref = &lease.limit;
+        if !self.scope.covers(&object_ref.namespace) {
+            let namespace = &object_ref.namespace;
             return Some(format!(
-                "it names {place}, but this history does not cover namespace {namespace}: record it as well"
+                "it names {object_ref}, but this history does not cover namespace {namespace}: record it as well"
             ));
         }
-        let Some(incarnation) = world.incarnation(place, &lease.limit_uid) else {
+        let Some(incarnation) = cluster.incarnation(object_ref, &lease.limit_uid) else {
             return Some(format!(
-                "it names {place} with uid {:?}, which never existed",
+                "it names {object_ref} with uid {:?}, which never existed",
                 lease.limit_uid
             ));
         };
         let status = &incarnation.last.status;
         if has_lease(status, uid, record, lease) {
             let overtaken =
-                incarnation.deleted && world.limit(place).is_some_and(|it| it.status.fenced);
+                incarnation.deleted && cluster.limit(object_ref).is_some_and(|it| it.status.fenced);
             return overtaken.then(|| {
-                format!("its lease was on a former {place}, and the present one had fenced it off")
+                format!("its lease was on a previous incarnation of {object_ref}, and the current one had fenced it off")
             });
         }
-        // The recount removed this lease when it began, and will count the holder again when it ends.
+        // The recount removed this lease when it started, and will count the holder again when it finishes.
         let held = incarnation
             .held
             .get(uid)
             .is_some_and(|held| held.entry.token == lease.token);
-        // A Disabled limit let the holder through uncounted, which is right until the next recount is over.
+        // A Disabled limit admitted the holder without counting it, which is valid until the next recount finishes.
         let was_open = lease.token == 0 && status.open && !status.fenced;
         let beginning = incarnation.last.is_open() || was_open || (!status.fenced && held);
         (!beginning).then(|| {
             let RecordedLease { amount, token, .. } = lease;
             let attempt = record.attempt;
             format!(
-                "it was opened with {amount} of {place}, token {token}, {attempt}: no lease says so"
+                "it was opened with {amount} of {object_ref}, token {token}, {attempt}: no matching lease exists"
             )
         })
     }
 }
 
 impl Rule for OpenGate {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
-        let (place, told) = match change {
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
+        let (object_ref, grant) = match change {
             Change::Pod(change) => {
-                let told = change
-                    .became(Pod::is_told)
+                let grant = change
+                    .became(Pod::is_granted)
                     .filter(|_| !report.opens_gates());
                 // A pod that was created without our gate was granted nothing, unless it has a record.
-                let told = told.filter(|pod| change.old.is_some() || pod.granted.is_some());
-                (&change.place, told.map(|pod| Told::pod(world, pod)))
+                let grant = grant.filter(|pod| change.old.is_some() || pod.granted.is_some());
+                (
+                    &change.object_ref,
+                    grant.map(|pod| Grant::pod(cluster, pod)),
+                )
             }
             Change::Claim(change) => {
-                let told = change.became(Claim::is_granted);
-                (&change.place, told.map(|claim| Told::claim(world, claim)))
+                let grant = change.became(Claim::is_granted);
+                (
+                    &change.object_ref,
+                    grant.map(|claim| Grant::claim(cluster, claim)),
+                )
             }
             Change::Limit(_) | Change::Node => return,
         };
-        for fault in told.iter().flat_map(|told| self.faults(world, told)) {
-            report.add(Invariant::OpenGate, place, fault);
+        for fault in grant.iter().flat_map(|grant| self.faults(cluster, grant)) {
+            report.add(Invariant::OpenGate, object_ref, fault);
         }
     }
 }
 
 /// A holder whose gate was removed or whose claim was granted, with its request and its record.
-struct Told<'a> {
+struct Grant<'a> {
     uid: &'a str,
     namespace: &'a str,
     attempt: Option<Attempt>,
     record: Option<&'a Result<Record, String>>,
     wants: Result<BTreeMap<ObjectRef, Want>, String>,
-    /// What a pod takes for a rate. The record contains only what the pod holds.
+    /// The rates that a pod requests. Its record lists only the slots and locks that it holds.
     rates: Result<BTreeMap<ObjectRef, Want>, String>,
     ignores_missing: bool,
 }
 
-impl<'a> Told<'a> {
-    fn pod(world: &ClusterState, pod: &'a Pod) -> Self {
+impl<'a> Grant<'a> {
+    fn pod(cluster: &ClusterState, pod: &'a Pod) -> Self {
         Self {
             uid: &pod.uid,
             namespace: &pod.namespace,
             attempt: pod.attempt,
             record: pod.record.as_ref(),
-            wants: wants(world, pod),
-            rates: rates(world, pod),
+            wants: wants(cluster, pod),
+            rates: rates(cluster, pod),
             ignores_missing: pod.ignores_missing,
         }
     }
 
-    fn claim(world: &ClusterState, claim: &'a Claim) -> Self {
+    fn claim(cluster: &ClusterState, claim: &'a Claim) -> Self {
         Self {
             uid: &claim.uid,
             namespace: &claim.namespace,
             attempt: claim.attempt,
             record: claim.record.as_ref(),
-            wants: claim_wants(world, claim).map(|mut wants| {
+            wants: claim_wants(cluster, claim).map(|mut wants| {
                 for want in wants.values_mut() {
                     want.amount = want.amount.times(claim.copies);
                 }
@@ -187,29 +193,29 @@ fn has_lease(status: &Status, uid: &str, record: &Record, lease: &RecordedLease)
 
 /// Differences between the limits that the request names and those in the record.
 fn uncovered(
-    world: &ClusterState,
-    told: &Told<'_>,
+    cluster: &ClusterState,
+    grant: &Grant<'_>,
     record: &Record,
     wants: &BTreeMap<ObjectRef, Want>,
 ) -> Vec<String> {
     let mut faults = Vec::new();
-    for (place, want) in wants {
-        match record.lease_on(place) {
+    for (object_ref, want) in wants {
+        match record.lease_on(object_ref) {
             Some(lease) if lease.amount == want.amount => {}
             Some(lease) => {
                 faults.push(format!(
-                    "it asks for {} of {place} and was given {}",
+                    "it requests {} of {object_ref} and was given {}",
                     want.amount, lease.amount
                 ));
             }
-            None if may_be_absent(world, told, place) => {}
-            // The family is gone, and the limit of its worker will go soon.
-            None if told.ignores_missing && is_gone(world, want.family.as_ref()) => {}
+            None if may_be_absent(cluster, grant, object_ref) => {}
+            // The family was deleted, and its worker's limit will be deleted soon.
+            None if grant.ignores_missing && is_gone(cluster, want.family.as_ref()) => {}
             None if record.leases.iter().any(|it| {
-                it.amount == want.amount && are_of_changed_family(world, place, &it.limit)
+                it.amount == want.amount && are_of_changed_family(cluster, object_ref, &it.limit)
             }) => {}
             None => faults.push(format!(
-                "it asks for {} of {place}, and its record has no lease there",
+                "it requests {} of {object_ref}, and its record has no lease there",
                 want.amount
             )),
         }
@@ -219,103 +225,105 @@ fn uncovered(
     for pair in named.windows(2).filter(|pair| pair.first() == pair.last()) {
         faults.extend(
             pair.first()
-                .map(|place| format!("its record names {place} twice")),
+                .map(|object_ref| format!("its record names {object_ref} twice")),
         );
     }
-    let strange = record
+    let unrequested = record
         .leases
         .iter()
         .filter(|lease| !wants.contains_key(&lease.limit))
         .filter(|lease| {
             let mut wanted = wants.keys();
-            !wanted.any(|place| are_of_changed_family(world, place, &lease.limit))
+            !wanted.any(|object_ref| are_of_changed_family(cluster, object_ref, &lease.limit))
         });
     faults.extend(
-        strange.map(|lease| format!("its record names {}, which it never asked for", lease.limit)),
+        unrequested
+            .map(|lease| format!("its record names {}, which it never requested", lease.limit)),
     );
     faults
 }
 
-/// Rates that a pod asks for, and that no entry shows as taken.
+/// Reports rates that a pod requests but that have no matching entry.
 fn untaken(
-    world: &ClusterState,
-    told: &Told<'_>,
+    cluster: &ClusterState,
+    grant: &Grant<'_>,
     record: &Record,
     rates: &BTreeMap<ObjectRef, Want>,
 ) -> Vec<String> {
-    let taken = |place: &ObjectRef, want: &Want| {
-        let says_so = |limit: &Arc<Limit>| {
-            let entry = limit.status.entry(told.uid);
+    let taken = |object_ref: &ObjectRef, want: &Want| {
+        let has_take = |limit: &Arc<Limit>| {
+            let entry = limit.status.entry(grant.uid);
             entry.is_some_and(|it| {
                 it.rate && it.attempt == record.attempt && it.amount == want.amount
             })
         };
-        let present = world.limit(place);
+        let present = cluster.limit(object_ref);
         // The gate may open after its limit was deleted, until a new limit has counted its holders.
         let counts = present.is_some_and(|it| it.status.fenced);
-        present.is_some_and(says_so) || !counts && world.former(place).is_some_and(says_so)
+        present.is_some_and(has_take)
+            || !counts && cluster.previous(object_ref).is_some_and(has_take)
     };
     let faults = rates
         .iter()
-        .filter(|(place, want)| !taken(place, want))
-        .filter(|(place, _)| !may_be_absent(world, told, place));
+        .filter(|(object_ref, want)| !taken(object_ref, want))
+        .filter(|(object_ref, _)| !may_be_absent(cluster, grant, object_ref));
     faults
-        .map(|(place, want)| {
+        .map(|(object_ref, want)| {
             let amount = want.amount;
-            format!("it takes {amount} of {place} for a rate, and no entry says so")
+            format!("it takes {amount} of {object_ref} for a rate, and no matching entry exists")
         })
         .collect()
 }
 
-/// Whether both belong to one family that once had another label, or was no family.
-fn are_of_changed_family(world: &ClusterState, one: &ObjectRef, other: &ObjectRef) -> bool {
-    let family = |place: &ObjectRef| {
-        let name = place.name.rsplit_once("--").map(|(family, _)| family);
+/// Returns `true` if both belong to one family that once had a different label, or was not a family.
+fn are_of_changed_family(cluster: &ClusterState, one: &ObjectRef, other: &ObjectRef) -> bool {
+    let family = |object_ref: &ObjectRef| {
+        let name = object_ref.name.rsplit_once("--").map(|(family, _)| family);
         ObjectRef::new(
-            place.kind,
-            place.namespace.clone(),
-            name.unwrap_or(&place.name),
+            object_ref.kind,
+            object_ref.namespace.clone(),
+            name.unwrap_or(&object_ref.name),
         )
     };
     let changed = |family| {
-        world
-            .places
+        cluster
+            .limits
             .get(&family)
             .is_some_and(|it| it.was_other_family)
     };
     family(one) == family(other) && changed(family(one))
 }
 
-fn is_gone(world: &ClusterState, family: Option<&ObjectRef>) -> bool {
-    family.is_some_and(|family| world.limit(family).is_none())
+fn is_gone(cluster: &ClusterState, family: Option<&ObjectRef>) -> bool {
+    family.is_some_and(|family| cluster.limit(family).is_none())
 }
 
 /// Whether a gate may open without a lease here: the limit is missing and the request ignores that, or the limit never
-/// blocks. Until the recount is over, it is enough that one of these was true before.
+/// blocks. Until the recount finishes, it is enough that either was true earlier.
 ///
-/// A recount raises no attempt in a namespace that the new limit does not serve, and
-/// does not count the pods there (docs/internals/design.md 5.4). So a patch from before
-/// the limit was there may still open a gate, if the request is older than the limit.
-fn may_be_absent(world: &ClusterState, told: &Told<'_>, place: &ObjectRef) -> bool {
-    let ignores_missing = told.ignores_missing;
-    let former_was_open = || Some(world.former(place)?.status.open);
-    match world.limit(place) {
+/// A recount does not increment attempts or count pods in a namespace that the new limit does not serve
+/// (docs/internals/design.md 5.4). So a patch from before the limit existed may still open a gate, if the request is
+/// older than the limit.
+fn may_be_absent(cluster: &ClusterState, grant: &Grant<'_>, object_ref: &ObjectRef) -> bool {
+    let ignores_missing = grant.ignores_missing;
+    let previous_was_open = || Some(cluster.previous(object_ref)?.status.open);
+    match cluster.limit(object_ref) {
         Some(limit) if limit.is_open() => true,
-        Some(limit) if ignores_missing && !limit.serves(place, told.namespace) => {
-            world.is_older(told.uid, limit)
+        Some(limit) if ignores_missing && !limit.serves(object_ref, grant.namespace) => {
+            cluster.is_older(grant.uid, limit)
         }
         Some(limit) => {
-            !limit.status.fenced && was_open_or_ignored(limit, ignores_missing, former_was_open())
+            !limit.status.fenced && was_open_or_ignored(limit, ignores_missing, previous_was_open())
         }
-        None => ignores_missing || former_was_open() == Some(true),
+        None => ignores_missing || previous_was_open() == Some(true),
     }
 }
 
 fn was_open_or_ignored(
     limit: &Limit,
     ignores_missing: bool,
-    former_was_open: Option<bool>,
+    previous_was_open: Option<bool>,
 ) -> bool {
     let open = limit.mode != Mode::Disabled && limit.status.open;
-    open || ignores_missing || former_was_open == Some(true)
+    open || ignores_missing || previous_was_open == Some(true)
 }

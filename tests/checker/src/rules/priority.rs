@@ -2,7 +2,7 @@
 //! limit alone.
 //!
 //! A controller decides from its caches, so a grant is reported only if the controller must have
-//! known both the waiting request and the limit's present spec. There are two kinds of proof:
+//! known both the waiting request and the limit's current spec. There are two kinds of proof:
 //!
 //! - **Watch order.** The leader wrote this spec's status before the waiting request's last change,
 //!   and the grantee was created later still, in the same watch: same kind and namespace. A
@@ -46,7 +46,7 @@ struct Moment {
 
 /// A pod or claim whose gate is closed.
 struct Request {
-    place: ObjectRef,
+    object_ref: ObjectRef,
     created: Moment,
     changed: Moment,
     priority: i64,
@@ -68,21 +68,21 @@ pub(super) struct Priority {
 }
 
 impl Rule for Priority {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let now = Moment {
             revision: report.revision,
-            at_ms: world.now,
+            at_ms: cluster.now,
         };
         match change {
             Change::Pod(change) => {
-                let is_waiting = |pod: &&Pod| pod.gated && change.place.kind == Kind::Pod;
+                let is_waiting = |pod: &&Pod| pod.gated && change.object_ref.kind == Kind::Pod;
                 let pod = change.new.as_deref().filter(is_waiting);
                 let request = pod.map(|pod| Request {
                     reserves: !pod.has_timeout
                         && pod.labels.contains_key(MANAGED)
                         && pod.rates.as_ref().is_ok_and(Vec::is_empty),
                     may_replace: SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it)),
-                    ..Request::new(&change.place, pod.priority, now)
+                    ..Request::new(&change.object_ref, pod.priority, now)
                 });
                 self.record(change, request);
             }
@@ -93,15 +93,15 @@ impl Rule for Priority {
                     .filter(|it| it.phase == Phase::Pending);
                 let request = claim.map(|claim| Request {
                     reserves: !claim.has_timeout && !claim.rate,
-                    ..Request::new(&change.place, claim.priority, now)
+                    ..Request::new(&change.object_ref, claim.priority, now)
                 });
                 self.record(change, request);
             }
             Change::Limit(change) => {
                 self.record_limit(change, now);
                 for entry in &change.fresh {
-                    if let Some(message) = self.overtaken(world, change, entry, report) {
-                        report.add(Invariant::Priority, &change.place, message);
+                    if let Some(message) = self.overtaken(cluster, change, entry, report) {
+                        report.add(Invariant::Priority, &change.object_ref, message);
                     }
                 }
             }
@@ -111,9 +111,9 @@ impl Rule for Priority {
 }
 
 impl Request {
-    fn new(place: &ObjectRef, priority: i64, now: Moment) -> Self {
+    fn new(object_ref: &ObjectRef, priority: i64, now: Moment) -> Self {
         Self {
-            place: place.clone(),
+            object_ref: object_ref.clone(),
             created: now,
             changed: now,
             priority,
@@ -124,7 +124,8 @@ impl Request {
     }
 
     fn shares_watch_with(&self, other: &Self) -> bool {
-        self.place.kind == other.place.kind && self.place.namespace == other.place.namespace
+        self.object_ref.kind == other.object_ref.kind
+            && self.object_ref.namespace == other.object_ref.namespace
     }
 }
 
@@ -145,7 +146,7 @@ impl Priority {
     }
 
     fn record_limit(&mut self, change: &LimitChange, now: Moment) {
-        let known = self.steady_since.remove(&change.place);
+        let known = self.steady_since.remove(&change.object_ref);
         let (Some(old), Some(new)) = (change.old.as_deref(), change.new.as_deref()) else {
             return;
         };
@@ -165,45 +166,47 @@ impl Priority {
             known.filter(|_| is_steady).or(Some(now))
         };
         self.steady_since
-            .extend(since.map(|it| (change.place.clone(), it)));
+            .extend(since.map(|it| (change.object_ref.clone(), it)));
     }
 
     /// Reports a request of higher priority that the controller ignored when it granted `entry`.
     fn overtaken(
         &self,
-        world: &ClusterState,
+        cluster: &ClusterState,
         change: &LimitChange,
         entry: &Entry,
         report: &Report<'_>,
     ) -> Option<String> {
-        let (place, limit) = (&change.place, change.new.as_deref()?);
+        let (object_ref, limit) = (&change.object_ref, change.new.as_deref()?);
         let is_plain =
             limit.decay.is_none() && limit.namespace_max.is_none() && limit.owners.is_empty();
-        let steady = self.steady_since.get(place).filter(|_| is_plain)?;
+        let steady = self.steady_since.get(object_ref).filter(|_| is_plain)?;
         let grantee = self.requests.get(&entry.uid).filter(|it| !it.may_replace)?;
         let assumptions = report.assumptions();
         let is_known = |waiting: &Request| {
             let changed = waiting.changed.revision;
             let by_order = !assumptions.has_watch_gaps()
                 && waiting.shares_watch_with(grantee)
-                && steady.revision.max(world.watch_gap) < changed
+                && steady.revision.max(cluster.watch_gap) < changed
                 && changed < grantee.created.revision;
-            let age = world.now - waiting.changed.at_ms.max(steady.at_ms) - assumptions.blur_ms();
+            let age = cluster.now
+                - waiting.changed.at_ms.max(steady.at_ms)
+                - assumptions.uncertainty_ms();
             by_order || assumptions.lag_max_ms().is_some_and(|lag| age > lag)
         };
-        let held = &world.incarnation(place, &limit.uid)?.held;
+        let held = &cluster.incarnation(object_ref, &limit.uid)?.held;
         let (_, waiting) = self.requests.iter().find(|(uid, waiting)| {
             waiting.priority > grantee.highest_priority
                 && waiting.reserves
                 && is_known(waiting)
                 && !held.contains_key(*uid)
-                && !world.excused.contains(*uid)
-                && waits_only_for(world, uid, place)
+                && !cluster.exempt_holders.contains(*uid)
+                && waits_only_for(cluster, uid, object_ref)
         })?;
-        (!has_lease_elsewhere(world, place, &entry.uid)).then(|| {
+        (!has_lease_elsewhere(cluster, object_ref, &entry.uid)).then(|| {
             format!(
                 "{} of priority {} was granted while {} of priority {} is waiting",
-                grantee.place, grantee.priority, waiting.place, waiting.priority
+                grantee.object_ref, grantee.priority, waiting.object_ref, waiting.priority
             )
         })
     }
@@ -217,8 +220,11 @@ fn spec(limit: &Limit) -> Limit {
     }
 }
 
-fn has_lease_elsewhere(world: &ClusterState, place: &ObjectRef, uid: &str) -> bool {
-    let others = world.places.iter().filter(|(other, _)| *other != place);
+fn has_lease_elsewhere(cluster: &ClusterState, object_ref: &ObjectRef, uid: &str) -> bool {
+    let others = cluster
+        .limits
+        .iter()
+        .filter(|(other, _)| *other != object_ref);
     let mut limits = others.filter_map(|(_, at)| at.current.as_ref());
     limits.any(|limit| limit.status.entry(uid).is_some())
 }

@@ -18,22 +18,21 @@ use crate::request::Entry;
 use crate::version::ObjectRef;
 use crate::violation::Invariant;
 
-/// Parts of one slot: the smallest unit that is counted here.
+/// Units per slot. All amounts here are whole units.
 const SLOT: i128 = 1_000_000;
 
-/// Judges each status of a limit by the status before, and by the time since then.
+/// Checks each status of a limit against the previous status and the elapsed time.
 #[derive(Default)]
 pub(super) struct Rate {
     buckets: BTreeMap<ObjectRef, Bucket>,
 }
 
-/// Slots of one incarnation that were used and have not come back. The real number may be higher.
+/// A lower bound on the used slots of one incarnation that have not been refilled.
 struct Bucket {
     of: String,
-    parts: i128,
+    units: i128,
     at: i64,
-    /// The fastest decay since the last write of a controller. Until
-    /// its next write, a controller may count by an older decay.
+    /// The fastest decay since a controller's last write. Until its next write, a controller may still use an older decay.
     fastest: Option<Decay>,
     /// The time of that last write.
     written: i64,
@@ -43,53 +42,56 @@ impl Bucket {
     fn new(limit: &Limit, now: i64) -> Self {
         Self {
             of: limit.uid.clone(),
-            parts: 0,
+            units: 0,
             at: now,
-            fastest: rest(limit),
+            fastest: undelegated_decay(limit),
             written: now,
         }
     }
 
-    /// The most that can have come back since this time, in parts of slots.
-    fn back(&self, world: &ClusterState, since: i64) -> i128 {
+    /// Returns an upper bound on the units refilled since `since`.
+    fn refilled(&self, cluster: &ClusterState, since: i64) -> i128 {
         let Some(decay) = self.fastest else { return 0 };
-        let shown_ms = world.shown_at_most(world.longest_ms(since, self.at).into());
-        let parts = i128::from(decay.slots).saturating_mul(SLOT);
+        let elapsed_ms = cluster.at_most(cluster.longest_ms(since, self.at).into());
+        let units = i128::from(decay.slots).saturating_mul(SLOT);
         let period_ms = i128::from(decay.seconds.max(1)).saturating_mul(1000);
-        parts.saturating_mul(shown_ms) / period_ms + 1
+        units.saturating_mul(elapsed_ms) / period_ms + 1
     }
 
-    fn drain(&mut self, world: &ClusterState) {
+    fn drain(&mut self, cluster: &ClusterState) {
         let since = self.at;
-        self.at = world.now.max(since);
-        self.parts = self.parts.saturating_sub(self.back(world, since)).max(0);
+        self.at = cluster.now.max(since);
+        self.units = self
+            .units
+            .saturating_sub(self.refilled(cluster, since))
+            .max(0);
     }
 
-    /// Adds slots that were used. A controller may have counted them as early as `since`, so if the bucket is empty, some
-    /// of them may have come back since then.
-    fn pour(&mut self, world: &ClusterState, slots: i64, since: i64) {
+    /// Adds used slots. A controller may have counted them as early as `since`, so if the bucket is empty, some may
+    /// already have been refilled.
+    fn add_used(&mut self, cluster: &ClusterState, slots: i64, since: i64) {
         let more = i128::from(slots).saturating_mul(SLOT);
-        let gone = if self.parts == 0 {
-            self.back(world, since)
+        let gone = if self.units == 0 {
+            self.refilled(cluster, since)
         } else {
             0
         };
-        self.parts = self.parts.saturating_add(more.saturating_sub(gone).max(0));
+        self.units = self.units.saturating_add(more.saturating_sub(gone).max(0));
     }
 
     fn slots(&self) -> i128 {
-        (self.parts.saturating_add(SLOT - 1)) / SLOT
+        (self.units.saturating_add(SLOT - 1)) / SLOT
     }
 }
 
-/// What comes back to the limit itself, without the parts of the rate that programs have. A part that follows an earlier
-/// decay is being asked back, and until then nothing comes back to the limit.
-fn rest(limit: &Limit) -> Option<Decay> {
+/// Returns the limit's refill rate minus the shares delegated to clients. A share based on an earlier decay is being
+/// recalled, and until then the limit refills nothing.
+fn undelegated_decay(limit: &Limit) -> Option<Decay> {
     let decay = limit.decay?;
-    let parts = limit.status.entries().filter_map(|it| it.comes_back);
-    let taken = parts.fold(0_i64, |sum, part| {
-        let is_current = part.seconds == decay.seconds;
-        sum.saturating_add(if is_current { part.slots } else { decay.slots })
+    let shares = limit.status.entries().filter_map(|it| it.comes_back);
+    let taken = shares.fold(0_i64, |sum, share| {
+        let is_current = share.seconds == decay.seconds;
+        sum.saturating_add(if is_current { share.slots } else { decay.slots })
     });
     Some(Decay {
         slots: decay.slots.saturating_sub(taken).max(0),
@@ -98,70 +100,72 @@ fn rest(limit: &Limit) -> Option<Decay> {
 }
 
 impl Rule for Rate {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };
         let Some(new) = &change.new else {
-            self.buckets.remove(&change.place);
+            self.buckets.remove(&change.object_ref);
             return;
         };
-        let fresh = || Bucket::new(new, world.now);
-        let bucket = self.buckets.entry(change.place.clone());
+        let fresh = || Bucket::new(new, cluster.now);
+        let bucket = self.buckets.entry(change.object_ref.clone());
         let bucket = bucket.or_insert_with(fresh);
         if bucket.of != new.uid {
             *bucket = fresh();
         }
-        bucket.drain(world);
+        bucket.drain(cluster);
         let old = change.old.as_deref().filter(|old| old.uid == new.uid);
         if let Some(old) = old.filter(|old| old.status != new.status) {
             let mut faults = Vec::new();
-            faults.extend(risen(world, old, new));
-            faults.extend(misplaced(world, change, old, new));
-            faults.extend(bucket.check(world, old, new));
+            faults.extend(risen(cluster, old, new));
+            faults.extend(misplaced(cluster, change, old, new));
+            faults.extend(bucket.check(cluster, old, new));
             for fault in faults {
-                report.add(Invariant::Rate, &change.place, fault);
+                report.add(Invariant::Rate, &change.object_ref, fault);
             }
         }
-        bucket.fastest = faster(bucket.fastest, rest(new));
+        bucket.fastest = faster(bucket.fastest, undelegated_decay(new));
     }
 }
 
 impl Bucket {
-    /// What is wrong with the grants of this write, given what was used before.
-    fn check(&mut self, world: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
-        let told_at = |entry: &Entry| {
-            let who = world.candidate(&entry.uid)?;
-            let is_of_it = who.record()?.attempt == entry.attempt;
-            let is_judged = is_of_it && !world.excused.contains(&entry.uid);
-            who.told_at().filter(|_| is_judged)
+    /// Checks the grants in this write against earlier usage.
+    fn check(&mut self, cluster: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
+        let granted_at = |entry: &Entry| {
+            let holder = cluster.candidate(&entry.uid)?;
+            let is_same_attempt = holder.record()?.attempt == entry.attempt;
+            let is_checked = is_same_attempt && !cluster.exempt_holders.contains(&entry.uid);
+            holder.granted_at().filter(|_| is_checked)
         };
-        let used = given_back(old, new).filter_map(|(entry, slots)| Some((told_at(entry)?, slots)));
+        let used =
+            removed_slots(old, new).filter_map(|(entry, slots)| Some((granted_at(entry)?, slots)));
         let used: Vec<(i64, i64)> = used.collect();
-        if let Some(told_last) = used.iter().map(|(at, _)| *at).max() {
+        if let Some(last_granted) = used.iter().map(|(at, _)| *at).max() {
             let slots = used.iter().map(|(_, slots)| slots).sum();
-            self.pour(world, slots, told_last.max(self.written));
+            self.add_used(cluster, slots, last_granted.max(self.written));
         }
-        self.written = world.now;
-        self.fastest = rest(new);
-        let untold = |entry: &Entry| {
-            let who = world.candidate(&entry.uid);
-            old.status.entry(&entry.uid).is_none() && who.is_some_and(|who| !who.is_told())
+        self.written = cluster.now;
+        self.fastest = undelegated_decay(new);
+        let is_ungranted = |entry: &Entry| {
+            let holder = cluster.candidate(&entry.uid);
+            old.status.entry(&entry.uid).is_none()
+                && holder.is_some_and(|holder| !holder.is_granted())
         };
-        let grants = new.status.entries().any(untold);
+        let grants = new.status.entries().any(is_ungranted);
         let (held, used) = (i128::from(new.status.held()), self.slots());
         let over = held.saturating_add(used) > i128::from(new.slots);
         (new.decay.is_some() && grants && over).then(|| {
             format!(
-                "{held} of {} slots are held or taken, and {used} of those used before have not come back",
+                "{held} of {} slots are held or taken, and {used} of those used before have not been refilled",
                 new.slots
             )
         })
     }
 }
 
-/// The slots that a write took from each entry. If they were used, they have to come back.
-fn given_back<'a>(old: &'a Limit, new: &'a Limit) -> impl Iterator<Item = (&'a Entry, i64)> {
+/// Returns the slots that a write removed from each entry. If they were used, they must be refilled.
+fn removed_slots<'a>(old: &'a Limit, new: &'a Limit) -> impl Iterator<Item = (&'a Entry, i64)> {
     let entries = old.status.entries();
     let entries = entries.filter(|entry| new.decay.is_some() || entry.rate);
     let slots = entries.map(|entry| {
@@ -173,14 +177,14 @@ fn given_back<'a>(old: &'a Limit, new: &'a Limit) -> impl Iterator<Item = (&'a E
 }
 
 /// Reports a level that rises by more than what was used.
-fn risen(world: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
-    let never_told = |entry: &Entry| {
-        let who = world.candidate(&entry.uid);
-        // If the holder is gone, a controller that never saw it has to assume that it was granted its slots.
-        let who = who.filter(|who| !who.is_gone());
-        who.is_some_and(|who| !who.is_told() && who.attempt() > Some(entry.attempt))
+fn risen(cluster: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
+    let never_granted = |entry: &Entry| {
+        let holder = cluster.candidate(&entry.uid);
+        // If the holder was deleted, a controller that never observed it must assume that it was granted.
+        let holder = holder.filter(|holder| !holder.is_gone());
+        holder.is_some_and(|holder| !holder.is_granted() && holder.attempt() > Some(entry.attempt))
     };
-    let used = given_back(old, new).filter(|(entry, _)| !never_told(entry));
+    let used = removed_slots(old, new).filter(|(entry, _)| !never_granted(entry));
     let used: i64 = used.map(|(_, slots)| slots).sum();
     let of = |limit: &Limit| limit.status.level.unwrap_or(Level::EMPTY);
     let (was, is) = (of(old), of(new));
@@ -195,7 +199,7 @@ fn risen(world: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
                 .saturating_mul(was_slot)
                 .saturating_mul(is_slot),
         )
-        // When a slot gets another number of parts, the level is rounded up.
+        // The level is rounded up when the number of units per slot changes.
         .saturating_add(was_slot.saturating_mul(is_slot) / 100);
     (i128::from(is.units).saturating_mul(was_slot) > most).then(|| {
         format!(
@@ -207,26 +211,26 @@ fn risen(world: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
 
 /// Reports an entry for a rate on a limit without `decay`, or a second entry for what a holder has already taken.
 fn misplaced(
-    world: &ClusterState,
+    cluster: &ClusterState,
     change: &LimitChange,
     old: &Limit,
     new: &Limit,
 ) -> Option<String> {
-    let come = |entry: &&Entry| entry.rate && old.status.entry(&entry.uid).is_none();
-    let taken = new.status.entries().find(come)?;
+    let is_new = |entry: &&Entry| entry.rate && old.status.entry(&entry.uid).is_none();
+    let taken = new.status.entries().find(is_new)?;
     if new.decay.is_none() {
         let holder = taken.holder();
         return Some(format!(
-            "{holder} takes for a rate, and nothing of it comes back"
+            "{holder} takes for a rate, but the limit has no decay"
         ));
     }
-    let record = world.candidate(&taken.uid).and_then(Candidate::record)?;
+    let record = cluster.candidate(&taken.uid).and_then(Candidate::record)?;
     let again = record
-        .lease_on(&change.place)
+        .lease_on(&change.object_ref)
         .is_some_and(|lease| lease.rate && lease.token == taken.token);
     again.then(|| {
         let holder = taken.holder();
-        format!("what {holder} took for a rate is written down again as if it were held")
+        format!("the take of {holder} from a rate is recorded again as if it were held")
     })
 }
 

@@ -7,32 +7,32 @@ use crate::cluster_state::ClusterState;
 use crate::pod::Pod;
 use crate::violation::Invariant;
 
-/// Judges each version by the one before.
+/// Checks each version against the previous one.
 pub(super) struct Recount;
 
 impl Rule for Recount {
     fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         match change {
-            Change::Pod(change) => attempt_never_goes_back(change, report),
+            Change::Pod(change) => attempt_never_decreases(change, report),
             Change::Limit(change) => no_grant_before_the_recount(change, report),
-            // `claim_life` judges the attempts of claims.
+            // `claim_lifecycle` checks the attempts of claims.
             Change::Claim(_) | Change::Node => {}
         }
     }
 }
 
-fn attempt_never_goes_back(change: &HolderChange<Pod>, report: &mut Report<'_>) {
+fn attempt_never_decreases(change: &HolderChange<Pod>, report: &mut Report<'_>) {
     let (Some(old), Some(new)) = (&change.old, &change.new) else {
         return;
     };
     let message = match (old.attempt, new.attempt) {
-        (Some(before), Some(after)) if after < before => format!("{before} went back to {after}"),
+        (Some(before), Some(after)) if after < before => format!("{before} decreased to {after}"),
         (Some(before), None) => {
-            format!("{before} was overwritten with something that is no attempt")
+            format!("{before} was overwritten with an invalid attempt")
         }
         _ => return,
     };
-    report.add(Invariant::Recount, &change.place, message);
+    report.add(Invariant::Recount, &change.object_ref, message);
 }
 
 fn no_grant_before_the_recount(change: &LimitChange, report: &mut Report<'_>) {
@@ -45,5 +45,5 @@ fn no_grant_before_the_recount(change: &LimitChange, report: &mut Report<'_>) {
         granted.holder(),
         granted.token
     );
-    report.add(Invariant::Recount, &change.place, message);
+    report.add(Invariant::Recount, &change.object_ref, message);
 }

@@ -17,7 +17,7 @@ use crate::request::Entry;
 use crate::scope::Scope;
 use crate::violation::Invariant;
 
-/// Judges each status against the one before.
+/// Checks each status against the previous one.
 pub(super) struct Release {
     scope: Scope,
 }
@@ -29,68 +29,68 @@ impl Release {
         }
     }
 
-    /// What is wrong with the removal of an entry.
+    /// Checks the removal of an entry.
     fn loss(
         &self,
-        world: &ClusterState,
+        cluster: &ClusterState,
         change: &LimitChange,
         new: &Limit,
         entry: &Entry,
     ) -> Option<String> {
-        if let Some(claimant) = world.claims.get(&entry.uid) {
-            return claim_loss(world, change, new, entry, claimant);
+        if let Some(claimant) = cluster.claims.get(&entry.uid) {
+            return claim_loss(cluster, change, new, entry, claimant);
         }
         let is_known = matches!(entry.kind.as_str(), "Pod" | "Job" | "Claim");
-        if !is_known || was_released(world, &change.place, new, &entry.uid) {
+        if !is_known || was_released(cluster, &change.object_ref, new, &entry.uid) {
             return None;
         }
         let namespace = entry
             .namespace
             .as_deref()
-            .unwrap_or(&change.place.namespace);
-        let Some(holder) = world.pods.get(&entry.uid) else {
+            .unwrap_or(&change.object_ref.namespace);
+        let Some(holder) = cluster.pods.get(&entry.uid) else {
             return (!self.scope.covers(namespace)).then(|| {
                 format!(
-                    "the lease of {} went, and this history does not cover namespace {namespace}: record it as well",
+                    "the lease of {} was removed, but this history does not cover namespace {namespace}: record it as well",
                     entry.holder()
                 )
             });
         };
         if has_ended(holder, new) || entry.rate && !holder.last.gated {
-            // What a pod took for a rate is not held any more once its gate is open.
+            // A pod's take from a rate is no longer held once its gate is open.
             None
         } else if !holder.last.gated {
             let attempt = holder.last.attempt;
             let vanished = holder.gone && entry.linger_seconds == Some(0);
             let void = match holder.last.record() {
-                // The pod was granted other limits only: its request was edited, and no policy raised the attempt. It
-                // never had this slot, so the lease may go as soon as the pod has vanished.
+                // The pod was granted only other limits: its request was edited, and no policy incremented the attempt.
+                // It never held this slot, so the lease may be removed as soon as the pod is deleted.
                 Some(record) => {
-                    record.lease_on(&change.place).is_none()
+                    record.lease_on(&change.object_ref).is_none()
                         && (entry.attempt < record.attempt || vanished)
                 }
-                // A person has opened the gate, so the pod never had what it was given before its attempt was raised. If
-                // it vanished while no controller ran, that person vouches for its end, like a person who removes the
+                // A user opened the gate, so the pod never held the leases of its earlier attempts. If it was deleted
+                // while no controller was running, that user vouches for its termination, like one who removes the
                 // finalizer (docs/internals/design.md 8).
                 None => attempt.is_some_and(|attempt| entry.attempt < attempt) || vanished,
             };
-            let told = format!(
-                "the lease of {} went while it lives: phase {:?}, object {}, its end {:?}",
+            let message = format!(
+                "the lease of {} was removed while its holder is live: phase {:?}, object {}, termination {:?}",
                 entry.holder(),
                 holder.last.phase,
-                if holder.gone { "gone" } else { "there" },
+                if holder.gone { "gone" } else { "present" },
                 holder.end
             );
-            (!void).then_some(told)
+            (!void).then_some(message)
         } else {
-            let stands = holder
+            let is_current = holder
                 .last
                 .attempt
                 .is_none_or(|attempt| attempt <= entry.attempt);
-            stands.then(|| {
+            is_current.then(|| {
                 let attempt = entry.attempt;
                 format!(
-                    "the lease of {} for {attempt} went, and that attempt may still be opened",
+                    "the lease of {} for {attempt} was removed, but that attempt may still be opened",
                     entry.holder()
                 )
             })
@@ -99,42 +99,44 @@ impl Release {
 }
 
 impl Rule for Release {
-    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return;
         };
-        let mut add = |message: String| report.add(Invariant::Release, &change.place, message);
+        let mut add = |message: String| report.add(Invariant::Release, &change.object_ref, message);
         let counts = new.mode != Mode::Disabled && old.status.fenced;
-        let judged = |entry: &&Entry| counts && !world.excused.contains(&entry.uid);
-        for entry in old.status.entries().filter(judged) {
+        let is_checked = |entry: &&Entry| counts && !cluster.exempt_holders.contains(&entry.uid);
+        for entry in old.status.entries().filter(is_checked) {
             let message = match new.status.entry(&entry.uid) {
-                None => self.loss(world, change, new, entry),
-                Some(after) if after != entry => distortion(world, change, new, entry, after),
+                None => self.loss(cluster, change, new, entry),
+                Some(after) if after != entry => modification(cluster, change, new, entry, after),
                 Some(_) => None,
             };
             message.map(&mut add);
         }
         if new.status.fenced && !old.status.fenced {
-            forgotten(world, change, new).into_iter().for_each(add);
+            uncounted_holders(cluster, change, new)
+                .into_iter()
+                .for_each(add);
         }
     }
 }
 
-/// What is wrong with a change of an entry. An entry that now agrees with the holder's record was corrected.
-fn distortion(
-    world: &ClusterState,
+/// Checks a modified entry. A change that makes it match the holder's record is a correction.
+fn modification(
+    cluster: &ClusterState,
     change: &LimitChange,
     limit: &Limit,
     before: &Entry,
     after: &Entry,
 ) -> Option<String> {
-    let works = |holder: &Candidate<'_>| holder.is_told() && holder.may_work(limit);
-    let holder = world.candidate(&before.uid).filter(works)?;
-    let lease = holder.record()?.lease_on(&change.place)?;
-    // A program may give back a part of its claim. The lease follows, and may be one step behind.
+    let works = |holder: &Candidate<'_>| holder.is_granted() && holder.may_work(limit);
+    let holder = cluster.candidate(&before.uid).filter(works)?;
+    let lease = holder.record()?.lease_on(&change.object_ref)?;
+    // A client may release part of its claim. The lease shrinks accordingly, and may lag one step behind.
     let shrinks = matches!(holder, Candidate::Claim(_))
         && (lease.amount.slots()..before.amount.slots()).contains(&after.amount.slots());
     let agrees = (lease.amount == after.amount || shrinks)
@@ -143,32 +145,34 @@ fn distortion(
     let now = format!("{}, token {}, {}", after.amount, after.token, after.attempt);
     (!agrees).then(|| {
         format!(
-            "the lease of {} became {now}, which its record does not say",
+            "the lease of {} became {now}, which differs from its record",
             before.holder()
         )
     })
 }
 
-/// Live holders that an incarnation does not count, although its recount is over.
-fn forgotten(world: &ClusterState, change: &LimitChange, limit: &Limit) -> Vec<String> {
-    let settled = world.places.get(&change.place).map(|it| &it.settled);
-    let lives = |uid: &String, holder: Candidate<'_>| {
+/// Reports live holders that an incarnation does not count, although its recount has finished.
+fn uncounted_holders(cluster: &ClusterState, change: &LimitChange, limit: &Limit) -> Vec<String> {
+    let settled = cluster.limits.get(&change.object_ref).map(|it| &it.settled);
+    let is_live = |uid: &String, holder: Candidate<'_>| {
         let terminal = matches!(holder, Candidate::Pod(pod) if pod.last.is_terminal());
-        let recorded = holder.record().and_then(|it| it.lease_on(&change.place));
+        let recorded = holder
+            .record()
+            .and_then(|it| it.lease_on(&change.object_ref));
         holder.may_work(limit)
-            && !world.excused.contains(uid)
-            && limit.serves(&change.place, holder.namespace())
+            && !cluster.exempt_holders.contains(uid)
+            && limit.serves(&change.object_ref, holder.namespace())
             && !terminal
             && recorded.is_some_and(|lease| !lease.rate)
             && !settled.is_some_and(|it| it.contains(uid))
-            && !was_released(world, &change.place, limit, uid)
+            && !was_released(cluster, &change.object_ref, limit, uid)
     };
-    world
+    cluster
         .candidates()
-        .filter(|(uid, holder)| lives(uid, *holder) && limit.status.entry(uid).is_none())
+        .filter(|(uid, holder)| is_live(uid, *holder) && limit.status.entry(uid).is_none())
         .map(|(uid, holder)| {
-            let (word, name) = (holder.word(), holder.name());
-            format!("the recount ended without {word} {name} ({uid}), which runs with a record of a lease here")
+            let (kind, name) = (holder.kind_name(), holder.name());
+            format!("the recount finished without {kind} {name} ({uid}), which runs with a record of a lease here")
         })
         .collect()
 }

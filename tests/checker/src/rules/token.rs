@@ -8,7 +8,7 @@ use crate::checker::Report;
 use crate::cluster_state::ClusterState;
 use crate::violation::Invariant;
 
-/// Judges the tokens that a write issues. The tokens of one write may be in any order, but each is new.
+/// Checks the tokens that a write issues. The tokens of one write may be in any order, but each is new.
 pub(super) struct Token;
 
 impl Rule for Token {
@@ -17,12 +17,12 @@ impl Rule for Token {
             return;
         };
         let Some(new) = &change.new else { return };
-        let mut add = |message: String| report.add(Invariant::Token, &change.place, message);
+        let mut add = |message: String| report.add(Invariant::Token, &change.object_ref, message);
         if let Some(old) = &change.old
             && new.status.last_token < old.status.last_token
         {
             add(format!(
-                "lastToken went back from {} to {}",
+                "lastToken decreased from {} to {}",
                 old.status.last_token, new.status.last_token
             ));
         }

@@ -3,13 +3,13 @@
 //!
 //! Leases last 20 s and the lock delay is 5 s, so a deleted claim's slots stay reserved for 26 s.
 
-use super::{right, wrong, wrong_too};
+use super::{assert_includes_violation, assert_valid, assert_violation};
 use crate::builder::Script;
 use crate::violation::Invariant::{
     Capacity, OneLease, OpenGate, Physical, Recount, Release, Token,
 };
 
-/// One limit of one slot, held by claim `a`. Then come these commands.
+/// One limit of one slot, held by claim `a`. Then runs `commands`.
 pub(super) fn held(commands: &str) -> Script {
     let mut script = Script::from("at 1; limit gpu 1; claimant a gpu");
     script.play(commands);
@@ -17,47 +17,51 @@ pub(super) fn held(commands: &str) -> Script {
 }
 
 #[test]
-fn a_claim_is_granted_renewed_released_and_deleted() {
-    let commands = "at 30; renew a 1; give-back a; write gpu -a; delete a; holder p gpu";
-    right(held(commands));
+fn claim_is_granted_renewed_released_and_deleted() {
+    let commands = "at 30; renew a 1; release-claim a; write gpu -a; delete a; holder p gpu";
+    assert_valid(held(commands));
 }
 
 #[test]
-fn a_released_claim_may_be_kept_as_such() {
-    right(held("give-back a; write gpu -a; write a phase=Released"));
+fn released_claim_may_be_retained() {
+    assert_valid(held(
+        "release-claim a; write gpu -a; write a phase=Released",
+    ));
 }
 
 #[test]
-fn a_lease_that_ran_out_goes_after_the_lock_delay() {
+fn expired_lease_is_removed_after_lock_delay() {
     let commands = "at 22; revoke a Expired; at 27; write gpu -a; claimant b gpu";
-    right(held(commands));
+    assert_valid(held(commands));
 }
 
 #[test]
-fn a_grant_that_its_holder_never_confirms_lapses() {
-    right(
+fn unconfirmed_grant_lapses() {
+    assert_valid(
         "at 1; limit gpu 1; claim a gpu; at 20; write gpu +a; open_gate a gpu; at 35; revoke a Expired",
     );
 }
 
 #[test]
-fn a_claim_that_vanished_or_was_revoked_by_force_lingers() {
-    right(held("at 5; renew a 1; delete a; at 31; write gpu -a"));
-    right(held("at 5; revoke a MaxHold; at 31; write gpu -a"));
-    // The holder knows of the revoke, because it has released the claim.
-    right(held("at 5; revoke a MaxHold; give-back a; write gpu -a"));
+fn deleted_or_force_revoked_claim_lingers() {
+    assert_valid(held("at 5; renew a 1; delete a; at 31; write gpu -a"));
+    assert_valid(held("at 5; revoke a MaxHold; at 31; write gpu -a"));
+    // The holder has released the claim, so it knows of the revocation.
+    assert_valid(held(
+        "at 5; revoke a MaxHold; release-claim a; write gpu -a",
+    ));
 }
 
 #[test]
-fn an_operator_frees_the_slots_of_a_claim_after_the_revoke() {
+fn operator_release_frees_slots_after_revocation() {
     let commands = "release gpu a; revoke a ReleasedByOperator; write gpu -a; claimant b gpu";
-    right(held(commands));
+    assert_valid(held(commands));
 }
 
 /// `b` is deleted before it was granted.
 #[test]
-fn claims_that_wait_give_up_their_attempts_first() {
-    right(
+fn waiting_claims_abandon_attempt_before_lease_removal() {
+    assert_valid(
         "limit gpu 1; claim a gpu; write gpu +a; raise a; write gpu -a
          write a phase=TimedOut attempt=4294967296
          claim b gpu; write gpu +b; delete b; write gpu -b",
@@ -65,14 +69,14 @@ fn claims_that_wait_give_up_their_attempts_first() {
 }
 
 #[test]
-fn a_new_incarnation_counts_claims() {
+fn new_incarnation_counts_claims() {
     let commands = "delete gpu; create gpu 1; floor gpu; write gpu leases=a fenced=true";
-    right(held(commands));
+    assert_valid(held(commands));
 }
 
 #[test]
-fn a_claim_may_ask_for_a_family_and_a_lock() {
-    right(
+fn claim_may_request_family_and_lock() {
+    assert_valid(
         r#"create gpu 1 perWorker={}; limit gpu--w1 1; lock db
         claim a - slots=[{"limit":"gpu","worker":"w1"}] locks=[{"lock":"db","mode":"Shared"}]
         write gpu--w1 +a; write db +a(mode=Shared); open_gate a gpu--w1 db"#,
@@ -82,109 +86,112 @@ fn a_claim_may_ask_for_a_family_and_a_lock() {
 // --- 1, 2 and 5: leases of claims count like those of pods, each holder has one entry, and tokens are new
 
 #[test]
-fn a_claim_beside_a_pod_is_too_many() {
+fn claims_and_pods_share_capacity() {
     let history = "limit gpu 1; holder p gpu; claim a gpu; write gpu +a";
-    wrong(history, Capacity, "more than 1");
+    assert_violation(history, Capacity, "more than 1");
 }
 
 #[test]
-fn a_claim_stands_in_a_limit_twice() {
+fn duplicate_claim_entry_is_reported() {
     let history = "limit gpu 2; claim a gpu; write gpu +a; write gpu +a";
-    wrong(history, OneLease, "twice");
+    assert_violation(history, OneLease, "twice");
 }
 
 #[test]
-fn a_claim_is_given_an_old_token() {
+fn claim_with_old_token_is_reported() {
     let history = "limit gpu 2; holder p gpu; claim a gpu; write gpu +a(token=100)";
-    wrong(history, Token, "given token 100");
+    assert_violation(history, Token, "given token 100");
 }
 
 #[test]
-fn a_claim_is_given_a_lease_before_the_recount() {
+fn claim_lease_before_recount_is_reported() {
     let history = "create gpu 1; floor gpu; claim a gpu; write gpu +a";
-    wrong(history, Recount, "not yet fenced");
+    assert_violation(history, Recount, "not yet fenced");
 }
 
 // --- 3: all or nothing
 
 #[test]
-fn granted_with_a_part_of_what_it_asks_for() {
+fn partial_grant_is_reported() {
     let half = r#"limit gpu 1; limit db 1; claim a - slots=[{"limit":"gpu"},{"limit":"db"}]
         write gpu +a; open_gate a gpu"#;
-    wrong(half, OpenGate, "asks for 1 slot of limit ns/db");
+    assert_violation(half, OpenGate, "requests 1 slot of limit ns/db");
     let less = r#"limit gpu 2; claim a - slots=[{"limit":"gpu","slots":2}]
         write gpu +a; open_gate a gpu"#;
-    wrong(less, OpenGate, "was given 1 slot");
+    assert_violation(less, OpenGate, "was given 1 slot");
 }
 
 #[test]
-fn granted_before_its_lease_is_durable() {
+fn grant_before_durable_lease_is_reported() {
     let commands = "claim b gpu; open_gate b gpu(token=101)";
-    wrong_too(held(commands), OpenGate, "no lease says so");
+    assert_includes_violation(held(commands), OpenGate, "no matching lease exists");
 }
 
 #[test]
-fn granted_with_a_lease_of_a_former_attempt() {
+fn grant_with_lease_of_previous_attempt_is_reported() {
     let history = "limit gpu 1; claim a gpu; write gpu +a; raise a; open_gate a gpu";
-    wrong(history, OpenGate, "no lease says so");
+    assert_violation(history, OpenGate, "no matching lease exists");
 }
 
 // --- 4: leases of claims stay
 
 #[test]
-fn a_lease_goes_while_its_claim_holds() {
+fn lease_removal_from_held_claim_is_reported() {
     let reason = "neither released nor revoked";
-    wrong(held("write gpu -a"), Release, reason);
+    assert_violation(held("write gpu -a"), Release, reason);
     // An operator has freed the slots, but the claim was not revoked.
-    wrong(held("release gpu a; write gpu -a"), Release, reason);
+    assert_violation(held("release gpu a; write gpu -a"), Release, reason);
 }
 
 #[test]
-fn a_lease_goes_before_its_time() {
+fn early_lease_removal_is_reported() {
     for (commands, reason) in [
-        ("at 22; revoke a Expired; at 25", "after its lease ran out"),
+        ("at 22; revoke a Expired; at 25", "after its lease expired"),
         (
             "at 5; revoke a MaxHold; at 29",
             "after it was revoked by force",
         ),
-        ("at 5; renew a 1; delete a; at 29", "after its object went"),
+        (
+            "at 5; renew a 1; delete a; at 29",
+            "after its object was deleted",
+        ),
     ] {
         let mut script = held(commands);
         script.play("write gpu -a");
-        wrong(&script, Release, reason);
+        assert_violation(&script, Release, reason);
     }
 }
 
 #[test]
-fn a_waiting_claims_lease_goes_before_its_attempt_was_raised() {
+fn claim_lease_removal_before_attempt_increment_is_reported() {
     let history = "limit gpu 1; claim a gpu; write gpu +a; write gpu -a";
-    wrong(history, Release, "may still be granted");
+    assert_violation(history, Release, "may still be granted");
 }
 
 #[test]
-fn a_claims_lease_becomes_another() {
+fn modified_claim_lease_is_reported() {
     let script = held("write gpu -a +a(token=101,attempt=3)");
-    wrong(&script, Release, "which its record does not say");
+    assert_violation(&script, Release, "which differs from its record");
 }
 
 #[test]
-fn a_new_incarnation_forgets_a_claim() {
+fn claim_missed_by_recount_is_reported() {
     let script = held("delete gpu; limit gpu 1");
-    wrong(&script, Release, "the recount ended without claim a");
+    assert_violation(&script, Release, "the recount finished without claim a");
 }
 
 // --- 7: claims that hold at the same time
 
 #[test]
-fn two_claims_hold_one_slot() {
+fn two_claims_on_one_slot_are_reported() {
     let script = held("write gpu -a; claimant b gpu");
-    let reason = "2 slots of limit ns/gpu run, and it has 1: a, b";
-    wrong_too(&script, Physical, reason);
+    let reason = "2 slots of limit ns/gpu, but the capacity is 1: a, b";
+    assert_includes_violation(&script, Physical, reason);
 }
 
 #[test]
-fn an_exclusive_claim_is_not_alone() {
+fn two_exclusive_claims_are_reported() {
     let history = r#"lock db; claim a - locks=[{"lock":"db"}]; write db +a; open_gate a db; write db -a
         claim b - locks=[{"lock":"db"}]; write db +b; open_gate b db"#;
-    wrong_too(history, Physical, "excludes the others: a, b");
+    assert_includes_violation(history, Physical, "excludes the others: a, b");
 }

@@ -1,12 +1,12 @@
 //! Tests gates that open past a Disabled limit. The record lists the limit with token 0, and no
 //! status has a lease for it.
 
-use super::{right, wrong};
+use super::{assert_valid, assert_violation};
 use crate::violation::Invariant;
 
 #[test]
-fn a_gate_opens_past_a_disabled_limit_before_the_recount_is_over() {
-    right(
+fn gate_may_open_past_disabled_limit_until_recount_finishes() {
+    assert_valid(
         "limit gpu 1; edit gpu mode=Disabled; write gpu open=true fenced=false
          pod a gpu; pod b gpu; send b gpu; open_gate a gpu; edit gpu mode=Active; floor gpu; arrive b
          write gpu adopted=a,b fenced=true open=false",
@@ -14,16 +14,16 @@ fn a_gate_opens_past_a_disabled_limit_before_the_recount_is_over() {
 }
 
 #[test]
-fn a_pod_with_an_earlier_lease_starts_beside_one_that_was_let_through() {
-    right(
+fn pod_with_earlier_lease_may_start_with_uncounted_pod() {
+    assert_valid(
         "limit gpu 1; pod a gpu; pod b gpu; write gpu +b; send b gpu
          edit gpu mode=Disabled; write gpu open=true fenced=false; open_gate a gpu; arrive b",
     );
 }
 
 #[test]
-fn opened_past_a_formerly_disabled_limit_after_its_recount() {
+fn gate_opened_after_reenabled_limit_recounts_is_reported() {
     let history = "limit gpu 1; edit gpu mode=Disabled; write gpu open=true fenced=false
         pod a gpu; edit gpu mode=Active; write gpu leases= fenced=true open=false; open_gate a gpu";
-    wrong(history, Invariant::OpenGate, "no lease says so");
+    assert_violation(history, Invariant::OpenGate, "no matching lease exists");
 }

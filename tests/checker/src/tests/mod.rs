@@ -14,45 +14,49 @@ mod priority;
 mod quiescence;
 mod rates;
 mod releases;
-mod right;
 mod statuses;
 mod tokens;
 mod transcript;
+mod valid;
 
 use super::builder::Script;
 use super::checker::check;
 use super::violation::{Invariant, Violation};
 
-/// Checks that nothing is wrong with this history.
+/// Asserts that this history has no violations.
 #[track_caller]
-fn right(history: impl Into<Script>) {
+fn assert_valid(history: impl Into<Script>) {
     let script = history.into();
     let found = check(&script.history(), &script.assumptions);
-    assert!(found.is_empty(), "{}", told(&found));
+    assert!(found.is_empty(), "{}", describe(&found));
 }
 
-/// Checks that the last write breaks exactly this invariant, for this reason.
+/// Asserts that the last write violates only this invariant, with a message that contains `reason`.
 #[track_caller]
-fn wrong(history: impl Into<Script>, invariant: Invariant, reason: &str) {
+fn assert_violation(history: impl Into<Script>, invariant: Invariant, reason: &str) {
     let script = history.into();
     let found = check(&script.history(), &script.assumptions);
-    let is_meant = |it: &Violation| (it.invariant, it.revision) == (invariant, script.revision);
-    let is_told = found.iter().any(|it| it.message.contains(reason));
-    assert!(is_told && found.iter().all(is_meant), "{}", told(&found));
+    let is_expected = |it: &Violation| (it.invariant, it.revision) == (invariant, script.revision);
+    let has_reason = found.iter().any(|it| it.message.contains(reason));
+    assert!(
+        has_reason && found.iter().all(is_expected),
+        "{}",
+        describe(&found)
+    );
 }
 
-/// Checks that the last write breaks this invariant, for this reason. It may break others as well.
+/// Asserts that the last write violates this invariant, with a message that contains `reason`. It may violate others too.
 #[track_caller]
-fn wrong_too(history: impl Into<Script>, invariant: Invariant, reason: &str) {
+fn assert_includes_violation(history: impl Into<Script>, invariant: Invariant, reason: &str) {
     let script = history.into();
     let found = check(&script.history(), &script.assumptions);
-    let is_meant = |it: &Violation| (it.invariant, it.revision) == (invariant, script.revision);
-    let mut meant = found.iter().filter(|it| is_meant(it));
-    let is_told = meant.any(|it| it.message.contains(reason));
-    assert!(is_told, "{}", told(&found));
+    let is_expected = |it: &Violation| (it.invariant, it.revision) == (invariant, script.revision);
+    let mut expected = found.iter().filter(|it| is_expected(it));
+    let has_reason = expected.any(|it| it.message.contains(reason));
+    assert!(has_reason, "{}", describe(&found));
 }
 
-fn told(found: &[Violation]) -> String {
+fn describe(found: &[Violation]) -> String {
     let lines: Vec<_> = found.iter().map(ToString::to_string).collect();
     format!("found:\n{}", lines.join("\n"))
 }

@@ -1,7 +1,7 @@
 //! Tests named slots: invariant 16, the names of running holders (7), and reasons to wait (10).
 
-use super::quiescence::{quiet, restless};
-use super::{right, wrong, wrong_too};
+use super::quiescence::{assert_not_quiescent, assert_quiescent};
+use super::{assert_includes_violation, assert_valid, assert_violation};
 use crate::builder::Script;
 use crate::version::Kind;
 use crate::violation::Invariant::{Names, Physical};
@@ -25,11 +25,13 @@ const REASSIGN: &str =
 
 #[test]
 fn pods_and_claims_get_free_names() {
-    right(staging(
+    assert_valid(staging(
         "claim b env; write env +b(slotNames=cedar); open_gate b env
          run a; finish a; pod c env=2; write env -a +c(slots=2,slotNames=amber+birch); open_gate c env",
     ));
-    right("limit gpu 4 slotNames=0..3; pod a gpu; write gpu +a(slotNames=3); open_gate a gpu");
+    assert_valid(
+        "limit gpu 4 slotNames=0..3; pod a gpu; write gpu +a(slotNames=3); open_gate a gpu",
+    );
 }
 
 #[test]
@@ -39,7 +41,7 @@ fn holder_retains_a_paused_retired_or_removed_name() {
         "slots=1",
         "slotNames=cedar+dune+elm",
     ] {
-        right(staging(&format!(
+        assert_valid(staging(&format!(
             "pod b env; write env +b(slotNames=birch); edit env {edit}; open_gate b env; write env"
         )));
     }
@@ -55,7 +57,7 @@ fn lease_needs_one_name_per_slot() {
         ("+b(slots=2,slotNames=cedar+birch)", "not in list order"),
     ] {
         let script = staging(&format!("pod b env; write env {lease}"));
-        wrong(script, Names, reason);
+        assert_violation(script, Names, reason);
     }
 }
 
@@ -70,7 +72,7 @@ fn unavailable_name_is_granted() {
         let script = staging(&format!(
             r#"edit env pausedNames={{"birch":"broken"}}; pod b env; write env +b(slotNames={name})"#
         ));
-        wrong(script, Names, reason);
+        assert_violation(script, Names, reason);
     }
 }
 
@@ -79,37 +81,37 @@ fn name_of_an_adopted_holder_is_granted() {
     let script = staging(&format!(
         "{RECREATE}; write env adopted=a fenced=true; pod b env; write env +b(slotNames=amber)"
     ));
-    wrong(script, Names, "which is held by a");
+    assert_violation(script, Names, "which is held by a");
 }
 
 #[test]
 fn grant_beside_an_unnamed_holder() {
     let history = "limit env 2; holder a env; edit env slotNames=amber+birch
         pod b env; write env +b(slotNames=birch)";
-    wrong(history, Names, "the names of a (a-3) are unknown");
+    assert_violation(history, Names, "the names of a (a-3) are unknown");
 }
 
 #[test]
 fn grant_after_names_were_pruned() {
     let script = staging("edit env slotNames=null; pod b env; write env +b");
-    wrong(script, Names, "were pruned");
+    assert_violation(script, Names, "were pruned");
 }
 
 #[test]
 fn unnamed_limit_grants_a_name() {
     let history = "limit env 1; pod a env; write env +a(slotNames=amber)";
-    wrong(history, Names, "the limit has no names");
+    assert_violation(history, Names, "the limit has no names");
 }
 
 #[test]
 fn whole_job_is_granted_a_name() {
     let script = staging("pod b env; write env +b(kind=Job,slotNames=birch)");
-    wrong(script, Names, "whole Job");
+    assert_violation(script, Names, "whole Job");
 }
 
 #[test]
 fn named_limit_is_written_in_an_older_format() {
-    wrong(staging("write env schema=1"), Names, "in format 1");
+    assert_violation(staging("write env schema=1"), Names, "in format 1");
 }
 
 #[test]
@@ -119,7 +121,7 @@ fn record_differs_from_lease() {
             let script = staging(&format!(
                 "{kind} b env; write env +b(slotNames=birch); open_gate b env(slotNames={names})"
             ));
-            wrong(script, Names, r#"but the lease has ["birch"]"#);
+            assert_violation(script, Names, r#"but the lease has ["birch"]"#);
         }
     }
 }
@@ -127,20 +129,20 @@ fn record_differs_from_lease() {
 #[test]
 fn lease_changes_its_names() {
     let running = staging("write env -a +a(token=101,slotNames=birch)");
-    wrong(running, Names, r#"but its record has ["amber"]"#);
+    assert_violation(running, Names, r#"but its record has ["amber"]"#);
     let gated = staging(
         "pod b env; write env +b(slotNames=birch); write env -b +b(token=102,slotNames=cedar)",
     );
-    wrong(gated, Names, "changed its names");
+    assert_violation(gated, Names, "changed its names");
 }
 
 #[test]
 fn adoption_takes_names_from_the_record() {
     let adopt = |lease: &str| staging(&format!("{RECREATE}; write env {lease} fenced=true"));
-    right(adopt("+a(token=101,slotNames=amber)"));
-    wrong(adopt("+a(token=101)"), Names, "has the names []");
+    assert_valid(adopt("+a(token=101,slotNames=amber)"));
+    assert_violation(adopt("+a(token=101)"), Names, "has the names []");
     let renamed = adopt("+a(token=101,slotNames=birch)");
-    wrong(renamed, Names, r#"has the names ["birch"]"#);
+    assert_violation(renamed, Names, r#"has the names ["birch"]"#);
 }
 
 #[test]
@@ -156,7 +158,7 @@ fn pruned_lease_regains_its_names() {
         "by-hand; arrive b; edit env slotNames=amber+birch+cedar
          write env -a +a(token=101,slotNames=amber) -b +b(token=102,slotNames=birch)",
     );
-    right(script);
+    assert_valid(script);
 }
 
 #[test]
@@ -166,8 +168,8 @@ fn conflict_is_recorded_only_in_adopted() {
             "{REASSIGN}; {RECREATE}; write env {lists} fenced=true"
         ))
     };
-    right(recount("leases=b adopted=a"));
-    wrong(
+    assert_valid(recount("leases=b adopted=a"));
+    assert_violation(
         recount("leases=a,b"),
         Names,
         "amber is in the leases of both",
@@ -180,28 +182,28 @@ fn running_holders_share_a_name() {
         let script = staging(&format!(
             "write env -a; {kind} b env; write env +b(slotNames=amber); open_gate b env"
         ));
-        wrong_too(script, Physical, "amber of limit ns/env is also held by a");
+        assert_includes_violation(script, Physical, "amber of limit ns/env is also held by a");
     }
-    right(staging(REASSIGN));
+    assert_valid(staging(REASSIGN));
 }
 
 #[test]
 fn paused_name_is_a_reason_to_wait() {
     let mut script = staging(r#"edit env slots=2 pausedNames={"birch":""}; pod b env"#);
-    quiet(&script);
+    assert_quiescent(&script);
     // A paused name that is held or retired takes no further capacity.
     for name in ["amber", "cedar"] {
         script.play(&format!(r#"edit env pausedNames={{"{name}":""}}"#));
-        restless(&script, "it waits");
+        assert_not_quiescent(&script, "it is waiting");
     }
 }
 
 #[test]
 fn request_for_more_than_the_unpaused_names_blocks_no_other() {
     let mut script = staging(r#"edit env pausedNames={"birch":""}; pod large env=3"#);
-    quiet(&script);
+    assert_quiescent(&script);
     script.play("pod small env");
-    restless(&script, "it waits");
+    assert_not_quiescent(&script, "it is waiting");
 }
 
 #[test]
@@ -209,24 +211,24 @@ fn family_pauses_a_name_for_one_worker() {
     let mut script = Script::from(
         r#"create gpu 1 slotNames=0..0 perWorker={} pausedNames={"w1:0":""}; pod a gpu:w1"#,
     );
-    quiet(&script);
+    assert_quiescent(&script);
     script.play("pod b gpu:w2");
-    restless(&script, "there is room in limit ns/gpu--w2");
+    assert_not_quiescent(&script, "there is free capacity in limit ns/gpu--w2");
 }
 
 #[test]
 fn unknown_names_are_a_reason_to_wait() {
     let mut script = Script::from("limit env 2; holder a env; pod b env");
-    restless(&script, "it waits");
+    assert_not_quiescent(&script, "it is waiting");
     script.play("edit env slotNames=amber+birch");
-    quiet(&script);
-    quiet(staging("edit env slotNames=null; pod b env"));
+    assert_quiescent(&script);
+    assert_quiescent(staging("edit env slotNames=null; pod b env"));
 }
 
 #[test]
-fn lease_without_the_names_of_its_record_is_left() {
+fn lease_without_recorded_names_is_reported() {
     let script = staging("write env -a +a(token=101)");
-    restless(script, "whose record has other names");
+    assert_not_quiescent(script, "whose record has other names");
 }
 
 #[test]
@@ -237,7 +239,7 @@ fn whole_job_waits_for_a_named_limit() {
         "spec": {"suspend": true},
     });
     script.write(Kind::Job, "job", Some(job));
-    quiet(&script);
+    assert_quiescent(&script);
     script.play("pod b env");
-    restless(&script, "it waits");
+    assert_not_quiescent(&script, "it is waiting");
 }

@@ -2,65 +2,73 @@
 
 use serde_json::{Value, json};
 
-use super::{right, wrong, wrong_too};
+use super::{assert_includes_violation, assert_valid, assert_violation};
 use crate::builder::Script;
 use crate::checker::check;
 use crate::version::{Kind, ObjectRef};
 use crate::violation::Invariant::{OpenGate, OpenGateOnce};
 
-/// Two limits, and a pod that asks for `asks`. The pod has a lease of one slot of `gpu`, and still has its gate.
-fn leased(asks: &str) -> Script {
+/// Creates two limits and a gated pod with this request and a lease for one slot of `gpu`.
+fn leased(request: &str) -> Script {
     let mut script = Script::from("limit gpu 2; limit db 2");
-    script.play(&format!("pod a {asks}; write gpu +a"));
+    script.play(&format!("pod a {request}; write gpu +a"));
     script
 }
 
 #[track_caller]
-fn wrongly(asks: &str, commands: &str, reason: &str) {
-    let mut script = leased(asks);
+fn assert_invalid_open(request: &str, commands: &str, reason: &str) {
+    let mut script = leased(request);
     script.play(commands);
-    wrong(&script, OpenGate, reason);
+    assert_violation(&script, OpenGate, reason);
 }
 
 #[test]
-fn opened_before_its_lease_is_durable() {
-    wrongly("gpu", "open_gate a gpu(token=999)", "no lease says so");
+fn opened_before_lease_is_durable() {
+    assert_invalid_open(
+        "gpu",
+        "open_gate a gpu(token=999)",
+        "no matching lease exists",
+    );
 }
 
 #[test]
-fn opened_with_less_than_it_asks_for() {
-    let reason = "asks for 1 slot of limit ns/db, and its record has no lease there";
-    wrongly("gpu,db", "open_gate a gpu", reason);
-    let reason = "asks for 2 slots of limit ns/gpu and was given 1 slot";
-    wrongly("gpu=2", "open_gate a gpu", reason);
+fn opened_with_less_than_requested() {
+    let reason = "requests 1 slot of limit ns/db, and its record has no lease there";
+    assert_invalid_open("gpu,db", "open_gate a gpu", reason);
+    let reason = "requests 2 slots of limit ns/gpu and was given 1 slot";
+    assert_invalid_open("gpu=2", "open_gate a gpu", reason);
 }
 
 #[test]
 fn opened_after_its_request_was_edited() {
-    let reason = "which it never asked for";
-    wrongly("gpu", "edit a slots=db; open_gate a gpu", reason);
+    let reason = "which it never requested";
+    assert_invalid_open("gpu", "edit a slots=db; open_gate a gpu", reason);
 }
 
 #[test]
-fn opened_for_an_attempt_that_was_given_up() {
-    wrongly("gpu", "send a gpu; raise a; arrive a", "is not its attempt");
-    wrongly("gpu", "raise a; open_gate a gpu", "no lease says so");
+fn opened_for_abandoned_attempt() {
+    assert_invalid_open("gpu", "send a gpu; raise a; arrive a", "is not its attempt");
+    assert_invalid_open(
+        "gpu",
+        "raise a; open_gate a gpu",
+        "no matching lease exists",
+    );
 }
 
 #[test]
 fn opened_after_the_recount_of_the_next_incarnation() {
     let commands = "send a gpu; delete gpu; limit gpu 2; arrive a";
-    wrongly("gpu", commands, "the present one had fenced it off");
+    assert_invalid_open("gpu", commands, "the current one had fenced it off");
 }
 
 #[test]
 fn opened_while_a_limit_is_missing() {
-    wrongly("gpu,licence", "open_gate a gpu", "limit ns/licence");
+    assert_invalid_open("gpu,licence", "open_gate a gpu", "limit ns/licence");
 }
 
 #[test]
 fn opened_past_a_disabled_limit_that_is_not_marked_open() {
-    wrongly(
+    assert_invalid_open(
         "gpu,db",
         "edit db mode=Disabled; open_gate a gpu",
         "limit ns/db",
@@ -69,15 +77,15 @@ fn opened_past_a_disabled_limit_that_is_not_marked_open() {
 
 #[test]
 fn opened_without_a_worker() {
-    let reason = "which worker of family limit ns/gpu";
-    wrongly("gpu", "edit gpu perWorker={}; open_gate a gpu", reason);
+    let reason = "the worker of family limit ns/gpu";
+    assert_invalid_open("gpu", "edit gpu perWorker={}; open_gate a gpu", reason);
 }
 
 #[test]
 fn opened_without_a_record() {
     let mut script = leased("gpu");
     script.play("ungate a");
-    wrong(&script, OpenGate, "without a record");
+    assert_violation(&script, OpenGate, "without a record");
     let found_if_opened_from = |revision| {
         let assumptions = script.assumptions.clone().gates_opened_from(revision);
         check(&script.history(), &assumptions).len()
@@ -85,7 +93,7 @@ fn opened_without_a_record() {
     assert_eq!(found_if_opened_from(script.revision), 0);
     assert_eq!(found_if_opened_from(script.revision + 1), 1);
     script.play("by-hand");
-    right(&script);
+    assert_valid(&script);
 }
 
 #[test]
@@ -95,7 +103,7 @@ fn created_without_a_gate_and_with_a_forged_record() {
         "kind": "ConcurrencyLimit", "key": "gpu", "uid": script.uid("gpu"), "slots": 1, "token": 5,
     }]});
     script.play(&format!("ungated a gpu granted={record}"));
-    wrong(&script, OpenGate, "no lease says so");
+    assert_violation(&script, OpenGate, "no matching lease exists");
 }
 
 #[test]
@@ -108,31 +116,31 @@ fn opened_with_a_limit_of_a_namespace_that_the_history_does_not_cover() {
         pod["metadata"]["annotations"]["sluice.dev/granted"] = json!(record.to_string());
         pod["spec"]["schedulingGates"] = json!([]);
     });
-    wrong(&script, OpenGate, "does not cover namespace other");
+    assert_violation(&script, OpenGate, "does not cover namespace other");
 }
 
 #[test]
-fn a_record_is_written_at_another_time_than_the_gate_opens() {
+fn record_written_separately_from_gate_removal() {
     let mut script = leased("gpu");
     script.play(r#"edit a granted={"attempt":0,"leases":[]}"#);
-    wrong(&script, OpenGateOnce, "while its gate stays");
+    assert_violation(&script, OpenGateOnce, "while its gate stays");
     let mut script = leased("gpu");
     script.play(r#"open_gate a gpu; edit a granted={"attempt":0,"leases":[]}"#);
-    wrong(&script, OpenGateOnce, "its record was changed");
+    assert_violation(&script, OpenGateOnce, "its record was changed");
 }
 
 #[test]
-fn a_gate_is_removed_twice() {
+fn gate_removed_twice() {
     let mut script = leased("gpu");
     script.play("open_gate a gpu");
     let gates = json!([{"name": "sluice.dev/slots"}]);
     script.edit("a", |pod| pod["spec"]["schedulingGates"] = gates);
     script.play("ungate a");
-    wrong_too(&script, OpenGateOnce, "a second time");
+    assert_includes_violation(&script, OpenGateOnce, "a second time");
 }
 
 #[test]
-fn an_exception_is_for_one_invariant_of_one_object() {
+fn exception_covers_one_invariant_of_one_object() {
     let mut script = leased("gpu=2");
     script.play("open_gate a gpu");
     let found_except = |invariant, pod| {
@@ -146,23 +154,23 @@ fn an_exception_is_for_one_invariant_of_one_object() {
 }
 
 #[test]
-fn opened_past_a_limit_that_is_not_missing_any_more() {
+fn opened_past_limit_that_is_no_longer_missing() {
     let history = "pod a gpu if-missing=Ignore; limit gpu 1; open_gate a";
-    wrong(history, OpenGate, "its record has no lease there");
+    assert_violation(history, OpenGate, "its record has no lease there");
 }
 
 /// A recount raises no attempt in a namespace that its limit does not serve, so an older patch may still arrive there.
 #[test]
 fn opened_past_a_limit_that_does_not_serve_the_pods_namespace() {
-    right("pod a far/gpu if-missing=Ignore; limit far/gpu 1; open_gate a");
+    assert_valid("pod a far/gpu if-missing=Ignore; limit far/gpu 1; open_gate a");
     let history = "limit far/gpu 1; pod a far/gpu if-missing=Ignore; open_gate a";
-    wrong(history, OpenGate, "its record has no lease there");
+    assert_violation(history, OpenGate, "its record has no lease there");
 }
 
 #[test]
-fn opened_by_a_limit_that_only_has_the_name_of_a_workers_limit() {
+fn opened_by_unrelated_limit_with_worker_name() {
     let history = "create gpu 1 perWorker={}; limit gpu--w1 1; pod a gpu worker=w1
         write gpu--w1 +a; open_gate a gpu--w1";
-    let reason = "limit ns/gpu--w1 is none of family limit ns/gpu";
-    wrong(history, OpenGate, reason);
+    let reason = "limit ns/gpu--w1 does not belong to family limit ns/gpu";
+    assert_violation(history, OpenGate, reason);
 }

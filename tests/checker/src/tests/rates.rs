@@ -1,10 +1,10 @@
 //! Tests limits with decay: valid histories, and violations of invariants 3, 4 and 14.
 
-use super::{right, wrong, wrong_too};
+use super::{assert_includes_violation, assert_valid, assert_violation};
 use crate::builder::Script;
 use crate::violation::Invariant::{OpenGate, Rate, Release};
 
-/// A limit of two slots, one of which comes back each hour. Then come these commands.
+/// Creates a two-slot limit that refills one slot per hour. Then runs `commands`.
 fn hourly(commands: &str) -> Script {
     let mut script = Script::from("at 1; limit api 2");
     script.play(r#"edit api decay={"slots":1,"perSeconds":3600}"#);
@@ -12,13 +12,13 @@ fn hourly(commands: &str) -> Script {
     script
 }
 
-/// The entry of a pod goes. From then on, this many slots count as used.
+/// Removes a pod's entry and sets the level to `used` slots.
 fn settles(pod: &str, used: i64) -> String {
     let units = used * 3_600_000;
     format!(r#"write api -{pod} level={{"units":{units},"unitsPerSlot":3600000}}; "#)
 }
 
-/// A pod takes a slot for a rate. From then on, this many slots count as used.
+/// Makes a pod take a slot from the rate, and sets the level to `used` slots.
 fn takes(pod: &str, used: i64) -> String {
     let taken = format!("pod {pod} - rate-limits=api; write api +{pod}; open_gate {pod}; ");
     taken + &settles(pod, used)
@@ -32,46 +32,46 @@ fn burst() -> Script {
 const TAKES: &str = "pod a - rate-limits=api; write api +a; ";
 
 #[test]
-fn a_slot_is_taken_again_after_it_has_come_back() {
+fn refilled_slot_may_be_taken_again() {
     let mut script = burst();
     script.play("at 3602");
     script.play(&takes("c", 2));
-    right(&script);
+    assert_valid(&script);
 }
 
 #[test]
-fn one_slot_too_many_is_taken_in_an_hour() {
+fn exceeded_rate_is_reported() {
     let mut script = burst();
     script.play("at 3500; pod c - rate-limits=api; write api +c");
-    let reason = "2 of those used before have not come back";
-    wrong(&script, Rate, reason);
+    let reason = "2 of those used before have not been refilled";
+    assert_violation(&script, Rate, reason);
 }
 
 #[test]
-fn a_level_that_is_forgotten_gives_a_second_burst() {
+fn second_burst_after_lost_level_is_reported() {
     let mut script = burst();
     script.play("write api level=null; pod c - rate-limits=api; write api +c");
-    wrong(&script, Rate, "have not come back");
+    assert_violation(&script, Rate, "have not been refilled");
 }
 
 #[test]
-fn slots_that_were_held_are_used_once_and_after_their_release() {
+fn held_slots_count_as_used_once_after_release() {
     let mut script = hourly("holder a api; run a; finish a");
     script.play(&settles("a", 1));
-    right(&script);
+    assert_valid(&script);
     script.play(&settles("a", 2));
-    wrong(&script, Rate, "its level rises");
+    assert_violation(&script, Rate, "its level rises");
 }
 
 #[test]
-fn slots_of_an_aborted_grant_were_not_used() {
+fn slots_of_aborted_grant_do_not_count_as_used() {
     let mut script = hourly(TAKES);
     script.play("raise a");
     let mut used = script.clone();
     script.play("write api -a");
-    right(&script);
+    assert_valid(&script);
     used.play(&settles("a", 1));
-    wrong(&used, Rate, "its level rises");
+    assert_violation(&used, Rate, "its level rises");
 }
 
 #[test]
@@ -79,32 +79,32 @@ fn slots_of_a_deleted_pod_may_count_as_used() {
     let mut script = hourly(TAKES);
     script.play("raise a; delete a");
     script.play(&settles("a", 1));
-    right(&script);
+    assert_valid(&script);
 }
 
 #[test]
-fn a_lease_for_a_rate_goes_before_its_pod_starts() {
+fn rate_lease_removed_before_pod_starts() {
     let script = hourly(&(TAKES.to_owned() + &settles("a", 1)));
-    wrong(&script, Release, "may still be opened");
+    assert_violation(&script, Release, "may still be opened");
 }
 
 #[test]
-fn a_pod_starts_without_taking_from_its_rate() {
+fn pod_starts_without_taking_from_its_rate() {
     let script = hourly("pod a - rate-limits=api; open_gate a");
-    wrong(&script, OpenGate, "no entry says so");
+    assert_violation(&script, OpenGate, "no matching entry exists");
 }
 
 #[test]
-fn a_pod_takes_for_a_rate_from_a_limit_without_decay() {
+fn take_from_limit_without_decay_is_reported() {
     let history = "limit api 2; pod a - rate-limits=api; write api +a";
-    wrong(history, Rate, "nothing of it comes back");
+    assert_violation(history, Rate, "the limit has no decay");
 }
 
 #[test]
-fn a_claim_for_a_rate_is_listed_again_as_if_it_held_slots() {
+fn relisted_rate_claim_is_reported() {
     let mut script = hourly("claim a api kind=RateLimit; write api +a; open_gate a api");
     script.play(&settles("a", 1));
-    right(&script);
+    assert_valid(&script);
     script.play("write api leases=a");
-    wrong_too(&script, Rate, "as if it were held");
+    assert_includes_violation(&script, Rate, "as if it were held");
 }

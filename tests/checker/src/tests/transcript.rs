@@ -11,16 +11,19 @@ fn script() -> Script {
 }
 
 #[track_caller]
-fn tells(script: &Script, parts: &[&str]) {
-    let story = script.history().transcript("gpu");
+fn assert_transcript_contains(script: &Script, parts: &[&str]) {
+    let transcript = script.history().transcript("gpu");
     for part in parts {
-        assert!(story.contains(part), "{part:?} is not in\n{story}");
+        assert!(
+            transcript.contains(part),
+            "{part:?} is not in\n{transcript}"
+        );
     }
-    assert!(!story.contains("stranger"), "{story}");
+    assert!(!transcript.contains("stranger"), "{transcript}");
 }
 
 #[test]
-fn a_story_tells_of_a_limit_and_its_pods() {
+fn transcript_covers_limit_and_its_pods() {
     let parts = [
         "limit ns/gpu: created",
         "fenced true",
@@ -32,17 +35,20 @@ fn a_story_tells_of_a_limit_and_its_pods() {
         "pod ns/a: gone (last phase Succeeded)",
         "pod ns/c: created",
     ];
-    tells(&script(), &parts);
+    assert_transcript_contains(&script(), &parts);
 }
 
 #[test]
-fn a_story_of_an_unknown_name_says_so() {
-    let story = script().history().transcript("nobody");
-    assert!(story.contains("nothing of this history"), "{story}");
+fn transcript_reports_unknown_name() {
+    let transcript = script().history().transcript("nobody");
+    assert!(
+        transcript.contains("no object in this history"),
+        "{transcript}"
+    );
 }
 
 #[test]
-fn a_summary_counts_what_ran_at_once() {
+fn summary_counts_concurrent_holders() {
     let summary = script().history().summary();
     assert_eq!(summary.grants, 4);
     let gpu = &summary.limits[&ObjectRef::new(Kind::Limit, "ns", "gpu")];
@@ -52,31 +58,34 @@ fn a_summary_counts_what_ran_at_once() {
     );
     assert_eq!((gpu.leases, gpu.status_versions), (3, 6));
     assert_eq!(summary.status_writes_per_grant(), Some(9.0 / 4.0));
-    let told = summary.to_string();
+    let output = summary.to_string();
     let gpu = "limit ns/gpu: at most 2 of 2 running, 2 held; 3 leases in 6 status writes";
-    assert!(told.contains(gpu), "{told}");
+    assert!(output.contains(gpu), "{output}");
     let all = "4 pods granted, 2.25 status writes and 1 patch for each";
-    assert!(told.ends_with(all), "{told}");
+    assert!(output.ends_with(all), "{output}");
 }
 
 #[test]
-fn claims_are_told_of_and_counted() {
+fn transcript_and_summary_include_claims() {
     let mut script = script();
     script.play(
-        "delete b; write gpu -b; claimant p gpu; renew p 3; give-back p; write gpu -p; delete p",
+        "delete b; write gpu -b; claimant p gpu; renew p 3; release-claim p; write gpu -p; delete p",
     );
     let parts = [
         "claim ns/p: created (p-",
-        "asks for 1 slot of limit ns/gpu",
+        "requests 1 slot of limit ns/gpu",
         "Pending → Granted",
         "granted 1 slot of limit ns/gpu, token 105",
         "renewed, seq 3",
         "released by its holder",
         "claim ns/p: gone (last Granted)",
     ];
-    tells(&script, &parts);
+    assert_transcript_contains(&script, &parts);
     let summary = script.history().summary();
     assert_eq!((summary.grants, summary.claims), (4, 1));
-    let told = summary.to_string();
-    assert!(told.contains("4 pods granted, 1 claims granted"), "{told}");
+    let output = summary.to_string();
+    assert!(
+        output.contains("4 pods granted, 1 claims granted"),
+        "{output}"
+    );
 }

@@ -2,36 +2,36 @@
 
 use serde_json::json;
 
-use super::right;
+use super::assert_valid;
 use crate::builder::Script;
 
 #[test]
 fn two_of_three_run_and_the_third_follows() {
-    right(
+    assert_valid(
         "limit gpu 2; holder a gpu; holder b gpu; pod c gpu; run a; finish a
          write gpu -a +c; open_gate c gpu",
     );
 }
 
 #[test]
-fn a_shrunk_limit_is_over_committed_and_drains() {
-    right(
+fn shrunk_limit_is_overcommitted_and_drains() {
+    assert_valid(
         "limit gpu 3; holder a gpu; run a; holder b gpu; run b; holder c gpu; run c
          edit gpu slots=1; write gpu waiting=1; finish a; write gpu -a",
     );
 }
 
 #[test]
-fn a_limit_shrinks_between_the_lease_and_the_start() {
-    right(
+fn limit_shrinks_between_lease_and_start() {
+    assert_valid(
         "limit gpu 2; holder a gpu; pod b gpu
          write gpu +b; edit gpu slots=1; open_gate b gpu",
     );
 }
 
 #[test]
-fn a_recreated_limit_counts_more_holders_than_it_has_slots() {
-    right(
+fn recreated_limit_counts_more_holders_than_slots() {
+    assert_valid(
         "limit gpu 2; holder a gpu; holder b gpu; delete gpu; create gpu 1; floor gpu
          write gpu adopted=a,b fenced=true; delete a; write gpu adopted= leases=b
          delete b; write gpu -b; holder c gpu",
@@ -39,16 +39,16 @@ fn a_recreated_limit_counts_more_holders_than_it_has_slots() {
 }
 
 #[test]
-fn a_recreated_limit_lists_its_holders_as_leases_when_all_fit() {
-    right(
+fn recreated_limit_lists_holders_as_leases_when_all_fit() {
+    assert_valid(
         "limit gpu 2; holder a gpu; delete gpu; create gpu 2; floor gpu
          write gpu leases=a fenced=true; holder b gpu",
     );
 }
 
 #[test]
-fn a_gate_opens_after_its_limit_was_deleted() {
-    right(
+fn gate_opens_after_limit_was_deleted() {
+    assert_valid(
         "limit gpu 1; pod a gpu; write gpu +a; send a gpu
          delete gpu; create gpu 1; floor gpu; arrive a; write gpu leases=a fenced=true",
     );
@@ -56,7 +56,7 @@ fn a_gate_opens_after_its_limit_was_deleted() {
 
 #[test]
 fn several_limits_weights_and_a_lock() {
-    right(
+    assert_valid(
         "limit gpu 4; limit db 2; lock schema
          pod a gpu=2,db,gpu locks=schema:shared; pod b gpu=2,db,gpu locks=schema:shared
          write gpu +a(slots=3); write db +a; write schema +a(mode=Shared)
@@ -65,34 +65,34 @@ fn several_limits_weights_and_a_lock() {
 }
 
 #[test]
-fn an_abort_raises_the_attempt_then_drops_the_lease() {
-    right(
+fn abort_increments_attempt_then_removes_lease() {
+    assert_valid(
         "limit gpu 1; pod a gpu; write gpu +a; raise a; write gpu -a
          write gpu +a; open_gate a gpu",
     );
 }
 
 #[test]
-fn a_lease_of_an_abandoned_request_goes_after_the_next_one_starts() {
-    right(
+fn lease_of_abandoned_request_is_removed_after_next_grant() {
+    assert_valid(
         "limit gpu 1; limit db 1; pod a gpu,db; write db +a; edit a slots=gpu; raise a
          write gpu +a; open_gate a gpu; write db -a",
     );
 }
 
 #[test]
-fn a_family_serves_by_the_workers_limit() {
+fn family_grants_through_worker_limit() {
     let mut script = Script::from("create gpu 1 perWorker={}; limit gpu--w1 1");
     let owners = json!([{"uid": script.uid("gpu")}]);
     script.edit("gpu--w1", |it| it["metadata"]["ownerReferences"] = owners);
     script.play("pod a gpu worker=w1; write gpu--w1 +a; open_gate a gpu--w1");
-    right(&script);
+    assert_valid(&script);
 }
 
 /// The gate of `c` opens by a patch from when the limit was Disabled. The recount has not yet raised the attempt of `c`.
 #[test]
-fn a_disabled_limit_lets_pods_through_and_counts_them_later() {
-    right(
+fn disabled_limit_admits_pods_and_counts_them_later() {
+    assert_valid(
         "limit gpu 1; holder a gpu; edit gpu mode=Disabled; write gpu open=true fenced=false
          pod b gpu; open_gate b; edit gpu mode=Active; floor gpu; pod c gpu; open_gate c
          write gpu leases=a fenced=true open=false",
@@ -100,18 +100,18 @@ fn a_disabled_limit_lets_pods_through_and_counts_them_later() {
 }
 
 #[test]
-fn a_missing_limit_is_ignored_on_request() {
-    right("limit gpu 1; pod a gpu,db if-missing=Ignore; write gpu +a; open_gate a gpu");
+fn missing_limit_is_ignored_on_request() {
+    assert_valid("limit gpu 1; pod a gpu,db if-missing=Ignore; write gpu +a; open_gate a gpu");
 }
 
 #[test]
-fn a_pod_created_without_a_gate_is_counted_with_token_zero() {
-    right("limit gpu 1; ungated a gpu; write gpu +a(token=0); delete a; write gpu -a");
+fn ungated_pod_is_counted_with_token_zero() {
+    assert_valid("limit gpu 1; ungated a gpu; write gpu +a(token=0); delete a; write gpu -a");
 }
 
 #[test]
-fn an_operator_releases_a_holder_that_lives() {
-    right("limit gpu 1; holder a gpu; run a; release gpu a; write gpu -a; holder b gpu");
+fn operator_releases_live_holder() {
+    assert_valid("limit gpu 1; holder a gpu; run a; release gpu a; write gpu -a; holder b gpu");
 }
 
 #[test]
@@ -124,39 +124,39 @@ fn proof_frees_a_confirmed_limit() {
     for end in [stopped, never_bound, node_gone, switched_off] {
         let mut script = Script::from("limit gpu 1 releasePolicy=Confirmed; holder a gpu");
         script.play(end);
-        right(&script);
+        assert_valid(&script);
     }
 }
 
 #[test]
-fn a_pod_with_the_name_of_a_deleted_pod_is_another_holder() {
-    right(
+fn pod_reusing_a_name_is_a_different_holder() {
+    assert_valid(
         "limit gpu 1; holder a gpu; delete a; pod a gpu; write gpu -a
          write gpu +a; open_gate a gpu",
     );
 }
 
 #[test]
-fn a_lease_of_a_former_attempt_goes_although_a_person_has_opened_the_gate() {
-    right("limit gpu 1; pod a gpu; write gpu +a; raise a; ungate a; by-hand; write gpu -a");
+fn stale_lease_is_removed_after_manual_ungate() {
+    assert_valid("limit gpu 1; pod a gpu; write gpu +a; raise a; ungate a; by-hand; write gpu -a");
 }
 
 #[test]
-fn a_lease_that_a_person_has_removed_is_restored() {
-    right("limit gpu 1; holder a gpu; write gpu -a; by-hand; write gpu leases=a");
+fn manually_removed_lease_is_restored() {
+    assert_valid("limit gpu 1; holder a gpu; write gpu -a; by-hand; write gpu leases=a");
 }
 
 #[test]
-fn a_recount_of_too_many_holders_may_raise_the_token_floor() {
-    right(
+fn overcommitted_recount_may_raise_token_floor() {
+    assert_valid(
         "limit gpu 2; holder a gpu; holder b gpu; delete gpu; create gpu 1; floor gpu
          write gpu adopted=a,b fenced=true lastToken=500",
     );
 }
 
 #[test]
-fn a_disabled_limit_and_a_recount_that_begins_list_no_holders() {
-    right(
+fn disabled_or_recounting_limit_may_list_no_holders() {
+    assert_valid(
         "limit gpu 1; holder a gpu; run a; edit gpu mode=Disabled; write gpu -a
          edit gpu mode=Active; floor gpu; write gpu leases=a fenced=true
          write gpu fenced=false; write gpu -a; write gpu leases=a fenced=true",
@@ -164,8 +164,8 @@ fn a_disabled_limit_and_a_recount_that_begins_list_no_holders() {
 }
 
 #[test]
-fn a_gate_opens_after_its_open_limit_was_deleted() {
-    right(
+fn gate_opens_after_open_limit_was_deleted() {
+    assert_valid(
         "limit gpu 1; edit gpu mode=Disabled; write gpu open=true fenced=false
          pod a gpu; pod b gpu; delete gpu; open_gate a; create gpu 1; open_gate b
          floor gpu; write gpu fenced=true",
@@ -173,27 +173,27 @@ fn a_gate_opens_after_its_open_limit_was_deleted() {
 }
 
 #[test]
-fn a_running_pod_may_get_a_lease_with_the_token_of_its_record() {
-    right(
+fn running_pod_may_get_lease_with_recorded_token() {
+    assert_valid(
         "limit gpu 2; holder a gpu; pod b gpu; open_gate b gpu(token=50); by-hand
          write gpu +b(token=50)",
     );
 }
 
 #[test]
-fn a_limit_grows_and_shrinks_between_the_lease_and_the_start() {
-    right(
+fn limit_grows_and_shrinks_between_lease_and_start() {
+    assert_valid(
         "limit gpu 1; pod a gpu; write gpu +a; edit gpu slots=2; holder b gpu
          edit gpu slots=1; open_gate a gpu",
     );
 }
 
 #[test]
-fn the_first_batch_follows_nothing() {
+fn first_batch_has_no_predecessor() {
     let mut script = Script::from("create gpu 1");
     script.edit("gpu", |it| it["status"] = json!({"batch": ""}));
     script.edit("gpu", |it| {
         it["status"] = json!({"batch": "b1", "lastToken": 5})
     });
-    right(&script);
+    assert_valid(&script);
 }
