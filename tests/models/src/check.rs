@@ -20,24 +20,24 @@ pub const SMALL_STATES_MAX: usize = 500_000;
 /// Maximum number of states of any configuration.
 pub const LARGE_STATES_MAX: usize = 20_000_000;
 
-/// Maximum number of steps of a search, so that a model that grew too large does not fill the memory.
+/// Maximum number of steps in a search, so that an oversized model does not exhaust memory.
 const STEPS_MAX: usize = 10 * LARGE_STATES_MAX;
 
 /// Where a configuration runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Size {
-    /// In `cargo test`, and by the command.
+    /// In `cargo test` and in the binary.
     Small,
-    /// By the command alone.
+    /// Only in the binary.
     Large,
 }
 
-/// What a configuration has to show.
+/// The expected result of a configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Expected {
-    /// No state breaks a property, and all that has to be reached is reached.
+    /// No state violates a property, and every `sometimes` property is reached.
     Holds,
-    /// This property breaks, and its shortest counterexample has this many steps.
+    /// This property is violated, and its shortest counterexample has this many steps.
     Breaks {
         /// Name of the property.
         property: &'static str,
@@ -46,7 +46,7 @@ pub enum Expected {
     },
 }
 
-/// A property that broke.
+/// A violated property and its trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Counterexample {
     /// Name of the property.
@@ -55,20 +55,20 @@ pub struct Counterexample {
     pub steps: Vec<String>,
 }
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Report {
-    /// Different states that the search visited.
+    /// Number of distinct states visited.
     pub unique_states: usize,
-    /// Steps to the farthest state, plus one. With several threads, the way there may not be the shortest.
+    /// Steps to the farthest state, plus one. With several threads, the path may not be the shortest.
     pub depth: usize,
     /// How long it took.
     pub took: Duration,
-    /// Every property that broke, with the steps that break it. For the expected property, there is no shorter way.
+    /// Every violated property and its trace. For the expected property, the trace is a shortest one.
     pub counterexamples: Vec<Counterexample>,
-    /// `sometimes` properties that no state fulfilled.
+    /// `sometimes` properties that no state satisfied.
     pub unreached: Vec<&'static str>,
-    /// Whether the search saw every state, and was not stopped before.
+    /// Whether the search visited every state instead of stopping early.
     pub complete: bool,
 }
 
@@ -81,13 +81,13 @@ impl Report {
     }
 }
 
-/// A model with its bounds, and what is expected of it.
+/// A bounded model and its expected result.
 pub struct Configuration {
-    /// `model/what`: its name on the command line.
+    /// Its name on the command line, as `model/variant`.
     pub name: String,
     /// Where it runs.
     pub size: Size,
-    /// What it has to show.
+    /// The expected result.
     pub expected: Expected,
     search: Box<dyn Fn(usize) -> Report + Send + Sync>,
 }
@@ -98,15 +98,15 @@ impl fmt::Debug for Configuration {
     }
 }
 
-/// A model with its bounds, which can be searched.
-pub(crate) trait Searched:
+/// A bounded model that can be checked.
+pub(crate) trait Checkable:
     Model<State: Hash + Send + Sync + Clone + PartialEq, Action: Clone + PartialEq + fmt::Debug>
     + Clone
     + Send
     + Sync
     + 'static
 {
-    /// The protocol, which must hold.
+    /// Creates a configuration for the correct protocol, in which every property must hold.
     fn holds(self, name: &str, size: Size) -> Configuration {
         Configuration {
             name: name.to_owned(),
@@ -116,7 +116,7 @@ pub(crate) trait Searched:
         }
     }
 
-    /// A wrong variant, which must break this property in this many steps. Always small.
+    /// Creates a small configuration for a faulty variant, which must violate this property in this many steps.
     fn breaks(self, name: &str, property: &'static str, steps: usize) -> Configuration {
         Configuration {
             name: name.to_owned(),
@@ -127,7 +127,7 @@ pub(crate) trait Searched:
     }
 }
 
-impl<M> Searched for M where
+impl<M> Checkable for M where
     M: Model<State: Hash + Send + Sync + Clone + PartialEq, Action: Clone + PartialEq + fmt::Debug>
         + Clone
         + Send
@@ -136,8 +136,8 @@ impl<M> Searched for M where
 {
 }
 
-/// What a wrong rule is called: `NoRecount` is "no recount".
-pub(crate) fn words(rule: impl fmt::Debug) -> String {
+/// Derives a configuration name from a bug: `NoRecount` becomes "no recount".
+pub(crate) fn bug_name(rule: impl fmt::Debug) -> String {
     let name = format!("{rule:?}");
     let mut words = String::new();
     for letter in name.chars() {
@@ -155,7 +155,7 @@ impl Configuration {
         (self.search)(threads)
     }
 
-    /// Judges what a search found. The error says what is wrong.
+    /// Compares a report with the expected result. The error describes the mismatch.
     pub fn verify(&self, report: &Report) -> Result<String, String> {
         let states_max = match self.size {
             Size::Small => SMALL_STATES_MAX,
@@ -212,7 +212,7 @@ fn verify_faulty(report: &Report, property: &str, steps: usize) -> Result<String
     Ok(format!("breaks \"{property}\" in {steps} steps"))
 }
 
-/// A counterexample as text for people.
+/// Formats a counterexample as a numbered list of steps.
 pub fn format_trace(counterexample: &Counterexample) -> String {
     let numbered = counterexample.steps.iter().enumerate();
     let lines: Vec<String> = numbered
@@ -221,9 +221,9 @@ pub fn format_trace(counterexample: &Counterexample) -> String {
     lines.join("\n")
 }
 
-/// The shortest way to break this property, whatever else breaks before. Uses one thread: several threads may first reach
-/// a state by a longer way, and a search with limited depth then misses what lies behind it.
-fn search_shortest<M: Searched>(model: &M, property: &'static str) -> Report {
+/// Finds the shortest counterexample for this property, ignoring other violations. Uses one thread: several threads may
+/// first reach a state by a longer path, and a depth-limited search then misses its successors.
+fn search_shortest<M: Checkable>(model: &M, property: &'static str) -> Report {
     let started = Instant::now();
     let until = || AnyOf([property].into());
     let mut report = search(model, 1, until(), None);
@@ -238,8 +238,8 @@ fn search_shortest<M: Searched>(model: &M, property: &'static str) -> Report {
     report
 }
 
-/// One search. It ends at `until`, or when it has seen all states on paths with fewer steps than `below`.
-fn search<M: Searched>(
+/// Runs one search. It stops at `until`, or after visiting all states on paths with fewer steps than `below`.
+fn search<M: Checkable>(
     model: &M,
     threads: usize,
     until: HasDiscoveries,
@@ -253,7 +253,7 @@ fn search<M: Searched>(
         .finish_when(until)
         .target_state_count(STEPS_MAX);
     if let Some(steps) = below {
-        // Stateright counts the states on a path, not the steps, and leaves out paths from this number on.
+        // Stateright counts the states on a path, not the steps, and skips paths of this length or more.
         builder = builder.target_max_depth(steps + 1);
     }
     let checker = builder.spawn_bfs().join();

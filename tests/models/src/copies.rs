@@ -8,45 +8,45 @@
 
 use stateright::{Model, Property};
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
 use crate::properties::RUN;
 
-const PASSES_ON: &str = "a task goes on while others use what the program has given back";
+const PASSES_ON: &str = "a task keeps running while others use the slots that its client released";
 
 const SLOTS: u8 = 2;
 const CONTROLLERS: [usize; 2] = [0, 1];
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
-    /// The program says that it keeps fewer slots, while tasks still use them.
-    GivesBackInUse,
-    /// The controller reduces the lease to what it has asked for, without waiting for the program.
-    FreesWhatItAsksFor,
-    /// A claim may grow again: the program takes back slots that are free.
+enum Bug {
+    /// The client reports that it retains fewer slots while tasks still use them.
+    ReleasesInUse,
+    /// The controller shrinks the lease as soon as it recalls slots, without waiting for the client.
+    FreesOnRecall,
+    /// A claim may grow again: the client reacquires free slots.
     ClaimGrows,
 }
 
 #[derive(Clone, Debug)]
 struct Copies {
-    wrong: Option<Wrong>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct State {
-    /// Tasks of the program that hold now.
-    inside: u8,
-    /// How many tasks may hold, as the program counts.
-    kept: u8,
-    /// Renewals that are on their way, or may arrive again: for each number of slots, whether a renewal says it.
+    /// Number of the client's tasks that are using a slot.
+    active: u8,
+    /// Number of slots that the client retains, by its own count.
+    retained: u8,
+    /// For each number of slots, whether a renewal that reports it is in flight or may arrive again.
     sent: [bool; SLOTS as usize],
-    /// What the claim says that the program keeps.
+    /// Number of retained slots according to the claim.
     claim: u8,
-    /// How many slots the claim says that the program may keep, and what the program has heard of that.
+    /// How many slots the claim allows the client to retain, and the last such value that the client observed.
     allowed: u8,
-    heard: u8,
-    /// What each controller has seen of the claim.
-    seen: [u8; 2],
+    observed_allowed: u8,
+    /// The value of `claim` that each controller last observed.
+    observed: [u8; 2],
     /// The lease in the limit's status.
     lease: u8,
     /// Slots that other requests hold and use.
@@ -56,65 +56,65 @@ struct State {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
-    /// A task of the program begins.
-    Begin,
-    /// A task of the program ends.
-    End,
-    /// The program keeps one slot fewer, and sends a renewal that says so.
-    KeepLess,
-    /// A renewal that says this number arrives.
+    /// One of the client's tasks starts.
+    Start,
+    /// One of the client's tasks finishes.
+    Finish,
+    /// The client releases one slot, and sends a renewal that reports it.
+    ReleaseOne,
+    /// A renewal that reports this number arrives.
     Arrives(u8),
-    /// Another request waits: the controller asks for a slot.
-    Ask,
-    /// The program hears that a controller asks for a slot.
-    Hear,
-    /// A controller sees the claim.
-    See(usize),
+    /// The controller recalls a slot, because another request is waiting.
+    Recall,
+    /// The client observes a recall.
+    ObserveRecall,
+    /// A controller observes the claim.
+    Observe(usize),
     /// A controller reduces the lease.
     Shrink(usize),
     /// Another request takes a slot, and uses it.
     Take,
-    /// Another request ends.
-    GiveBack,
-    /// Wrong on purpose: the program takes back a slot that is free.
+    /// Another request releases its slot.
+    OtherReleases,
+    /// Injected bug: the client reacquires a free slot.
     Grow,
 }
 
 impl Copies {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
     /// The size to which a controller reduces the lease.
     fn wanted(&self, state: &State, controller: usize) -> u8 {
-        match self.is(Wrong::FreesWhatItAsksFor) {
-            true => state.seen[controller].min(state.allowed),
-            false => state.seen[controller],
+        match self.is(Bug::FreesOnRecall) {
+            true => state.observed[controller].min(state.allowed),
+            false => state.observed[controller],
         }
     }
 
     fn may(&self, state: &State, action: Action) -> bool {
         match action {
-            Action::Begin => state.inside < state.kept.min(state.heard),
-            Action::End => state.inside > 0,
-            Action::KeepLess => {
-                let is_idle = state.inside < state.kept || self.is(Wrong::GivesBackInUse);
-                // The program gives its last slot back by a release, which is the subject of `reuse`.
-                state.kept > 1 && is_idle
+            Action::Start => state.active < state.retained.min(state.observed_allowed),
+            Action::Finish => state.active > 0,
+            Action::ReleaseOne => {
+                let is_idle = state.active < state.retained || self.is(Bug::ReleasesInUse);
+                // The last slot is freed by releasing the claim, which `reuse` covers.
+                state.retained > 1 && is_idle
             }
             Action::Arrives(copies) => {
-                let falls = copies < state.claim || self.is(Wrong::ClaimGrows);
-                state.sent[usize::from(copies - 1)] && falls && copies != state.claim
+                let decreases = copies < state.claim || self.is(Bug::ClaimGrows);
+                state.sent[usize::from(copies - 1)] && decreases && copies != state.claim
             }
-            Action::Ask => state.allowed > 0,
-            Action::Hear => state.heard > state.allowed,
-            Action::See(it) => state.seen[it] != state.claim,
+            Action::Recall => state.allowed > 0,
+            Action::ObserveRecall => state.observed_allowed > state.allowed,
+            Action::Observe(it) => state.observed[it] != state.claim,
             Action::Shrink(it) => self.wanted(state, it) < state.lease,
             Action::Take => state.lease + state.others < SLOTS,
-            Action::GiveBack => state.others > 0,
+            Action::OtherReleases => state.others > 0,
             Action::Grow => {
                 let is_free = state.lease + state.others < SLOTS;
-                self.is(Wrong::ClaimGrows) && is_free && state.kept == state.lease
+                self.is(Bug::ClaimGrows) && is_free && state.retained == state.lease
             }
         }
     }
@@ -126,13 +126,13 @@ impl Model for Copies {
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            inside: 0,
-            kept: SLOTS,
+            active: 0,
+            retained: SLOTS,
             sent: [false; SLOTS as usize],
             claim: SLOTS,
             allowed: SLOTS,
-            heard: SLOTS,
-            seen: [SLOTS; 2],
+            observed_allowed: SLOTS,
+            observed: [SLOTS; 2],
             lease: SLOTS,
             others: 0,
             passed_on: false,
@@ -141,19 +141,19 @@ impl Model for Copies {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let plain = [
-            Action::Begin,
-            Action::End,
-            Action::KeepLess,
-            Action::Ask,
-            Action::Hear,
+            Action::Start,
+            Action::Finish,
+            Action::ReleaseOne,
+            Action::Recall,
+            Action::ObserveRecall,
             Action::Take,
-            Action::GiveBack,
+            Action::OtherReleases,
             Action::Grow,
         ];
         let arrives = (1..=SLOTS).map(Action::Arrives);
         let controllers = CONTROLLERS
             .into_iter()
-            .flat_map(|it| [Action::See(it), Action::Shrink(it)]);
+            .flat_map(|it| [Action::Observe(it), Action::Shrink(it)]);
         let all = plain.into_iter().chain(arrives).chain(controllers);
         actions.extend(all.filter(|action| self.may(state, *action)));
     }
@@ -161,46 +161,46 @@ impl Model for Copies {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = *last;
         match action {
-            Action::Begin => state.inside += 1,
-            Action::End => state.inside -= 1,
-            Action::KeepLess => {
-                state.kept -= 1;
-                state.sent[usize::from(state.kept - 1)] = true;
+            Action::Start => state.active += 1,
+            Action::Finish => state.active -= 1,
+            Action::ReleaseOne => {
+                state.retained -= 1;
+                state.sent[usize::from(state.retained - 1)] = true;
             }
             Action::Arrives(copies) => state.claim = copies,
-            Action::Ask => state.allowed -= 1,
-            Action::Hear => state.heard = state.allowed,
-            Action::See(it) => state.seen[it] = state.claim,
+            Action::Recall => state.allowed -= 1,
+            Action::ObserveRecall => state.observed_allowed = state.allowed,
+            Action::Observe(it) => state.observed[it] = state.claim,
             Action::Shrink(it) => state.lease = self.wanted(last, it),
             Action::Take => state.others += 1,
-            Action::GiveBack => state.others -= 1,
+            Action::OtherReleases => state.others -= 1,
             Action::Grow => {
-                state.kept += 1;
+                state.retained += 1;
                 state.lease += 1;
-                state.claim = state.kept;
+                state.claim = state.retained;
             }
         }
-        state.passed_on |= state.others > 0 && state.inside > 0;
+        state.passed_on |= state.others > 0 && state.active > 0;
         Some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(RUN, |_, state: &State| state.inside + state.others <= SLOTS),
+            Property::always(RUN, |_, state: &State| state.active + state.others <= SLOTS),
             Property::sometimes(PASSES_ON, |_, state: &State| state.passed_on),
         ]
     }
 }
 
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let breaks = |wrong, steps| {
-        let model = Copies { wrong: Some(wrong) };
-        model.breaks(&words(wrong), RUN, steps)
+    let breaks = |bug, steps| {
+        let model = Copies { bug: Some(bug) };
+        model.breaks(&bug_name(bug), RUN, steps)
     };
     vec![
-        Copies { wrong: None }.holds("two tasks", Size::Small),
-        breaks(Wrong::GivesBackInUse, 7),
-        breaks(Wrong::FreesWhatItAsksFor, 5),
-        breaks(Wrong::ClaimGrows, 9),
+        Copies { bug: None }.holds("two tasks", Size::Small),
+        breaks(Bug::ReleasesInUse, 7),
+        breaks(Bug::FreesOnRecall, 5),
+        breaks(Bug::ClaimGrows, 9),
     ]
 }

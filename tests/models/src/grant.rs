@@ -11,15 +11,15 @@
 
 use stateright::{Model, Property};
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
+use crate::cluster::{Bug, ClusterState, PLANS, Plan, Rules, Scope, Step};
 use crate::leases::{Attempt, Set};
 use crate::properties::{ALL_END, FITS, ONE_EACH, RUN, RUNS_AFTER_ABORT, STAYS};
-use crate::world::{PLANS, Plan, Rules, Scope, Step, World, Wrong};
 
-/// Two leaders carry out the same plan.
+/// Two leaders execute the same plan.
 const SAME_PLAN: &str = "two leaders complete the same set";
 
-/// The model with its bounds and rules. If leaders may complete what others began, some state must show two that do.
+/// The model with its bounds and rules. If leaders may complete each other's grants, some state must have two doing so.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
     pub(crate) scope: Scope,
@@ -27,9 +27,9 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
-    /// Whether all plans are for one request, and have seen different leases of it.
-    fn two_complete_one(world: &World) -> bool {
-        let plans: Vec<&Plan> = world.plans.iter().flatten().collect();
+    /// Returns `true` if all plans are for one request and have observed different leases.
+    fn two_complete_one(cluster: &ClusterState) -> bool {
+        let plans: Vec<&Plan> = cluster.plans.iter().flatten().collect();
         let halves = |two: &[&Plan]| match two {
             [one, other] => one.request == other.request && one.durable != other.durable,
             _ => false,
@@ -39,38 +39,44 @@ impl Grant {
 }
 
 impl Model for Grant {
-    type State = World;
+    type State = ClusterState;
     type Action = Step;
 
-    fn init_states(&self) -> Vec<World> {
-        vec![World::new(&self.scope)]
+    fn init_states(&self) -> Vec<ClusterState> {
+        vec![ClusterState::new(&self.scope)]
     }
 
-    fn actions(&self, world: &World, steps: &mut Vec<Step>) {
-        world.steps(&self.scope, self.rules, steps);
+    fn actions(&self, cluster: &ClusterState, steps: &mut Vec<Step>) {
+        cluster.steps(&self.scope, self.rules, steps);
     }
 
-    fn next_state(&self, world: &World, step: Step) -> Option<World> {
-        let mut next = world.clone();
+    fn next_state(&self, cluster: &ClusterState, step: Step) -> Option<ClusterState> {
+        let mut next = cluster.clone();
         next.step(&self.scope, self.rules, step)?;
         Some(next)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
-            Property::always(FITS, |it: &Self, world: &World| world.fits(&it.scope)),
-            Property::always(ONE_EACH, |_, world: &World| world.one_lease_each()),
-            Property::always(STAYS, |it: &Self, world: &World| {
-                world.leases_stay(&it.scope)
+            Property::always(FITS, |it: &Self, cluster: &ClusterState| {
+                cluster.fits(&it.scope)
             }),
-            Property::always(RUN, |it: &Self, world: &World| {
-                world.never_more_run(&it.scope)
+            Property::always(ONE_EACH, |_, cluster: &ClusterState| {
+                cluster.one_lease_each()
             }),
-            Property::sometimes(ALL_END, |_, world: &World| world.all_ended()),
-            Property::sometimes(RUNS_AFTER_ABORT, |_, world: &World| world.ran_after_abort()),
+            Property::always(STAYS, |it: &Self, cluster: &ClusterState| {
+                cluster.leases_stay(&it.scope)
+            }),
+            Property::always(RUN, |it: &Self, cluster: &ClusterState| {
+                cluster.running_fit(&it.scope)
+            }),
+            Property::sometimes(ALL_END, |_, cluster: &ClusterState| cluster.all_ended()),
+            Property::sometimes(RUNS_AFTER_ABORT, |_, cluster: &ClusterState| {
+                cluster.ran_after_abort()
+            }),
         ];
         if self.rules.completes {
-            let same = |_: &Self, world: &World| Self::two_complete_one(world);
+            let same = |_: &Self, cluster: &ClusterState| Self::two_complete_one(cluster);
             properties.push(Property::sometimes(SAME_PLAN, same));
         }
         properties
@@ -87,39 +93,39 @@ pub(crate) fn three_requests() -> [Set; 3] {
     [Set::of(&[0, 1]), Set::of(&[0, 1]), Set::of(&[0])]
 }
 
-/// A world of limits with one slot, and with these bounds for attempts and writes in flight.
-pub(crate) fn scope(wants: [Set; 3], last_attempt: Attempt, in_flight: usize) -> Scope {
+/// Returns a scope with one-slot limits and these bounds on attempts and in-flight writes.
+pub(crate) fn scope(wants: [Set; 3], last_attempt: Attempt, in_flight_max: usize) -> Scope {
     Scope {
         wants,
         slots: 1,
         last_attempt,
-        in_flight,
+        in_flight_max,
     }
 }
 
 /// All configurations of this model.
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let model = |wants, last_attempt, in_flight| Grant {
-        scope: scope(wants, last_attempt, in_flight),
+    let model = |wants, last_attempt, in_flight_max| Grant {
+        scope: scope(wants, last_attempt, in_flight_max),
         rules: Rules::default(),
     };
     let two = two_requests();
-    let breaks = |wrong, property, steps| {
+    let breaks = |bug, property, steps| {
         let mut model = model(two, 2, 3);
-        model.rules.wrong = Some(wrong);
-        model.breaks(&words(wrong), property, steps)
+        model.rules.bug = Some(bug);
+        model.breaks(&bug_name(bug), property, steps)
     };
     vec![
         model(two, 1, 2).holds("two requests", Size::Small),
         model(two, 2, 3).holds("two requests, three writes in flight", Size::Large),
         model(three_requests(), 1, 2).holds("three requests", Size::Large),
-        breaks(Wrong::RollbackWithoutRaise, RUN, 15),
-        breaks(Wrong::GarbageBeforeRaiseDurable, RUN, 15),
-        breaks(Wrong::OpenGateWithoutAttemptTest, RUN, 16),
-        breaks(Wrong::OpenGateBeforeLastLease, STAYS, 3),
-        breaks(Wrong::RaiseWithoutGateTest, RUN, 16),
-        breaks(Wrong::StatusWithoutVersion, RUN, 14),
-        breaks(Wrong::RoomNotRecomputed, FITS, 6),
-        breaks(Wrong::AbsenceIsEvidence, RUN, 14),
+        breaks(Bug::RollbackWithoutRaise, RUN, 15),
+        breaks(Bug::GarbageBeforeRaiseDurable, RUN, 15),
+        breaks(Bug::OpenGateWithoutAttemptTest, RUN, 16),
+        breaks(Bug::OpenGateBeforeLastLease, STAYS, 3),
+        breaks(Bug::RaiseWithoutGateTest, RUN, 16),
+        breaks(Bug::StatusWithoutVersion, RUN, 14),
+        breaks(Bug::CapacityNotRechecked, FITS, 6),
+        breaks(Bug::AbsenceIsEvidence, RUN, 14),
     ]
 }

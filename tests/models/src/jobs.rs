@@ -9,7 +9,7 @@
 
 use stateright::{Model, Property};
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
 use crate::properties::{RUN, RUNS_AFTER_ABORT, STAYS};
 
 const RUNS_AGAIN: &str = "a Job that its user suspended runs again";
@@ -18,22 +18,22 @@ const WAITS_FOR_PODS: &str = "a deleted Job holds its slot while its pods run";
 const JOBS: [usize; 2] = [0, 1];
 const ATTEMPT_MAX: u8 = 1;
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
+enum Bug {
     /// The patch that raises the attempt does not test that there is no record.
     RaisesAStartedJob,
     /// The patch that starts a Job does not test its attempt.
     StartsAnAbortedJob,
-    /// The slot of a deleted Job is free immediately.
+    /// The slot of a deleted Job is freed immediately.
     FreesADeletedJob,
-    /// `suspend: false` in a manifest that is applied again starts a waiting Job.
+    /// Reapplying a manifest with `suspend: false` starts a waiting Job.
     ApplyingStarts,
 }
 
 #[derive(Clone, Debug)]
 struct Jobs {
-    wrong: Option<Wrong>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -47,7 +47,7 @@ struct Job {
     has_pods: bool,
     /// Its user suspended it after its start.
     paused: bool,
-    /// Patches on their way: one bit for each attempt that a patch was decided for.
+    /// In-flight patches: one bit for each attempt that a patch was computed for.
     starts: u8,
     raises: u8,
 }
@@ -78,7 +78,7 @@ enum Action {
     Complete,
     /// The user edits the request, and the policy *job-attempt* raises the attempt.
     Edit,
-    /// The user applies the manifest again, which says `suspend: false`.
+    /// The user reapplies the manifest, which has `suspend: false`.
     Apply,
     Suspend,
     Resume,
@@ -86,11 +86,11 @@ enum Action {
 }
 
 impl Jobs {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
-    /// Whether this Job waits, as the controller sees it.
+    /// Returns `true` if the controller considers this Job to be waiting.
     fn waits(job: &Job) -> bool {
         let lives = !job.deleted && !job.complete;
         lives && !job.resumed && !job.has_pods && !job.record
@@ -108,7 +108,7 @@ impl Jobs {
             Action::RaiseArrives(attempt) => job.raises & 1 << attempt != 0,
             Action::Free => {
                 let is_void = !job.deleted && !holds;
-                let pods_matter = job.deleted && !self.is(Wrong::FreesADeletedJob);
+                let pods_matter = job.deleted && !self.is(Bug::FreesADeletedJob);
                 let has_ended = job.complete || job.deleted;
                 let is_over = has_ended && !(pods_matter && job.has_pods);
                 state.lease.is_some_and(|lease| lease.0 == it) && (is_void || is_over)
@@ -117,20 +117,20 @@ impl Jobs {
             Action::PodsStop => job.has_pods && (job.deleted || !job.resumed),
             Action::Complete => lives && job.resumed && job.has_pods,
             Action::Edit => lives && !job.resumed && !job.record && job.attempt < ATTEMPT_MAX,
-            Action::Apply => self.is(Wrong::ApplyingStarts) && lives && !job.resumed && !job.record,
+            Action::Apply => self.is(Bug::ApplyingStarts) && lives && !job.resumed && !job.record,
             Action::Suspend => lives && job.resumed,
             Action::Resume => lives && !job.resumed && job.record,
             Action::Delete => lives,
         }
     }
 
-    /// What the API server does with a patch of the controller.
+    /// Applies a controller's patch as the API server would.
     fn arrives(&self, job: &mut Job, attempt: u8, starts: bool) {
-        let tests_record = starts || !self.is(Wrong::RaisesAStartedJob);
-        let tests_attempt = !starts || !self.is(Wrong::StartsAnAbortedJob);
-        let told = job.record && tests_record;
+        let tests_record = starts || !self.is(Bug::RaisesAStartedJob);
+        let tests_attempt = !starts || !self.is(Bug::StartsAnAbortedJob);
+        let has_record = job.record && tests_record;
         let differs = job.attempt != attempt && tests_attempt;
-        if job.deleted || job.resumed || told || differs {
+        if job.deleted || job.resumed || has_record || differs {
             return;
         }
         if starts {
@@ -228,15 +228,15 @@ impl Model for Jobs {
 }
 
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let breaks = |wrong, steps| {
-        let model = Jobs { wrong: Some(wrong) };
-        model.breaks(&words(wrong), RUN, steps)
+    let breaks = |bug, steps| {
+        let model = Jobs { bug: Some(bug) };
+        model.breaks(&bug_name(bug), RUN, steps)
     };
     vec![
-        Jobs { wrong: None }.holds("two Jobs", Size::Small),
-        breaks(Wrong::RaisesAStartedJob, 12),
-        breaks(Wrong::StartsAnAbortedJob, 10),
-        breaks(Wrong::FreesADeletedJob, 10),
-        breaks(Wrong::ApplyingStarts, 4),
+        Jobs { bug: None }.holds("two Jobs", Size::Small),
+        breaks(Bug::RaisesAStartedJob, 12),
+        breaks(Bug::StartsAnAbortedJob, 10),
+        breaks(Bug::FreesADeletedJob, 10),
+        breaks(Bug::ApplyingStarts, 4),
     ]
 }

@@ -1,11 +1,11 @@
 //! Leader transitions for the `grant`, `resume` and `recreate` models, following the recovery table
-//! in docs/internals/design.md 5.1. The server side is in `world`.
+//! in docs/internals/design.md 5.1. The server side is in `cluster`.
 
+use crate::cluster::{Bug, ClusterState, LIMITS, Phase, Plan, REQUESTS, Rules, Scope, Step, Write};
 use crate::leases::{Lease, Leases, Limit, Request, Set};
-use crate::world::{POOLS, Phase, Plan, REQUESTS, Rules, Scope, Step, World, Write, Wrong};
 
-impl World {
-    /// Whether no controller can act on this lease any more.
+impl ClusterState {
+    /// Returns `true` if no controller can act on this lease any longer.
     fn is_garbage(&self, rules: Rules, lease: Lease) -> bool {
         let pod = self.pods[lease.request];
         let (request, from) = (lease.request, lease.attempt);
@@ -13,12 +13,12 @@ impl World {
             Phase::Ended => true,
             Phase::Gated => {
                 lease.attempt < pod.attempt
-                    || rules.is(Wrong::GarbageBeforeRaiseDurable)
-                        && self.wire.contains(&Write::Raise { request, from })
+                    || rules.is(Bug::GarbageBeforeRaiseDurable)
+                        && self.in_flight.contains(&Write::Raise { request, from })
             }
             Phase::Running(_) => {
-                rules.is(Wrong::AbsenceIsEvidence)
-                    || rules.is(Wrong::RaiseWithoutGateTest) && lease.attempt < pod.attempt
+                rules.is(Bug::AbsenceIsEvidence)
+                    || rules.is(Bug::RaiseWithoutGateTest) && lease.attempt < pod.attempt
             }
         }
     }
@@ -27,7 +27,7 @@ impl World {
     pub(crate) fn without_garbage(&self, scope: &Scope, rules: Rules, limit: Limit) -> Leases {
         let mut leases = self.limits[limit].leases;
         for lease in leases.iter() {
-            let rolled_back = rules.is(Wrong::RollbackWithoutRaise)
+            let rolled_back = rules.is(Bug::RollbackWithoutRaise)
                 && self.pods[lease.request].phase == Phase::Gated
                 && self.current_leases(lease.request) != scope.wants[lease.request];
             if rolled_back || self.is_garbage(rules, lease) {
@@ -37,7 +37,7 @@ impl World {
         leases
     }
 
-    /// Whether a leader may plan to grant a gated request. If so, the limits in which the request has a durable lease.
+    /// If a leader may plan to grant this gated request, returns the limits in which it has a durable lease.
     fn may_plan(&self, scope: &Scope, rules: Rules, request: Request) -> Option<Set> {
         let wants = scope.wants[request];
         let durable = self.current_leases(request);
@@ -50,24 +50,24 @@ impl World {
             let status = self.limits[limit];
             durable.has(limit)
                 || status.fenced && leases.len() < scope.slots && !status.leases.has_any_of(request)
-                || rules.is(Wrong::VoidLeaseCounts) && status.leases.has_any_of(request)
+                || rules.is(Bug::VoidLeaseCounts) && status.leases.has_any_of(request)
         });
         (known && fits).then_some(durable)
     }
 
-    fn sees_durable(&self, rules: Rules, plan: Plan, limit: Limit) -> bool {
+    fn observes_durable(&self, rules: Rules, plan: Plan, limit: Limit) -> bool {
         let leases = self.limits[limit].leases;
         let lease = Lease {
             request: plan.request,
             attempt: plan.attempt,
         };
-        leases.has(lease) || rules.is(Wrong::VoidLeaseCounts) && leases.has_any_of(plan.request)
+        leases.has(lease) || rules.is(Bug::VoidLeaseCounts) && leases.has_any_of(plan.request)
     }
 
     /// The leases of a limit with the plan's lease added, if it fits.
     fn taken(&self, scope: &Scope, rules: Rules, plan: Plan, limit: Limit) -> Option<Leases> {
         let mut leases = self.without_garbage(scope, rules, limit);
-        let fits = leases.len() < scope.slots || rules.is(Wrong::RoomNotRecomputed);
+        let fits = leases.len() < scope.slots || rules.is(Bug::CapacityNotRechecked);
         if !fits || !self.limits[limit].fenced || leases.has_any_of(plan.request) {
             return None;
         }
@@ -78,12 +78,12 @@ impl World {
         Some(leases)
     }
 
-    /// All steps that may happen next.
+    /// Appends all enabled steps.
     pub(crate) fn steps(&self, scope: &Scope, rules: Rules, steps: &mut Vec<Step>) {
-        let may_send = self.wire.len() < scope.in_flight;
+        let may_send = self.in_flight.len() < scope.in_flight_max;
         for (at, plan) in self.plans.iter().enumerate() {
             match plan {
-                // Leaders are alike: only the first idle one begins.
+                // Leaders are symmetric, so only the first idle one starts a plan.
                 None if at > 0 && self.plans[at - 1].is_none() => {}
                 None => steps.extend(
                     self.gated()
@@ -103,9 +103,9 @@ impl World {
             let garbage = |limit: &Limit| {
                 self.without_garbage(scope, rules, *limit) != self.limits[*limit].leases
             };
-            steps.extend((0..POOLS).filter(garbage).map(Step::Collect));
+            steps.extend((0..LIMITS).filter(garbage).map(Step::Collect));
         }
-        for write in &self.wire {
+        for write in &self.in_flight {
             steps.push(Step::Arrive(*write));
             steps.push(Step::Lose(*write));
         }
@@ -122,27 +122,27 @@ impl World {
         steps: &mut Vec<Step>,
     ) {
         let wants = scope.wants[plan.request];
-        let may_send = self.wire.len() < scope.in_flight;
+        let may_send = self.in_flight.len() < scope.in_flight_max;
         for limit in wants.iter().filter(|limit| !plan.durable.has(*limit)) {
-            if self.sees_durable(rules, plan, limit) {
-                steps.push(Step::SeeDurable(at, limit));
+            if self.observes_durable(rules, plan, limit) {
+                steps.push(Step::ObserveDurable(at, limit));
             } else if may_send && self.taken(scope, rules, plan, limit).is_some() {
                 steps.push(Step::Take(at, limit));
             }
         }
         let missing = wants.len() - plan.durable.len();
-        let enough = missing == 0 || missing == 1 && rules.is(Wrong::OpenGateBeforeLastLease);
+        let enough = missing == 0 || missing == 1 && rules.is(Bug::OpenGateBeforeLastLease);
         if enough && may_send {
             steps.push(Step::OpenGate(at));
         }
         let raised = self.pods[plan.request].attempt > plan.attempt;
-        if rules.is(Wrong::SightOutlivesRaise) && raised {
-            steps.push(Step::GoOn(at));
+        if rules.is(Bug::ObservationOutlivesRaise) && raised {
+            steps.push(Step::Continue(at));
         }
         steps.push(Step::Forget(at));
     }
 
-    /// Does one step. `None` if nothing changed.
+    /// Applies one step. Returns `None` if nothing changed.
     pub(crate) fn step(&mut self, scope: &Scope, rules: Rules, step: Step) -> Option<()> {
         match step {
             Step::Plan(at, request) => {
@@ -156,7 +156,7 @@ impl World {
                 let leases = self.taken(scope, rules, self.plans[at]?, limit)?;
                 self.send_status(limit, leases)?;
             }
-            Step::SeeDurable(at, limit) => {
+            Step::ObserveDurable(at, limit) => {
                 let plan = self.plans[at].as_mut()?;
                 plan.durable = plan.durable.with(limit);
             }
@@ -166,7 +166,7 @@ impl World {
                 self.send(Write::OpenGate { request, attempt })?;
             }
             Step::Forget(at) => self.plans[at] = None,
-            Step::GoOn(at) => {
+            Step::Continue(at) => {
                 let plan = self.plans[at].as_mut()?;
                 plan.attempt = self.pods[plan.request].attempt;
             }
@@ -178,10 +178,10 @@ impl World {
                 self.send_status(limit, self.without_garbage(scope, rules, limit))?;
             }
             Step::Arrive(write) => {
-                self.wire.retain(|other| *other != write);
+                self.in_flight.retain(|other| *other != write);
                 self.arrive(rules, write);
             }
-            Step::Lose(write) => self.wire.retain(|other| *other != write),
+            Step::Lose(write) => self.in_flight.retain(|other| *other != write),
             Step::End(request) => self.pods[request].phase = Phase::Ended,
         }
         self.plans.sort();

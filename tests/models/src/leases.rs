@@ -9,13 +9,13 @@ pub(crate) type Request = usize;
 /// An attempt, as in `sluice.dev/attempt`.
 pub(crate) type Attempt = u8;
 
-/// Attempts that a model can tell apart: 0 to 3.
+/// Number of attempts that a model can distinguish: 0 to 3.
 pub(crate) const ATTEMPTS: usize = 4;
 
 /// One entry of a status: the request that has it, and the attempt that it was written for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Lease {
-    /// The request. Its number stands for the uid.
+    /// The request. Its number stands for the UID.
     pub(crate) request: Request,
     /// The attempt that it was decided for.
     pub(crate) attempt: Attempt,
@@ -46,7 +46,7 @@ impl Leases {
             .filter(move |lease| self.has(*lease))
     }
 
-    /// Whether exactly this entry is there.
+    /// Returns `true` if exactly this entry is present.
     pub(crate) fn has(self, lease: Lease) -> bool {
         self.0 & lease.bit() != 0
     }

@@ -14,6 +14,7 @@
 //! `cargo run --release -p sluice-models` can run any configuration.
 
 mod check;
+mod cluster;
 mod copies;
 mod election;
 mod grant;
@@ -28,7 +29,6 @@ mod recreate;
 mod resume;
 mod reuse;
 mod ttl;
-mod world;
 
 pub use check::{
     Configuration, Counterexample, Expected, LARGE_STATES_MAX, Report, SMALL_STATES_MAX, Size,

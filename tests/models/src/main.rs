@@ -5,19 +5,19 @@ use std::process::ExitCode;
 use clap::Parser;
 use sluice_models::{Configuration, configurations, format_trace};
 
-/// Searches small worlds of Sluice's protocol exhaustively.
+/// Exhaustively checks small instances of Sluice's protocol.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// Which: the name of one, or how the names of several begin
+    /// Names or name prefixes of the configurations to check
     names: Vec<String>,
-    /// Search all of them, the large ones too
+    /// Check all configurations, including the large ones
     #[arg(long, conflicts_with = "names")]
     all: bool,
-    /// Print the names and what is expected, search nothing
+    /// Print the names and expected results without checking
     #[arg(long)]
     list: bool,
-    /// Threads of the search
+    /// Number of search threads
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=64))]
     threads: u8,
     /// Print the steps of each counterexample
@@ -26,17 +26,17 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// An exact name chooses that configuration. Any other text chooses all names that begin with it.
+    /// Selects a configuration by its exact name, or else all configurations with that prefix.
     fn choose<'a>(&self, all: &'a [Configuration]) -> Vec<&'a Configuration> {
         let is_one = |name: &String| all.iter().any(|it| it.name == *name);
-        let meant = |configuration: &Configuration| {
+        let matches = |configuration: &Configuration| {
             self.names.iter().any(|name| match is_one(name) {
                 true => configuration.name == *name,
                 false => configuration.name.starts_with(name.as_str()),
             })
         };
         let every = self.all || self.list && self.names.is_empty();
-        all.iter().filter(|it| every || meant(it)).collect()
+        all.iter().filter(|it| every || matches(it)).collect()
     }
 }
 
@@ -46,7 +46,7 @@ fn main() -> ExitCode {
     let chosen = arguments.choose(&all);
     if chosen.is_empty() {
         eprintln!(
-            "sluice-models: name a configuration that is there (--list shows them), or give --all"
+            "sluice-models: no matching configuration; use --list to print the names, or --all to check all"
         );
         return ExitCode::FAILURE;
     }
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Searches a configuration and prints the verdict. Returns whether the configuration showed what it has to show.
+/// Checks a configuration and prints the verdict. Returns `true` if the result was as expected.
 fn search(configuration: &Configuration, arguments: &Arguments) -> bool {
     let report = configuration.run(usize::from(arguments.threads));
     let verdict = configuration.verify(&report);

@@ -14,25 +14,25 @@
 
 use stateright::{Model, Property};
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
 use crate::properties::{RUN, STAYS};
 
-const FOUND: &str = "a process finds the claim that its create without an answer has made";
+const FOUND: &str = "a process finds the claim that it created although the response was lost";
 const TAKEN: &str = "a process finds that its name is taken";
-const TIDIED: &str = "a process releases a claim that it had given up";
+const CLEANED_UP: &str = "a process releases a claim that it had given up";
 
 /// Number of a process, of a name, or of a lock.
 type Number = usize;
 const BOTH: [Number; 2] = [0, 1];
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
-    /// A claim that exists with the session of the process counts as its own.
+enum Bug {
+    /// A process treats any existing claim with its session as its own.
     SessionIsProof,
-    /// A claim that exists may ask for another lock.
-    WishIsIgnored,
-    /// A process releases each claim of its session that it does not follow.
+    /// A process accepts an existing claim that requests a different lock.
+    RequestIsIgnored,
+    /// A process releases every claim with its session that it does not track.
     StraysAreReleased,
     /// Names and sessions come from the clock, and two processes may read the same time.
     NamesFromTheClock,
@@ -40,7 +40,7 @@ enum Wrong {
 
 #[derive(Clone, Debug)]
 struct Names {
-    wrong: Option<Wrong>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -52,17 +52,17 @@ struct Claim {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Stage {
+enum ProcessPhase {
     /// The process has no claim yet.
-    Asks,
-    /// Its create was answered: the name is taken.
+    Creating,
+    /// Its create was rejected because the name is taken.
     Exists,
     /// It has a claim, and waits for the grant.
-    Waits,
-    /// It works under the lock that it wants.
-    Works,
+    Waiting,
+    /// It is working under the lock that it requested.
+    Working,
     /// It has released its claim, or has given up.
-    Over,
+    Done,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -70,9 +70,9 @@ struct Process {
     name: Number,
     session: Number,
     lock: Number,
-    stage: Stage,
-    /// One of its creates got no answer.
-    unanswered: bool,
+    phase: ProcessPhase,
+    /// One of its creates got no response.
+    lost_response: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -80,30 +80,30 @@ struct State {
     processes: [Process; 2],
     /// The claim of each name.
     claims: [Option<Claim>; 2],
-    /// Answers to creates may be lost.
+    /// Whether responses to creates may be lost.
     lossy: bool,
     found: bool,
-    tidied: bool,
+    cleaned_up: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
-    /// A create arrives, and is answered.
+    /// A create arrives, and its response is delivered.
     Create(Number),
-    /// A create arrives, and its answer is lost.
-    CreateUnanswered(Number),
+    /// A create arrives, and its response is lost.
+    CreateLosingResponse(Number),
     /// The process reads the claim that has its name, and decides whose it is.
     Read(Number),
     /// A controller grants the claim of this name.
     Grant(Number),
-    /// The process sees its grant, and begins to work.
-    Begin(Number),
+    /// The process observes its grant and starts working.
+    Start(Number),
     /// The process stops working, and releases its claim.
     Release(Number),
-    /// The process stops waiting for an answer.
+    /// The process stops waiting for a response.
     GiveUp(Number),
-    /// The process sees the claim of this name, which has its session and which it does not follow, and releases it.
-    Tidy(Number, Number),
+    /// The process observes an untracked claim with this name and its own session, and releases it.
+    CleanUp(Number, Number),
     /// A controller deletes the released claim of this name.
     Delete(Number),
 }
@@ -111,7 +111,7 @@ enum Action {
 impl State {
     fn working(&self) -> impl Iterator<Item = &Process> {
         let processes = self.processes.iter();
-        processes.filter(|it| it.stage == Stage::Works)
+        processes.filter(|it| it.phase == ProcessPhase::Working)
     }
 
     /// Whether a granted claim holds this lock.
@@ -140,43 +140,45 @@ impl State {
 }
 
 impl Names {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
-    /// Whether the process takes the claim of its name for its own.
+    /// Returns `true` if the process treats the claim with its name as its own.
     fn is_own(&self, process: &Process, claim: Claim) -> bool {
-        let asks_for_it = claim.lock == process.lock || self.is(Wrong::WishIsIgnored);
-        let made_it = process.unanswered && asks_for_it || self.is(Wrong::SessionIsProof);
-        claim.session == process.session && !claim.released && made_it
+        let same_request = claim.lock == process.lock || self.is(Bug::RequestIsIgnored);
+        let created_it = process.lost_response && same_request || self.is(Bug::SessionIsProof);
+        claim.session == process.session && !claim.released && created_it
     }
 
     fn may(&self, state: &State, action: Action) -> bool {
         match action {
-            Action::Create(at) => state.processes[at].stage == Stage::Asks,
-            Action::CreateUnanswered(at) => state.lossy && state.processes[at].stage == Stage::Asks,
-            Action::Read(at) => state.processes[at].stage == Stage::Exists,
+            Action::Create(at) => state.processes[at].phase == ProcessPhase::Creating,
+            Action::CreateLosingResponse(at) => {
+                state.lossy && state.processes[at].phase == ProcessPhase::Creating
+            }
+            Action::Read(at) => state.processes[at].phase == ProcessPhase::Exists,
             Action::Grant(name) => {
                 let claim = state.claims[name];
                 claim.is_some_and(|it| !it.granted && !it.released && !state.is_held(it.lock))
             }
-            Action::Begin(at) => {
+            Action::Start(at) => {
                 let process = state.processes[at];
                 let claim = state.claims[process.name];
-                process.stage == Stage::Waits && claim.is_some_and(|it| it.granted)
+                process.phase == ProcessPhase::Waiting && claim.is_some_and(|it| it.granted)
             }
-            Action::Release(at) => state.processes[at].stage == Stage::Works,
+            Action::Release(at) => state.processes[at].phase == ProcessPhase::Working,
             Action::GiveUp(at) => {
                 let process = state.processes[at];
-                process.stage == Stage::Asks && process.unanswered
+                process.phase == ProcessPhase::Creating && process.lost_response
             }
-            Action::Tidy(at, name) => {
+            Action::CleanUp(at, name) => {
                 let process = state.processes[at];
-                let follows = process.name == name && process.stage != Stage::Over;
+                let tracks = process.name == name && process.phase != ProcessPhase::Done;
                 let claim = state.claims[name].filter(|it| it.session == process.session);
-                claim.filter(|_| !follows).is_some_and(|claim| {
+                claim.filter(|_| !tracks).is_some_and(|claim| {
                     let gave_up = process.name == name && self.is_own(&process, claim);
-                    gave_up || self.is(Wrong::StraysAreReleased) && !claim.released
+                    gave_up || self.is(Bug::StraysAreReleased) && !claim.released
                 })
             }
             Action::Delete(name) => state.claims[name].is_some_and(|it| it.released),
@@ -193,20 +195,20 @@ impl Model for Names {
             name,
             session,
             lock,
-            stage: Stage::Asks,
-            unanswered: false,
+            phase: ProcessPhase::Creating,
+            lost_response: false,
         };
         let all = (0..16_usize).map(|bits| [1, 2, 4, 8].map(|bit| usize::from(bits & bit > 0)));
         let all = all.filter(|[name, session, lock, lossy]| {
-            let alike = name + session + lock == 0;
-            !alike || *lossy == 0 || self.is(Wrong::NamesFromTheClock)
+            let identical = name + session + lock == 0;
+            !identical || *lossy == 0 || self.is(Bug::NamesFromTheClock)
         });
         let state = |[name, session, lock, lossy]: [usize; 4]| State {
             processes: [process(0, 0, 0), process(name, session, lock)],
             claims: [None; 2],
             lossy: lossy > 0,
             found: false,
-            tidied: false,
+            cleaned_up: false,
         };
         all.map(state).collect()
     }
@@ -215,14 +217,14 @@ impl Model for Names {
         let all = BOTH.into_iter().flat_map(|it| {
             [
                 Action::Create(it),
-                Action::CreateUnanswered(it),
+                Action::CreateLosingResponse(it),
                 Action::Read(it),
                 Action::Grant(it),
-                Action::Begin(it),
+                Action::Start(it),
                 Action::Release(it),
                 Action::GiveUp(it),
-                Action::Tidy(it, 0),
-                Action::Tidy(it, 1),
+                Action::CleanUp(it, 0),
+                Action::CleanUp(it, 1),
                 Action::Delete(it),
             ]
         });
@@ -234,34 +236,42 @@ impl Model for Names {
         match action {
             Action::Create(at) => {
                 let is_free = state.create(at);
-                state.processes[at].stage = if is_free { Stage::Waits } else { Stage::Exists };
+                state.processes[at].phase = if is_free {
+                    ProcessPhase::Waiting
+                } else {
+                    ProcessPhase::Exists
+                };
             }
-            Action::CreateUnanswered(at) => {
+            Action::CreateLosingResponse(at) => {
                 state.create(at);
-                state.processes[at].unanswered = true;
+                state.processes[at].lost_response = true;
             }
             Action::Read(at) => {
                 let process = &mut state.processes[at];
                 let claim = state.claims[process.name];
                 let is_own = claim.is_some_and(|claim| self.is_own(process, claim));
-                process.stage = if is_own { Stage::Waits } else { Stage::Over };
+                process.phase = if is_own {
+                    ProcessPhase::Waiting
+                } else {
+                    ProcessPhase::Done
+                };
                 state.found |= is_own;
             }
             Action::Grant(name) => {
                 let claim = state.claims[name].as_mut()?;
                 claim.granted = true;
             }
-            Action::Begin(at) => state.processes[at].stage = Stage::Works,
+            Action::Start(at) => state.processes[at].phase = ProcessPhase::Working,
             Action::Release(at) => {
-                state.processes[at].stage = Stage::Over;
+                state.processes[at].phase = ProcessPhase::Done;
                 let claim = state.claims[state.processes[at].name].as_mut()?;
                 claim.released = true;
             }
-            Action::GiveUp(at) => state.processes[at].stage = Stage::Over,
-            Action::Tidy(_, name) => {
+            Action::GiveUp(at) => state.processes[at].phase = ProcessPhase::Done,
+            Action::CleanUp(_, name) => {
                 let claim = state.claims[name].as_mut()?;
                 claim.released = true;
-                state.tidied = true;
+                state.cleaned_up = true;
             }
             Action::Delete(name) => state.claims[name] = None,
         }
@@ -280,25 +290,25 @@ impl Model for Names {
                 working.all(|it| state.is_held(it.lock))
             }),
             Property::sometimes(FOUND, |_, state: &State| state.found),
-            Property::sometimes(TIDIED, |_, state: &State| state.tidied),
+            Property::sometimes(CLEANED_UP, |_, state: &State| state.cleaned_up),
             Property::sometimes(TAKEN, |_, state: &State| {
                 let mut processes = state.processes.iter();
-                processes.any(|it| it.stage == Stage::Exists && !it.unanswered)
+                processes.any(|it| it.phase == ProcessPhase::Exists && !it.lost_response)
             }),
         ]
     }
 }
 
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let breaks = |wrong, property, steps| {
-        let model = Names { wrong: Some(wrong) };
-        model.breaks(&words(wrong), property, steps)
+    let breaks = |bug, property, steps| {
+        let model = Names { bug: Some(bug) };
+        model.breaks(&bug_name(bug), property, steps)
     };
     vec![
-        Names { wrong: None }.holds("two processes", Size::Small),
-        breaks(Wrong::SessionIsProof, RUN, 6),
-        breaks(Wrong::WishIsIgnored, STAYS, 6),
-        breaks(Wrong::StraysAreReleased, STAYS, 5),
-        breaks(Wrong::NamesFromTheClock, RUN, 7),
+        Names { bug: None }.holds("two processes", Size::Small),
+        breaks(Bug::SessionIsProof, RUN, 6),
+        breaks(Bug::RequestIsIgnored, STAYS, 6),
+        breaks(Bug::StraysAreReleased, STAYS, 5),
+        breaks(Bug::NamesFromTheClock, RUN, 7),
     ]
 }

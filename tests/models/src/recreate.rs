@@ -12,35 +12,35 @@ use std::borrow::Cow;
 
 use stateright::{Model, Property};
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
+use crate::cluster::{Bug, ClusterState, Phase, REQUESTS, Rules, Scope, Status, Step, Write};
 use crate::grant::{scope, three_requests, two_requests};
 use crate::leases::{Attempt, Leases, Request, Set};
 use crate::properties::{ALL_END, FITS, ONE_EACH, RUN, RUNS_AFTER_ABORT, STAYS};
-use crate::world::{Phase, REQUESTS, Rules, Scope, Status, Step, World, Write, Wrong};
 
 const ADOPTS: &str = "a running holder is adopted";
 const GRANTS_AGAIN: &str = "the new incarnation grants";
 const RAISE_TOO_LATE: &str = "a listed request is opened before its raise";
 
 /// The limit that is re-created.
-const POOL: usize = 0;
+const RECREATED: usize = 0;
 /// Maximum number of leaders that recount at the same time.
 const FENCES: usize = 2;
 
-/// Wrong ways to recount. A configuration has at most one of them.
+/// Injected bugs in the recount. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum WrongRecount {
+enum RecountBug {
     /// A new incarnation grants immediately.
     NoRecount,
-    /// The recount counts running pods and raises no attempt, as if all patches of a controller that slept had timed out.
+    /// The recount counts running pods and raises no attempt, as if all patches from a paused controller had timed out.
     RecountByWaiting,
     /// The recount counts the running pods as soon as the patches that raise attempts are sent.
     CountsWhenRaisesAreSent,
     /// The recount counts the pods that ran when it made its list, and not those that started since.
     HoldersAsListed,
-    /// Leaders grant without looking at the mark `fenced`.
+    /// Leaders grant without checking `fenced`.
     GrantsEarly,
-    /// The recount raises only the attempts of requests in the last state of the former incarnation, although that
+    /// The recount raises only the attempts of requests in the last state of the previous incarnation, although that
     /// incarnation had not finished its own recount.
     NarrowAfterUnfinished,
 }
@@ -50,9 +50,9 @@ enum WrongRecount {
 struct Recreate {
     scope: Scope,
     rules: Rules,
-    wrong_recount: Option<WrongRecount>,
+    recount_bug: Option<RecountBug>,
     recreations: u8,
-    /// If the last state of the former incarnation was seen, only attempts with a lease in it are raised.
+    /// If the last state of the previous incarnation was observed, only attempts with a lease in it are raised.
     narrow: bool,
 }
 
@@ -65,61 +65,61 @@ struct Recount {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct State {
-    world: World,
+    cluster: ClusterState,
     recreated: u8,
-    /// Last state of the former incarnation, if it was seen and fenced.
-    former: Option<Leases>,
+    /// The last state of the previous incarnation, if it was observed and fenced.
+    previous: Option<Leases>,
     recounts: [Option<Recount>; FENCES],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
-    /// A step of the world without re-creation.
+    /// A step shared with the `grant` and `resume` models.
     Step(Step),
-    /// A person deletes the limit and creates it again.
+    /// A user deletes and re-creates the limit.
     Recreate,
     /// A leader makes a consistent list of all requests.
     List(usize),
     /// The leader sends the patch that raises the attempt of a listed request.
     SendRaise(usize, Request),
-    /// The leader sees that no listed attempt can open a gate any more, and sends the write that counts the running pods.
+    /// The leader observes that no listed attempt can still open a gate, and sends the write that counts the running pods.
     Adopt(usize),
     /// The leader crashes.
     ForgetRecount(usize),
 }
 
 impl Recreate {
-    fn is(&self, wrong: WrongRecount) -> bool {
-        self.wrong_recount == Some(wrong)
+    fn is(&self, bug: RecountBug) -> bool {
+        self.recount_bug == Some(bug)
     }
 
-    /// The world as it looks to leaders that grant.
-    fn seen<'a>(&self, state: &'a State) -> Cow<'a, World> {
-        let mut world = Cow::Borrowed(&state.world);
-        if self.is(WrongRecount::GrantsEarly) && !world.limits[POOL].fenced {
-            world.to_mut().limits[POOL].fenced = true;
+    /// Returns the cluster state as granting leaders observe it.
+    fn observed<'a>(&self, state: &'a State) -> Cow<'a, ClusterState> {
+        let mut cluster = Cow::Borrowed(&state.cluster);
+        if self.is(RecountBug::GrantsEarly) && !cluster.limits[RECREATED].fenced {
+            cluster.to_mut().limits[RECREATED].fenced = true;
         }
-        world
+        cluster
     }
 
     fn list(&self, state: &State) -> Recount {
         let mut listed = [None; REQUESTS];
-        for request in state.world.gated() {
-            let attempt = state.world.pods[request].attempt;
-            let told = state.former.is_none_or(|former| {
-                former
+        for request in state.cluster.gated() {
+            let attempt = state.cluster.pods[request].attempt;
+            let may_have_lease = state.previous.is_none_or(|previous| {
+                previous
                     .iter()
                     .any(|lease| lease.request == request && lease.attempt >= attempt)
             });
-            if told
-                && self.scope.wants[request].has(POOL)
-                && !self.is(WrongRecount::RecountByWaiting)
+            if may_have_lease
+                && self.scope.wants[request].has(RECREATED)
+                && !self.is(RecountBug::RecountByWaiting)
             {
                 listed[request] = Some(attempt);
             }
         }
-        let holders = match self.is(WrongRecount::HoldersAsListed) {
-            true => state.world.running(&self.scope, POOL).collect(),
+        let holders = match self.is(RecountBug::HoldersAsListed) {
+            true => state.cluster.running(&self.scope, RECREATED).collect(),
             false => Leases::default(),
         };
         Recount { listed, holders }
@@ -127,10 +127,10 @@ impl Recreate {
 
     /// Whether the listed attempt can still open the gate.
     fn is_unfenced(&self, state: &State, request: Request, listed: Attempt) -> bool {
-        let pod = state.world.pods[request];
+        let pod = state.cluster.pods[request];
         let (from, raise) = (listed, |from| Write::Raise { request, from });
-        let sent = self.is(WrongRecount::CountsWhenRaisesAreSent)
-            && state.world.wire.contains(&raise(from));
+        let sent = self.is(RecountBug::CountsWhenRaisesAreSent)
+            && state.cluster.in_flight.contains(&raise(from));
         pod.phase == Phase::Gated && pod.attempt == listed && !sent
     }
 
@@ -142,11 +142,11 @@ impl Recreate {
     }
 
     fn recount_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let may_send = state.world.wire.len() < self.scope.in_flight;
+        let may_send = state.cluster.in_flight.len() < self.scope.in_flight_max;
         for (at, recount) in state.recounts.iter().enumerate() {
             let Some(recount) = recount else {
                 let first = at == 0 || state.recounts[at - 1].is_some();
-                if first && !state.world.limits[POOL].fenced {
+                if first && !state.cluster.limits[RECREATED].fenced {
                     actions.push(Action::List(at));
                 }
                 continue;
@@ -154,7 +154,7 @@ impl Recreate {
             let left = self.left(state, *recount);
             if may_send {
                 for request in left.iter() {
-                    if state.world.pods[request].attempt < self.scope.last_attempt {
+                    if state.cluster.pods[request].attempt < self.scope.last_attempt {
                         actions.push(Action::SendRaise(at, request));
                     }
                 }
@@ -167,48 +167,56 @@ impl Recreate {
     }
 
     fn recreate(&self, state: &mut State) {
-        let status = &mut state.world.limits[POOL];
-        let seen = self.narrow && (status.fenced || self.is(WrongRecount::NarrowAfterUnfinished));
-        state.former = seen.then_some(status.leases);
+        let status = &mut state.cluster.limits[RECREATED];
+        let observed = self.narrow && (status.fenced || self.is(RecountBug::NarrowAfterUnfinished));
+        state.previous = observed.then_some(status.leases);
         *status = Status {
             leases: Leases::default(),
-            fenced: self.is(WrongRecount::NoRecount),
+            fenced: self.is(RecountBug::NoRecount),
         };
         state.recreated += 1;
         state.recounts = [None; FENCES];
-        state.world.version_moved(POOL);
+        state.cluster.version_changed(RECREATED);
     }
 
     fn act(&self, state: &mut State, action: Action) -> Option<()> {
         match action {
             Action::Step(step) => {
-                let unfenced = !state.world.limits[POOL].fenced;
-                if let Cow::Owned(world) = self.seen(state) {
-                    state.world = world;
+                let unfenced = !state.cluster.limits[RECREATED].fenced;
+                if let Cow::Owned(cluster) = self.observed(state) {
+                    state.cluster = cluster;
                 }
-                state.world.step(&self.scope, self.rules, step)?;
-                if unfenced && !matches!(step, Step::Arrive(Write::Status { limit: POOL, .. })) {
-                    state.world.limits[POOL].fenced = false;
+                state.cluster.step(&self.scope, self.rules, step)?;
+                if unfenced
+                    && !matches!(
+                        step,
+                        Step::Arrive(Write::Status {
+                            limit: RECREATED,
+                            ..
+                        })
+                    )
+                {
+                    state.cluster.limits[RECREATED].fenced = false;
                 }
-                if state.world.limits[POOL].fenced {
+                if state.cluster.limits[RECREATED].fenced {
                     state.recounts = [None; FENCES];
-                    state.former = None;
+                    state.previous = None;
                 }
             }
             Action::Recreate => self.recreate(state),
             Action::List(at) => state.recounts[at] = Some(self.list(state)),
             Action::SendRaise(at, request) => {
                 let from = state.recounts[at]?.listed[request]?;
-                state.world.send(Write::Raise { request, from })?;
+                state.cluster.send(Write::Raise { request, from })?;
             }
             Action::Adopt(at) => {
                 let recount = state.recounts[at]?;
-                let leases = match self.is(WrongRecount::HoldersAsListed) {
+                let leases = match self.is(RecountBug::HoldersAsListed) {
                     true => recount.holders,
-                    false => state.world.running(&self.scope, POOL).collect(),
+                    false => state.cluster.running(&self.scope, RECREATED).collect(),
                 };
-                state.world.send(Write::Status {
-                    limit: POOL,
+                state.cluster.send(Write::Status {
+                    limit: RECREATED,
                     leases,
                     fenced: true,
                 })?;
@@ -226,16 +234,17 @@ impl Model for Recreate {
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            world: World::new(&self.scope),
+            cluster: ClusterState::new(&self.scope),
             recreated: 0,
-            former: None,
+            previous: None,
             recounts: [None; FENCES],
         }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let mut steps = Vec::new();
-        self.seen(state).steps(&self.scope, self.rules, &mut steps);
+        self.observed(state)
+            .steps(&self.scope, self.rules, &mut steps);
         actions.extend(steps.into_iter().map(Action::Step));
         if state.recreated < self.recreations {
             actions.push(Action::Recreate);
@@ -251,27 +260,30 @@ impl Model for Recreate {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(FITS, |it: &Self, state: &State| state.world.fits(&it.scope)),
-            Property::always(ONE_EACH, |_, state: &State| state.world.one_lease_each()),
+            Property::always(FITS, |it: &Self, state: &State| {
+                state.cluster.fits(&it.scope)
+            }),
+            Property::always(ONE_EACH, |_, state: &State| state.cluster.one_lease_each()),
             Property::always(STAYS, |it: &Self, state: &State| {
-                state.world.leases_stay(&it.scope)
+                state.cluster.leases_stay(&it.scope)
             }),
             Property::always(RUN, |it: &Self, state: &State| {
-                state.world.never_more_run(&it.scope)
+                state.cluster.running_fit(&it.scope)
             }),
             Property::sometimes(ALL_END, |_, state: &State| {
-                state.recreated > 0 && state.world.all_ended()
+                state.recreated > 0 && state.cluster.all_ended()
             }),
             Property::sometimes(RUNS_AFTER_ABORT, |_, state: &State| {
-                state.world.ran_after_abort()
+                state.cluster.ran_after_abort()
             }),
             Property::sometimes(ADOPTS, |_, state: &State| {
-                let adoption = |write: &Write| matches!(write, Write::Status { limit: POOL, leases, .. } if leases.len() > 0);
-                !state.world.limits[POOL].fenced && state.world.wire.iter().any(adoption)
+                let adoption = |write: &Write| matches!(write, Write::Status { limit: RECREATED, leases, .. } if leases.len() > 0);
+                !state.cluster.limits[RECREATED].fenced
+                    && state.cluster.in_flight.iter().any(adoption)
             }),
             Property::sometimes(GRANTS_AGAIN, |_, state: &State| {
-                let mut gated = state.world.gated();
-                let status = state.world.limits[POOL];
+                let mut gated = state.cluster.gated();
+                let status = state.cluster.limits[RECREATED];
                 state.recreated > 0
                     && status.fenced
                     && gated.any(|request| status.leases.has_any_of(request))
@@ -281,7 +293,7 @@ impl Model for Recreate {
                 recounts.any(|recount| {
                     (0..REQUESTS).any(|request| {
                         let runs = Phase::Running(recount.listed[request].unwrap_or(Attempt::MAX));
-                        state.world.pods[request].phase == runs
+                        state.cluster.pods[request].phase == runs
                     })
                 })
             }),
@@ -295,33 +307,33 @@ pub(crate) fn configurations() -> Vec<Configuration> {
         scope: scope(wants, last_attempt, 2),
         rules: Rules {
             completes: true,
-            wrong: None,
+            bug: None,
         },
-        wrong_recount: None,
+        recount_bug: None,
         recreations,
         narrow: false,
     };
     let two = two_requests();
     let mut narrow = model(two, 2, 2);
     narrow.narrow = true;
-    let breaks = |mut model: Recreate, wrong, steps| {
-        model.wrong_recount = Some(wrong);
-        model.breaks(&words(wrong), RUN, steps)
+    let breaks = |mut model: Recreate, bug, steps| {
+        model.recount_bug = Some(bug);
+        model.breaks(&bug_name(bug), RUN, steps)
     };
     let once = || model(two, 2, 1);
     let mut without_gate_test = once();
-    without_gate_test.rules.wrong = Some(Wrong::RaiseWithoutGateTest);
+    without_gate_test.rules.bug = Some(Bug::RaiseWithoutGateTest);
     vec![
         model(two, 1, 1).holds("once", Size::Small),
         model(two, 2, 2).holds("twice", Size::Large),
         narrow.clone().holds("twice, narrow recount", Size::Large),
         model(three_requests(), 1, 1).holds("three requests", Size::Large),
-        breaks(once(), WrongRecount::NoRecount, 15),
-        breaks(once(), WrongRecount::RecountByWaiting, 18),
-        breaks(once(), WrongRecount::CountsWhenRaisesAreSent, 21),
-        breaks(once(), WrongRecount::HoldersAsListed, 20),
-        breaks(once(), WrongRecount::GrantsEarly, 15),
-        breaks(narrow, WrongRecount::NarrowAfterUnfinished, 19),
+        breaks(once(), RecountBug::NoRecount, 15),
+        breaks(once(), RecountBug::RecountByWaiting, 18),
+        breaks(once(), RecountBug::CountsWhenRaisesAreSent, 21),
+        breaks(once(), RecountBug::HoldersAsListed, 20),
+        breaks(once(), RecountBug::GrantsEarly, 15),
+        breaks(narrow, RecountBug::NarrowAfterUnfinished, 19),
         without_gate_test.breaks("raise without gate test", RUN, 16),
     ]
 }

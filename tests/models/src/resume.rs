@@ -5,32 +5,31 @@
 //! otherwise it aborts. Any number of leaders may do this concurrently, and the original leader may
 //! resume at any time. Everything else is as in `grant`.
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
+use crate::cluster::{Bug, Rules};
 use crate::grant::{Grant, scope, three_requests, two_requests};
 use crate::properties::{FITS, RUN};
-use crate::world::{Rules, Wrong};
 
 /// All configurations of this model.
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let model = |wants, last_attempt, in_flight, wrong| Grant {
-        scope: scope(wants, last_attempt, in_flight),
+    let model = |wants, last_attempt, in_flight_max, bug| Grant {
+        scope: scope(wants, last_attempt, in_flight_max),
         rules: Rules {
             completes: true,
-            wrong,
+            bug,
         },
     };
     let two = two_requests();
-    let breaks = |wrong, property, steps| {
-        model(two, 2, 3, Some(wrong)).breaks(&words(wrong), property, steps)
-    };
+    let breaks =
+        |bug, property, steps| model(two, 2, 3, Some(bug)).breaks(&bug_name(bug), property, steps);
     vec![
         model(two, 1, 2, None).holds("two requests", Size::Small),
         model(two, 2, 3, None).holds("two requests, three writes in flight", Size::Large),
         model(three_requests(), 1, 2, None).holds("three requests", Size::Large),
-        breaks(Wrong::VoidLeaseCounts, RUN, 18),
-        breaks(Wrong::SightOutlivesRaise, RUN, 17),
-        breaks(Wrong::RoomNotRecomputed, FITS, 6),
-        breaks(Wrong::OpenGateWithoutAttemptTest, RUN, 16),
-        breaks(Wrong::RollbackWithoutRaise, RUN, 15),
+        breaks(Bug::VoidLeaseCounts, RUN, 18),
+        breaks(Bug::ObservationOutlivesRaise, RUN, 17),
+        breaks(Bug::CapacityNotRechecked, FITS, 6),
+        breaks(Bug::OpenGateWithoutAttemptTest, RUN, 16),
+        breaks(Bug::RollbackWithoutRaise, RUN, 15),
     ]
 }

@@ -13,35 +13,35 @@
 
 use stateright::{Model, Property};
 
-use crate::check::{Configuration, Searched, Size, words};
+use crate::check::{Checkable, Configuration, Size, bug_name};
 use crate::properties::RUN;
 
 const SERVES_AGAIN: &str = "a claim serves one task after the other";
-const PASSES_ON: &str = "a program that has more to do gives the slot to the other one";
+const PASSES_ON: &str = "a busy client passes the slot to the other client";
 
-/// Number of a program, and of its claim.
-type Program = usize;
-const PROGRAMS: [Program; 2] = [0, 1];
+/// Index of a client and of its claim.
+type Client = usize;
+const CLIENTS: [Client; 2] = [0, 1];
 const TASKS: u8 = 2;
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
-    /// The controller frees the slot as soon as it has asked for it.
-    FreesWhenAsked,
-    /// A program releases a claim as soon as it is asked, while a task still uses the claim.
+enum Bug {
+    /// The controller frees the slot as soon as it has recalled it.
+    FreesOnRecall,
+    /// A client releases a recalled claim while a task is still using it.
     ReleasesInUse,
-    /// A program goes on using a claim until its release is acknowledged.
-    UsesWhatIsReleased,
-    /// A program gives a claim to a second task, while the first task uses it.
+    /// A client keeps using a claim until its release is acknowledged.
+    UsesReleasedClaim,
+    /// A client lends a claim to a second task while the first is using it.
     LendsTwice,
-    /// The claim of a program that is silent and does not use it is released, as if the program had ended.
-    SilenceIsEnd,
+    /// The idle claim of an unresponsive client is released, as if the client had exited.
+    SilenceMeansExit,
 }
 
 #[derive(Clone, Debug)]
 struct Reuse {
-    wrong: Option<Wrong>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -55,113 +55,115 @@ enum Claim {
     Released,
 }
 
-/// What a program knows and does.
+/// A client's local state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Side {
-    /// The program has seen the grant.
+struct ClientState {
+    /// The client has observed the grant.
     holds: bool,
-    /// It has heard that the slot is asked for.
-    heard: bool,
-    /// Its release is on its way.
+    /// It has observed the recall.
+    observed_recall: bool,
+    /// Its release is in flight.
     releases: bool,
-    /// It has ended without a release. After the end of its claim, it is started again.
+    /// It has exited without releasing. It restarts once its claim is deleted.
     dead: bool,
     /// Tasks that use the claim now.
-    inside: u8,
+    active: u8,
     /// Whether a task has used this claim before, and whether a second one has.
     served: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct State {
-    /// The program whose claim has the lease in the limit's status.
-    lease: Option<Program>,
+    /// The client whose claim has the lease in the limit's status.
+    lease: Option<Client>,
     claims: [Claim; 2],
-    sides: [Side; 2],
+    clients: [ClientState; 2],
     passed_on: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
-    /// A program creates a claim.
-    Ask(Program),
+    /// A client creates a claim.
+    Create(Client),
     /// The controller writes the lease of the claim.
-    Take(Program),
+    Take(Client),
     /// The controller grants the claim.
-    OpenGate(Program),
-    /// The program sees the grant.
-    SeeGrant(Program),
-    /// A task begins to use the claim.
-    Begin(Program),
-    /// A task ends.
-    End(Program),
-    /// The controller asks for the slot.
-    Recall(Program),
-    /// The program hears that the controller asks for the slot.
-    Hear(Program),
-    /// The program sends the release.
-    Release(Program),
+    OpenGate(Client),
+    /// The client observes the grant.
+    ObserveGrant(Client),
+    /// A task starts using the claim.
+    Start(Client),
+    /// A task finishes.
+    Finish(Client),
+    /// The controller recalls the slot.
+    Recall(Client),
+    /// The client observes the recall.
+    ObserveRecall(Client),
+    /// The client sends the release.
+    Release(Client),
     /// The release arrives.
-    ReleaseArrives(Program),
-    /// The program ends, with all of its tasks.
-    Die(Program),
-    /// Another process of its machine releases its claim.
-    ReleaseForIt(Program),
+    ReleaseArrives(Client),
+    /// The client exits, with all its tasks.
+    Die(Client),
+    /// Another process on the same host releases its claim.
+    ReleaseOrphan(Client),
     /// The controller removes the lease.
-    Free(Program),
+    Free(Client),
 }
 
 impl Reuse {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
     fn may(&self, state: &State, action: Action) -> bool {
-        let (Action::Ask(program)
-        | Action::Take(program)
-        | Action::OpenGate(program)
-        | Action::SeeGrant(program)
-        | Action::Begin(program)
-        | Action::End(program)
-        | Action::Recall(program)
-        | Action::Hear(program)
-        | Action::Release(program)
-        | Action::ReleaseArrives(program)
-        | Action::Die(program)
-        | Action::ReleaseForIt(program)
-        | Action::Free(program)) = action;
-        let (claim, side) = (state.claims[program], state.sides[program]);
-        let other_waits = state.claims[1 - program] == Claim::Pending;
+        let (Action::Create(client)
+        | Action::Take(client)
+        | Action::OpenGate(client)
+        | Action::ObserveGrant(client)
+        | Action::Start(client)
+        | Action::Finish(client)
+        | Action::Recall(client)
+        | Action::ObserveRecall(client)
+        | Action::Release(client)
+        | Action::ReleaseArrives(client)
+        | Action::Die(client)
+        | Action::ReleaseOrphan(client)
+        | Action::Free(client)) = action;
+        let (claim, local) = (state.claims[client], state.clients[client]);
+        let other_waits = state.claims[1 - client] == Claim::Pending;
         let is_recalled = claim == Claim::Granted { recalled: true };
         let is_granted = matches!(claim, Claim::Granted { .. });
         match action {
-            Action::Ask(_) => claim == Claim::None,
+            Action::Create(_) => claim == Claim::None,
             Action::Take(_) => claim == Claim::Pending && state.lease.is_none(),
-            Action::OpenGate(_) => claim == Claim::Pending && state.lease == Some(program),
-            Action::SeeGrant(_) => is_granted && !side.holds && !side.dead,
-            Action::Begin(_) => {
-                let is_free = side.inside == 0 || self.is(Wrong::LendsTwice);
-                let goes = side.releases && !self.is(Wrong::UsesWhatIsReleased);
-                let may_use = side.holds && !side.dead && !goes && !side.heard;
-                may_use && is_free && side.inside < TASKS
+            Action::OpenGate(_) => claim == Claim::Pending && state.lease == Some(client),
+            Action::ObserveGrant(_) => is_granted && !local.holds && !local.dead,
+            Action::Start(_) => {
+                let is_free = local.active == 0 || self.is(Bug::LendsTwice);
+                let is_releasing = local.releases && !self.is(Bug::UsesReleasedClaim);
+                let may_use = local.holds && !local.dead && !is_releasing && !local.observed_recall;
+                may_use && is_free && local.active < TASKS
             }
-            Action::End(_) => side.inside > 0,
+            Action::Finish(_) => local.active > 0,
             Action::Recall(_) => claim == Claim::Granted { recalled: false } && other_waits,
-            Action::Hear(_) => is_recalled && side.holds && !side.heard && !side.dead,
-            // A program may release its claim without being asked, when it has no use for it at the moment.
-            Action::Release(_) => {
-                let is_idle = side.inside == 0 || self.is(Wrong::ReleasesInUse);
-                side.holds && !side.releases && !side.dead && is_idle
+            Action::ObserveRecall(_) => {
+                is_recalled && local.holds && !local.observed_recall && !local.dead
             }
-            Action::ReleaseArrives(_) => side.releases && claim != Claim::Released,
-            Action::Die(_) => side.holds && !side.dead,
-            Action::ReleaseForIt(_) => {
-                let is_silent = side.inside == 0 && self.is(Wrong::SilenceIsEnd);
-                is_granted && (side.dead || is_silent)
+            // A client may release an idle claim without a recall.
+            Action::Release(_) => {
+                let is_idle = local.active == 0 || self.is(Bug::ReleasesInUse);
+                local.holds && !local.releases && !local.dead && is_idle
+            }
+            Action::ReleaseArrives(_) => local.releases && claim != Claim::Released,
+            Action::Die(_) => local.holds && !local.dead,
+            Action::ReleaseOrphan(_) => {
+                let is_silent = local.active == 0 && self.is(Bug::SilenceMeansExit);
+                is_granted && (local.dead || is_silent)
             }
             Action::Free(_) => {
-                let asked = is_recalled && self.is(Wrong::FreesWhenAsked);
-                state.lease == Some(program) && (claim == Claim::Released || asked)
+                let frees_early = is_recalled && self.is(Bug::FreesOnRecall);
+                state.lease == Some(client) && (claim == Claim::Released || frees_early)
             }
         }
     }
@@ -176,20 +178,20 @@ impl Model for Reuse {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let all = PROGRAMS.into_iter().flat_map(|it| {
+        let all = CLIENTS.into_iter().flat_map(|it| {
             [
-                Action::Ask(it),
+                Action::Create(it),
                 Action::Take(it),
                 Action::OpenGate(it),
-                Action::SeeGrant(it),
-                Action::Begin(it),
-                Action::End(it),
+                Action::ObserveGrant(it),
+                Action::Start(it),
+                Action::Finish(it),
                 Action::Recall(it),
-                Action::Hear(it),
+                Action::ObserveRecall(it),
                 Action::Release(it),
                 Action::ReleaseArrives(it),
                 Action::Die(it),
-                Action::ReleaseForIt(it),
+                Action::ReleaseOrphan(it),
                 Action::Free(it),
             ]
         });
@@ -199,34 +201,34 @@ impl Model for Reuse {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = *last;
         match action {
-            Action::Ask(it) => state.claims[it] = Claim::Pending,
+            Action::Create(it) => state.claims[it] = Claim::Pending,
             Action::Take(it) => state.lease = Some(it),
             Action::OpenGate(it) => state.claims[it] = Claim::Granted { recalled: false },
-            Action::SeeGrant(it) => state.sides[it].holds = true,
-            Action::Begin(it) => {
-                let side = &mut state.sides[it];
-                side.inside += 1;
-                side.served = (side.served + 1).min(2);
+            Action::ObserveGrant(it) => state.clients[it].holds = true,
+            Action::Start(it) => {
+                let local = &mut state.clients[it];
+                local.active += 1;
+                local.served = (local.served + 1).min(2);
             }
-            Action::End(it) => state.sides[it].inside -= 1,
+            Action::Finish(it) => state.clients[it].active -= 1,
             Action::Recall(it) => state.claims[it] = Claim::Granted { recalled: true },
-            Action::Hear(it) => state.sides[it].heard = true,
-            Action::Release(it) => state.sides[it].releases = true,
+            Action::ObserveRecall(it) => state.clients[it].observed_recall = true,
+            Action::Release(it) => state.clients[it].releases = true,
             Action::ReleaseArrives(it) => {
-                state.passed_on |= state.sides[it].heard;
+                state.passed_on |= state.clients[it].observed_recall;
                 state.claims[it] = Claim::Released;
             }
-            Action::Die(it) => (state.sides[it].dead, state.sides[it].inside) = (true, 0),
-            Action::ReleaseForIt(it) => state.claims[it] = Claim::Released,
+            Action::Die(it) => (state.clients[it].dead, state.clients[it].active) = (true, 0),
+            Action::ReleaseOrphan(it) => state.claims[it] = Claim::Released,
             Action::Free(it) => {
                 state.lease = None;
-                // The claim is deleted. A task that uses it goes on, and so does a program that did not release it.
+                // The claim is deleted. A task that is using it keeps running, and so does a client that did not release it.
                 state.claims[it] = Claim::None;
-                let side = state.sides[it];
-                state.sides[it] = Side {
-                    inside: side.inside,
-                    holds: side.holds && !side.releases && !side.dead,
-                    ..Side::default()
+                let local = state.clients[it];
+                state.clients[it] = ClientState {
+                    active: local.active,
+                    holds: local.holds && !local.releases && !local.dead,
+                    ..ClientState::default()
                 };
             }
         }
@@ -236,29 +238,29 @@ impl Model for Reuse {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(RUN, |_, state: &State| {
-                state.sides.iter().map(|side| side.inside).sum::<u8>() <= 1
+                state.clients.iter().map(|local| local.active).sum::<u8>() <= 1
             }),
             Property::sometimes(SERVES_AGAIN, |_, state: &State| {
-                state.sides.iter().any(|side| side.served > 1)
+                state.clients.iter().any(|local| local.served > 1)
             }),
             Property::sometimes(PASSES_ON, |_, state: &State| {
-                state.passed_on && state.sides.iter().any(|side| side.inside > 0)
+                state.passed_on && state.clients.iter().any(|local| local.active > 0)
             }),
         ]
     }
 }
 
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let breaks = |wrong, steps| {
-        let model = Reuse { wrong: Some(wrong) };
-        model.breaks(&words(wrong), RUN, steps)
+    let breaks = |bug, steps| {
+        let model = Reuse { bug: Some(bug) };
+        model.breaks(&bug_name(bug), RUN, steps)
     };
     vec![
-        Reuse { wrong: None }.holds("two programs", Size::Small),
-        breaks(Wrong::FreesWhenAsked, 12),
-        breaks(Wrong::ReleasesInUse, 13),
-        breaks(Wrong::UsesWhatIsReleased, 13),
-        breaks(Wrong::LendsTwice, 6),
-        breaks(Wrong::SilenceIsEnd, 12),
+        Reuse { bug: None }.holds("two clients", Size::Small),
+        breaks(Bug::FreesOnRecall, 12),
+        breaks(Bug::ReleasesInUse, 13),
+        breaks(Bug::UsesReleasedClaim, 13),
+        breaks(Bug::LendsTwice, 6),
+        breaks(Bug::SilenceMeansExit, 12),
     ]
 }

@@ -8,7 +8,7 @@ use sluice_models::{
     Configuration, Expected, Report, SMALL_STATES_MAX, Size, configurations, format_trace,
 };
 
-/// What is wrong with one configuration, or with what configurations.tsv says of it.
+/// Checks one configuration against its expected result and its row in configurations.tsv.
 fn failure(configuration: &Configuration) -> Option<String> {
     let name = &configuration.name;
     let report = configuration.run(1);
@@ -17,8 +17,10 @@ fn failure(configuration: &Configuration) -> Option<String> {
     }
     let states = report.unique_states.to_string();
     let row = row_of(configuration).unwrap_or_default();
-    let told = configuration.expected != Expected::Holds || row.contains(&states.as_str());
-    (!told).then(|| format!("{name}: has {states} states, configurations.tsv says otherwise"))
+    let is_listed = configuration.expected != Expected::Holds || row.contains(&states.as_str());
+    (!is_listed).then(|| {
+        format!("{name}: has {states} states, but configurations.tsv lists a different number")
+    })
 }
 
 /// configurations.tsv has one row for each configuration, below its header.
@@ -32,7 +34,7 @@ fn row_of(configuration: &Configuration) -> Option<Vec<&'static str>> {
 }
 
 #[test]
-fn every_small_configuration_shows_what_it_has_to_show() {
+fn small_configurations_produce_expected_results() {
     let all = configurations();
     let small = Mutex::new(all.iter().filter(|it| it.size == Size::Small));
     let next = || small.lock().unwrap().next();
@@ -46,43 +48,45 @@ fn every_small_configuration_shows_what_it_has_to_show() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// The judge rejects a wrong variant that is taken for the protocol, the protocol that is taken for a wrong variant, a
-/// counterexample of another length, and a state space beyond its bound.
+/// `verify` rejects a faulty variant's report for the correct protocol and vice versa, a counterexample of the wrong
+/// length, and a state space that exceeds its bound.
 #[test]
-fn the_judge_rejects_all_kinds_of_wrong_results() {
+fn verify_rejects_unexpected_results() {
     let all = configurations();
     let named = |name: &str| {
         let mut found = all.iter().filter(|it| it.name == name);
-        found.next().unwrap_or_else(|| panic!("{name} is there"))
+        found
+            .next()
+            .unwrap_or_else(|| panic!("no configuration is named {name}"))
     };
     let protocol = named("grant/two requests");
-    let wrong = named("grant/room not recomputed");
+    let faulty = named("grant/capacity not rechecked");
     let holds = protocol.run(1);
-    let breaks = wrong.run(1);
-    let refuses = |configuration: &Configuration, report: &Report, reason: &str| {
+    let breaks = faulty.run(1);
+    let assert_rejected = |configuration: &Configuration, report: &Report, reason: &str| {
         let why = configuration.verify(report).unwrap_err();
         assert!(why.contains(reason), "{why}");
     };
-    refuses(protocol, &breaks, "breaks \"invariant 1");
-    refuses(wrong, &holds, "does not break");
+    assert_rejected(protocol, &breaks, "breaks \"invariant 1");
+    assert_rejected(faulty, &holds, "does not break");
     let mut longer = breaks.clone();
     longer.counterexamples[0].steps.push("one more".to_owned());
-    refuses(wrong, &longer, "steps, not in");
+    assert_rejected(faulty, &longer, "steps, not in");
     assert!(format_trace(&longer.counterexamples[0]).contains("one more"));
     let mut unreached = holds.clone();
     unreached.unreached.push("something");
-    refuses(protocol, &unreached, "never reaches");
+    assert_rejected(protocol, &unreached, "never reaches");
     let mut large = holds.clone();
     large.unique_states = SMALL_STATES_MAX + 1;
-    refuses(protocol, &large, "more than");
+    assert_rejected(protocol, &large, "more than");
     let mut stopped = holds;
     stopped.complete = false;
-    refuses(protocol, &stopped, "was stopped");
+    assert_rejected(protocol, &stopped, "was stopped");
 }
 
-/// Compares where a configuration runs, and in how many steps a wrong variant fails.
+/// Compares where each configuration runs, and in how many steps each faulty variant fails.
 #[test]
-fn the_list_has_the_same_configurations_and_steps() {
+fn configurations_tsv_matches_the_code() {
     for configuration in configurations() {
         let row = row_of(&configuration).expect(&configuration.name);
         match configuration.expected {

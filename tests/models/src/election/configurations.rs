@@ -4,8 +4,8 @@
 //! One variant is the actual rule from docs/internals/design.md 3, whose guarantee is weaker after
 //! the Lease is deleted.
 
-use super::{DEPOSED, Election, NOT_STUCK, ONE_WRITER, RAISES_OWN, Wrong};
-use crate::check::{Configuration, Searched, Size, words};
+use super::{Bug, DEPOSED, Election, NOT_STUCK, ONE_WRITER, RAISES_OWN};
+use crate::check::{Checkable, Configuration, Size, bug_name};
 
 /// All configurations of this model.
 pub(crate) fn configurations() -> Vec<Configuration> {
@@ -15,21 +15,21 @@ pub(crate) fn configurations() -> Vec<Configuration> {
         epochs_max: terms_max + 2,
         deletions,
         clock_floor: false,
-        promises_deposed: deletions == 0,
-        wrong: None,
+        checks_deposed: deletions == 0,
+        bug: None,
     };
     let with_clock = |candidates, terms_max, deletions| Election {
         clock_floor: true,
-        promises_deposed: true,
+        checks_deposed: true,
         ..model(candidates, terms_max, deletions)
     };
-    let variant = |wrong, deletions| Election {
-        wrong,
-        promises_deposed: true,
+    let variant = |bug, deletions| Election {
+        bug,
+        checks_deposed: true,
         ..model(2, 3, deletions)
     };
-    let breaks = |wrong, deletions, property, steps| {
-        variant(Some(wrong), deletions).breaks(&words(wrong), property, steps)
+    let breaks = |bug, deletions, property, steps| {
+        variant(Some(bug), deletions).breaks(&bug_name(bug), property, steps)
     };
     let clock = "Lease deleted, epochs above the clock";
     let hole = "an epoch that no status has is lost with the Lease";
@@ -41,11 +41,11 @@ pub(crate) fn configurations() -> Vec<Configuration> {
         model(3, 4, 2).holds("three candidates, Lease deleted", Size::Large),
         with_clock(3, 4, 2).holds(&format!("three candidates, {clock}"), Size::Large),
         variant(None, 1).breaks(hole, DEPOSED, 15),
-        breaks(Wrong::NoEpochRule, 0, DEPOSED, 10),
-        breaks(Wrong::EqualEpochPasses, 1, ONE_WRITER, 11),
-        breaks(Wrong::EpochNotWritten, 0, DEPOSED, 10),
-        breaks(Wrong::RaiseUnconditionally, 1, RAISES_OWN, 18),
-        breaks(Wrong::RaiseThoughDeposed, 0, RAISES_OWN, 13),
-        breaks(Wrong::EpochOfLeaseAlone, 1, NOT_STUCK, 12),
+        breaks(Bug::NoEpochRule, 0, DEPOSED, 10),
+        breaks(Bug::EqualEpochPasses, 1, ONE_WRITER, 11),
+        breaks(Bug::EpochNotWritten, 0, DEPOSED, 10),
+        breaks(Bug::RaiseUnconditionally, 1, RAISES_OWN, 18),
+        breaks(Bug::RaiseThoughDeposed, 0, RAISES_OWN, 13),
+        breaks(Bug::EpochOfLeaseAlone, 1, NOT_STUCK, 12),
     ]
 }

@@ -22,21 +22,21 @@ use stateright::{Model, Property};
 const DEPOSED: &str = "epochs: no write of a deposed leader after its successor's";
 const ONE_WRITER: &str = "epochs: an epoch of a status has one writer";
 const RAISES_OWN: &str = "epochs: only the holder of the Lease raises its epoch";
-const NOT_STUCK: &str = "epochs: the holder of the Lease is not refused forever";
-const RAISED: &str = "a leader that was refused raises its epoch and writes";
-const REFUSED: &str = "a deposed leader is refused";
+const NOT_STUCK: &str = "epochs: the holder of the Lease is not rejected forever";
+const RAISED: &str = "a leader whose write was rejected raises its epoch and writes";
+const REJECTED: &str = "a deposed leader's write is rejected";
 const EVERYWHERE: &str = "a second leader has written every status";
-const WITHOUT_LEASE: &str = "a controller leads after the Lease was deleted";
+const WITHOUT_LEASE: &str = "a controller becomes the leader after the Lease was deleted";
 
-const POOLS: usize = 2;
+const LIMITS: usize = 2;
 
 type Limit = usize;
 type Term = u8;
 type Epoch = u8;
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
+enum Bug {
     /// The API server compares no epochs.
     NoEpochRule,
     /// The API server accepts an equal epoch of another leader.
@@ -45,7 +45,7 @@ enum Wrong {
     EpochNotWritten,
     /// The epoch is raised without compare-and-swap on the Lease that was read.
     RaiseUnconditionally,
-    /// The epoch is raised without checking who has the Lease.
+    /// The epoch is raised without checking who holds the Lease.
     RaiseThoughDeposed,
     /// Only the Lease counts epochs (as it counts `leaseTransitions`), and they are never raised.
     EpochOfLeaseAlone,
@@ -61,9 +61,9 @@ struct Election {
     /// A new epoch is also above the server's clock, as tokens are.
     clock_floor: bool,
     /// The model checks that a deposed leader never writes after its successor. The rule of docs/internals/design.md 3
-    /// promises that only as long as the Lease is not deleted.
-    promises_deposed: bool,
-    wrong: Option<Wrong>,
+    /// guarantees that only as long as the Lease is not deleted.
+    checks_deposed: bool,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -80,9 +80,9 @@ struct Status {
     writer: Term,
 }
 
-/// The term and epoch in which a process believes that it leads.
+/// The term and epoch in which a process considers itself the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
-struct Office {
+struct Leadership {
     term: Term,
     epoch: Epoch,
     raised: bool,
@@ -91,36 +91,36 @@ struct Office {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 enum Candidate {
     Following,
-    /// Has read the Lease. If it already leads, it did that to raise its epoch.
-    Looked {
+    /// Has read the Lease. If it is already the leader, it did so to raise its epoch.
+    HasRead {
         lease_epoch: Epoch,
-        office: Option<Office>,
+        leadership: Option<Leadership>,
     },
     /// Its write of the Lease is in flight.
-    Acceding {
+    Acquiring {
         epoch: Epoch,
-        office: Option<Office>,
+        leadership: Option<Leadership>,
     },
-    /// Believes that it leads. At most one of its status writes is in flight.
+    /// Considers itself the leader. At most one of its status writes is in flight.
     Leading {
-        office: Office,
+        leadership: Leadership,
         sending: Option<Limit>,
     },
-    /// A write was refused because of its epoch. The leader writes nothing before it has read the Lease.
-    Refused(Office),
-    /// It has the Lease, but its writes are refused nevertheless.
+    /// A write was rejected because of its epoch. The leader writes nothing until it has read the Lease.
+    Rejected(Leadership),
+    /// Holds the Lease, but its writes are still rejected.
     Stuck,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct State {
     lease: Option<Lease>,
-    limits: [Status; POOLS],
-    /// Sorted, because candidates are alike.
+    limits: [Status; LIMITS],
+    /// Sorted, because candidates are symmetric.
     candidates: Vec<Candidate>,
     terms: Term,
     deletions: u8,
-    /// The highest epoch that was ever taken. A clock is above it.
+    /// The highest epoch ever used. The clock is above it.
     highest: Epoch,
     deposed_raised: bool,
     deposed_wrote: bool,
@@ -128,45 +128,47 @@ struct State {
     raised_wrote: bool,
 }
 
-/// One step. The first number is that of the candidate.
+/// One step. The first number identifies the candidate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
     /// Reads the Lease.
-    Look(usize),
-    /// Lists all statuses, and sends the Lease with the epoch that follows.
+    ReadLease(usize),
+    /// Lists all statuses, and sends a Lease write with the next epoch.
     List(usize),
     /// The write of the Lease arrives.
-    Accede(usize),
-    /// Reads a status, and sends it changed.
+    Acquire(usize),
+    /// Reads a status and sends an update.
     Send(usize, Limit),
     /// The write of the status arrives.
     Arrive(usize),
     /// Exits.
     Exit(usize),
-    /// A person deletes the Lease.
+    /// A user deletes the Lease.
     DeleteLease,
 }
 
 impl Election {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
-    fn look(&self, state: &mut State, at: usize) -> Option<()> {
+    fn read_lease(&self, state: &mut State, at: usize) -> Option<()> {
         let lease_epoch = state.lease.map_or(0, |lease| lease.epoch);
         state.candidates[at] = match state.candidates[at] {
-            Candidate::Following => Candidate::Looked {
+            Candidate::Following => Candidate::HasRead {
                 lease_epoch,
-                office: None,
+                leadership: None,
             },
-            Candidate::Refused(office) => {
-                let mine = state.lease.is_some_and(|lease| lease.leader == office.term);
+            Candidate::Rejected(leadership) => {
+                let mine = state
+                    .lease
+                    .is_some_and(|lease| lease.leader == leadership.term);
                 match mine {
-                    true if self.is(Wrong::EpochOfLeaseAlone) => Candidate::Stuck,
-                    false if !self.is(Wrong::RaiseThoughDeposed) => Candidate::Following,
-                    true | false => Candidate::Looked {
+                    true if self.is(Bug::EpochOfLeaseAlone) => Candidate::Stuck,
+                    false if !self.is(Bug::RaiseThoughDeposed) => Candidate::Following,
+                    true | false => Candidate::HasRead {
                         lease_epoch,
-                        office: Some(office),
+                        leadership: Some(leadership),
                     },
                 }
             }
@@ -176,41 +178,42 @@ impl Election {
     }
 
     fn list(&self, state: &mut State, at: usize) -> Option<()> {
-        let Candidate::Looked {
+        let Candidate::HasRead {
             lease_epoch,
-            office,
+            leadership,
         } = state.candidates[at]
         else {
             return None;
         };
-        let seen = match self.is(Wrong::EpochOfLeaseAlone) {
+        let seen = match self.is(Bug::EpochOfLeaseAlone) {
             true => 0,
             false => state.limits.iter().map(|status| status.epoch).max()?,
         };
         let clock = if self.clock_floor { state.highest } else { 0 };
         let epoch = lease_epoch.max(seen).max(clock) + 1;
-        state.candidates[at] = Candidate::Acceding { epoch, office };
+        state.candidates[at] = Candidate::Acquiring { epoch, leadership };
         (epoch <= self.epochs_max).then_some(())
     }
 
-    fn accede(&self, state: &mut State, at: usize) -> Option<()> {
-        let Candidate::Acceding { epoch, office } = state.candidates[at] else {
+    fn acquire(&self, state: &mut State, at: usize) -> Option<()> {
+        let Candidate::Acquiring { epoch, leadership } = state.candidates[at] else {
             return None;
         };
         let before = state.lease.map(|lease| lease.leader);
-        state.deposed_raised |= office.is_some_and(|office| before != Some(office.term));
+        state.deposed_raised |=
+            leadership.is_some_and(|leadership| before != Some(leadership.term));
         if self.clock_floor {
             state.highest = state.highest.max(epoch);
         }
-        let office = match office {
-            Some(office) => Office {
+        let leadership = match leadership {
+            Some(leadership) => Leadership {
                 epoch,
                 raised: true,
-                ..office
+                ..leadership
             },
             None => {
                 state.terms += 1;
-                Office {
+                Leadership {
                     term: state.terms,
                     epoch,
                     raised: false,
@@ -218,56 +221,61 @@ impl Election {
             }
         };
         let sending = None;
-        state.candidates[at] = Candidate::Leading { office, sending };
+        state.candidates[at] = Candidate::Leading {
+            leadership,
+            sending,
+        };
         state.lease = Some(Lease {
-            leader: office.term,
+            leader: leadership.term,
             epoch,
         });
-        self.lease_moved(state);
+        self.lease_changed(state);
         (state.terms <= self.terms_max).then_some(())
     }
 
-    /// The Lease has changed, so candidates that have read its former version cannot write it any more.
-    fn lease_moved(&self, state: &mut State) {
+    /// Invalidates pending Lease writes: candidates that read the previous version can no longer write it.
+    fn lease_changed(&self, state: &mut State) {
         for candidate in &mut state.candidates {
-            let office = match candidate {
-                Candidate::Looked { office, .. } | Candidate::Acceding { office, .. } => *office,
+            let leadership = match candidate {
+                Candidate::HasRead { leadership, .. } | Candidate::Acquiring { leadership, .. } => {
+                    *leadership
+                }
                 _ => continue,
             };
-            match office {
+            match leadership {
                 None => *candidate = Candidate::Following,
-                Some(_) if self.is(Wrong::RaiseUnconditionally) => {}
-                Some(office) => *candidate = Candidate::Refused(office),
+                Some(_) if self.is(Bug::RaiseUnconditionally) => {}
+                Some(leadership) => *candidate = Candidate::Rejected(leadership),
             }
         }
     }
 
     fn arrive(&self, state: &mut State, at: usize) -> Option<()> {
         let Candidate::Leading {
-            office,
+            leadership,
             sending: Some(limit),
         } = state.candidates[at]
         else {
             return None;
         };
         let status = &mut state.limits[limit];
-        let (epoch, leader) = match self.is(Wrong::EpochNotWritten) {
+        let (epoch, leader) = match self.is(Bug::EpochNotWritten) {
             true => (status.epoch, status.leader),
-            false => (office.epoch, office.term),
+            false => (leadership.epoch, leadership.term),
         };
         let same = epoch == status.epoch && leader != status.leader;
-        let back = epoch < status.epoch || same && !self.is(Wrong::EqualEpochPasses);
-        if back && !self.is(Wrong::NoEpochRule) {
-            state.candidates[at] = Candidate::Refused(office);
+        let back = epoch < status.epoch || same && !self.is(Bug::EqualEpochPasses);
+        if back && !self.is(Bug::NoEpochRule) {
+            state.candidates[at] = Candidate::Rejected(leadership);
             return Some(());
         }
-        state.deposed_wrote |= office.term < status.writer;
+        state.deposed_wrote |= leadership.term < status.writer;
         state.two_wrote |= same;
-        state.raised_wrote |= office.raised;
+        state.raised_wrote |= leadership.raised;
         *status = Status {
             epoch,
             leader,
-            writer: office.term,
+            writer: leadership.term,
         };
         for candidate in &mut state.candidates {
             // The version has changed, so a write in flight is a conflict. Its sender may read the status again.
@@ -282,9 +290,9 @@ impl Election {
 
     fn act(&self, state: &mut State, action: Action) -> Option<()> {
         match action {
-            Action::Look(at) => self.look(state, at)?,
+            Action::ReadLease(at) => self.read_lease(state, at)?,
             Action::List(at) => self.list(state, at)?,
-            Action::Accede(at) => self.accede(state, at)?,
+            Action::Acquire(at) => self.acquire(state, at)?,
             Action::Send(at, limit) => match &mut state.candidates[at] {
                 Candidate::Leading { sending, .. } => *sending = Some(limit),
                 _ => return None,
@@ -294,7 +302,7 @@ impl Election {
             Action::DeleteLease => {
                 state.lease = None;
                 state.deletions += 1;
-                self.lease_moved(state);
+                self.lease_changed(state);
             }
         }
         state.candidates.sort();
@@ -309,7 +317,7 @@ impl Model for Election {
     fn init_states(&self) -> Vec<State> {
         vec![State {
             lease: None,
-            limits: [Status::default(); POOLS],
+            limits: [Status::default(); LIMITS],
             candidates: vec![Candidate::Following; self.candidates],
             terms: 0,
             deletions: 0,
@@ -324,19 +332,19 @@ impl Model for Election {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for (at, candidate) in state.candidates.iter().enumerate() {
             match candidate {
-                Candidate::Following => actions.push(Action::Look(at)),
-                Candidate::Looked { .. } => actions.extend([Action::List(at), Action::Exit(at)]),
-                Candidate::Acceding { .. } => {
-                    actions.extend([Action::Accede(at), Action::Exit(at)])
+                Candidate::Following => actions.push(Action::ReadLease(at)),
+                Candidate::HasRead { .. } => actions.extend([Action::List(at), Action::Exit(at)]),
+                Candidate::Acquiring { .. } => {
+                    actions.extend([Action::Acquire(at), Action::Exit(at)])
                 }
                 Candidate::Leading {
                     sending: Some(_), ..
                 } => actions.extend([Action::Arrive(at), Action::Exit(at)]),
                 Candidate::Leading { sending: None, .. } => {
-                    actions.extend((0..POOLS).map(|limit| Action::Send(at, limit)));
+                    actions.extend((0..LIMITS).map(|limit| Action::Send(at, limit)));
                     actions.push(Action::Exit(at));
                 }
-                Candidate::Refused(_) => actions.push(Action::Look(at)),
+                Candidate::Rejected(_) => actions.push(Action::ReadLease(at)),
                 Candidate::Stuck => {}
             }
         }
@@ -358,10 +366,10 @@ impl Model for Election {
             Property::always(NOT_STUCK, |_, state: &State| {
                 !state.candidates.contains(&Candidate::Stuck)
             }),
-            Property::sometimes(REFUSED, |_, state: &State| {
+            Property::sometimes(REJECTED, |_, state: &State| {
                 let deposed = |it: &Candidate| {
                     let lease = state.lease.map(|lease| lease.leader);
-                    matches!(it, Candidate::Refused(office) if lease.is_some_and(|leader| leader > office.term))
+                    matches!(it, Candidate::Rejected(leadership) if lease.is_some_and(|leader| leader > leadership.term))
                 };
                 state.candidates.iter().any(deposed)
             }),
@@ -369,7 +377,7 @@ impl Model for Election {
                 state.limits.iter().all(|status| status.writer > 1)
             }),
         ];
-        if self.promises_deposed {
+        if self.checks_deposed {
             properties.push(Property::always(DEPOSED, |_, state: &State| {
                 !state.deposed_wrote
             }));

@@ -1,29 +1,29 @@
 //! Configurations of the `lease` model: renewals alone, renewals combined with each other event,
 //! and every faulty variant.
 
-use super::Also::{Adopt, Copy, Dies, Drift, Force, Linger, Release, Vanish};
+use super::Event::{Adopt, Copy, Dies, Drift, Force, Linger, Release, Vanish};
 use super::properties::{NO_EFFECT, ONE_GUARD};
-use super::{Renewal, Wrong};
-use crate::check::{Configuration, Searched, Size, words};
-use crate::properties::BELIEVES;
+use super::{Bug, Renewal};
+use crate::check::{Checkable, Configuration, Size, bug_name};
+use crate::properties::EXCLUSIVE;
 
 /// All configurations of this model.
 pub(crate) fn configurations() -> Vec<Configuration> {
     let mut all = protocol();
-    all.extend(wrong());
+    all.extend(faulty());
     all
 }
 
 fn protocol() -> Vec<Configuration> {
-    let model = |hold, in_flight, also| Renewal {
-        also,
+    let model = |hold, in_flight_max, events| Renewal {
+        events,
         hold,
-        in_flight,
-        wrong: None,
+        in_flight_max,
+        bug: None,
     };
-    let small = |name, also| model(2, 2, also).holds(name, Size::Small);
-    let large = |name, also| model(2, 2, also).holds(name, Size::Large);
-    let longer = |name, also| model(3, 3, also).holds(name, Size::Large);
+    let small = |name, events| model(2, 2, events).holds(name, Size::Small);
+    let large = |name, events| model(2, 2, events).holds(name, Size::Large);
+    let longer = |name, events| model(3, 3, events).holds(name, Size::Large);
     let all_ends = "adopted, released, revoked and vanished";
     vec![
         small("renewals", &[]),
@@ -31,67 +31,64 @@ fn protocol() -> Vec<Configuration> {
         small("revoked by force", &[Release, Force]),
         small("vanishes", &[Vanish]),
         small("lock delay", &[Linger, Vanish]),
-        small("clocks of other rates", &[Drift]),
+        small("clock drift", &[Drift]),
         small("adopted", &[Adopt]),
-        small("adopted from the dead", &[Adopt, Dies]),
+        small("adopted after exit", &[Adopt, Dies]),
         model(2, 1, &[Copy, Release]).holds("copied", Size::Small),
         longer("renewals, three in flight", &[]),
         longer("ends, three in flight", &[Release, Force, Vanish]),
-        longer("clocks of other rates, three in flight", &[Drift]),
+        longer("clock drift, three in flight", &[Drift]),
         large("adopted and released", &[Adopt, Release]),
-        large(
-            "adopted from the dead and released",
-            &[Adopt, Dies, Release],
-        ),
+        large("adopted after exit and released", &[Adopt, Dies, Release]),
         large("copied, two in flight", &[Copy, Release]),
         large(all_ends, &[Release, Force, Vanish, Adopt]),
     ]
 }
 
-fn wrong() -> Vec<Configuration> {
-    let breaks = |property, wrong, also, steps| {
+fn faulty() -> Vec<Configuration> {
+    let breaks = |property, bug, events, steps| {
         let model = Renewal {
-            also,
+            events,
             hold: 2,
-            in_flight: 2,
-            wrong: Some(wrong),
+            in_flight_max: 2,
+            bug: Some(bug),
         };
-        model.breaks(&words(wrong), property, steps)
+        model.breaks(&bug_name(bug), property, steps)
     };
-    let believes = |wrong, also, steps| breaks(BELIEVES, wrong, also, steps);
+    let breaks_exclusion = |bug, events, steps| breaks(EXCLUSIVE, bug, events, steps);
     vec![
-        // Renewals and revokes.
-        believes(Wrong::FreedDirectly, &[], 7),
-        believes(Wrong::WallClock, &[], 5),
-        believes(Wrong::DeadlineFromAnswer, &[], 9),
-        believes(Wrong::RenewsARevokedClaim, &[Force], 8),
-        believes(Wrong::SeqFalls, &[], 12),
-        believes(Wrong::SameSeqAgain, &[], 11),
-        believes(Wrong::RevokeWithoutSeqTest, &[], 9),
-        believes(Wrong::NoGap, &[Drift], 5),
-        // Ends other than expiry, and the lock delay.
-        believes(Wrong::BelievesUntilReleased, &[Release], 3),
-        believes(Wrong::RevokeByForceFreesAtOnce, &[Release, Force], 3),
-        believes(Wrong::VanishedClaimFreesAtOnce, &[Vanish], 3),
-        believes(Wrong::VanishedClaimFreesByLastSight, &[Vanish], 9),
-        breaks(NO_EFFECT, Wrong::NoLockDelay, &[Linger], 7),
+        // Renewals and revocations.
+        breaks_exclusion(Bug::FreedDirectly, &[], 7),
+        breaks_exclusion(Bug::WallClock, &[], 5),
+        breaks_exclusion(Bug::DeadlineFromResponse, &[], 9),
+        breaks_exclusion(Bug::RenewsARevokedClaim, &[Force], 8),
+        breaks_exclusion(Bug::SeqDecreases, &[], 12),
+        breaks_exclusion(Bug::SameSeqAgain, &[], 11),
+        breaks_exclusion(Bug::RevokeWithoutSeqTest, &[], 9),
+        breaks_exclusion(Bug::NoGap, &[Drift], 5),
+        // Releases, forced revocations, deletions and the lock delay.
+        breaks_exclusion(Bug::HoldsUntilReleaseAcknowledged, &[Release], 3),
+        breaks_exclusion(Bug::ForcedRevocationFreesImmediately, &[Release, Force], 3),
+        breaks_exclusion(Bug::DeletedClaimFreesImmediately, &[Vanish], 3),
+        breaks_exclusion(Bug::DeletedClaimFreesByLastObservation, &[Vanish], 9),
+        breaks(NO_EFFECT, Bug::NoLockDelay, &[Linger], 7),
         breaks(
             NO_EFFECT,
-            Wrong::NoLockDelayAfterVanishing,
+            Bug::NoLockDelayAfterVanishing,
             &[Linger, Vanish],
             6,
         ),
-        // The swap of a session, by which a second guard adopts the claim.
-        breaks(ONE_GUARD, Wrong::AdopterBelievesAtOnce, &[Adopt], 4),
-        believes(Wrong::SwapWithoutNewSeq, &[Adopt, Dies], 10),
-        believes(Wrong::SwapWithoutSeqTest, &[Adopt, Dies], 13),
-        believes(Wrong::SwapWithoutReleaseTest, &[Adopt, Dies, Release], 7),
-        believes(Wrong::AdopterReleasesTooEarly, &[Adopt, Release], 7),
-        believes(Wrong::ReleaseWithoutSessionTest, &[Adopt, Release], 12),
-        breaks(ONE_GUARD, Wrong::RenewWithoutSessionTest, &[Adopt], 13),
+        // Session swaps, by which a second guard adopts the claim.
+        breaks(ONE_GUARD, Bug::AdopterHoldsImmediately, &[Adopt], 4),
+        breaks_exclusion(Bug::SwapWithoutNewSeq, &[Adopt, Dies], 10),
+        breaks_exclusion(Bug::SwapWithoutSeqTest, &[Adopt, Dies], 13),
+        breaks_exclusion(Bug::SwapWithoutReleaseTest, &[Adopt, Dies, Release], 7),
+        breaks_exclusion(Bug::AdopterReleasesTooEarly, &[Adopt, Release], 7),
+        breaks_exclusion(Bug::ReleaseWithoutSessionTest, &[Adopt, Release], 12),
+        breaks(ONE_GUARD, Bug::RenewWithoutSessionTest, &[Adopt], 13),
         // Two copies of one machine.
-        breaks(ONE_GUARD, Wrong::CopiesCountAlike, &[Copy], 8),
-        breaks(ONE_GUARD, Wrong::CopyRenewsWithoutSeqTest, &[Copy], 9),
-        believes(Wrong::CopyReleasesWithoutSeqTest, &[Copy, Release], 9),
+        breaks(ONE_GUARD, Bug::CopiesUseSameSeq, &[Copy], 8),
+        breaks(ONE_GUARD, Bug::CopyRenewsWithoutSeqTest, &[Copy], 9),
+        breaks_exclusion(Bug::CopyReleasesWithoutSeqTest, &[Copy, Release], 9),
     ]
 }

@@ -31,7 +31,7 @@ pub(crate) use configurations::configurations;
 
 use stateright::{Model, Property};
 
-/// How many ticks a wall clock may be wrong, in the variant that trusts one.
+/// Wall clock error in ticks, for the variant that trusts wall clocks.
 const SKEW: Ticks = 1;
 /// Guards: the one that created the claim, and the one that may adopt it or is a copy.
 const GUARDS: usize = 2;
@@ -42,75 +42,75 @@ type Ticks = u8;
 /// The rank of a `seq` among the numbers that still matter.
 type Seq = u8;
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
-    /// The slot is freed when the lease expires, without a revoke of the claim.
+enum Bug {
+    /// The slot is freed when the lease expires, without revoking the claim.
     FreedDirectly,
-    /// Expiry is judged by the time of day that is written in the renewal.
+    /// Expiry is computed from the wall-clock time in the renewal.
     WallClock,
-    /// The deadline counts from the answer to a renewal.
-    DeadlineFromAnswer,
-    /// A renewal succeeds whatever the phase of the claim is.
+    /// The deadline is measured from the response to a renewal.
+    DeadlineFromResponse,
+    /// A renewal succeeds regardless of the claim's phase.
     RenewsARevokedClaim,
-    /// The API server accepts a `seq` that is lower than the one before.
-    SeqFalls,
-    /// A renewal without an answer is sent again with the same `seq`.
+    /// The API server accepts a `seq` lower than the previous one.
+    SeqDecreases,
+    /// A renewal that got no response is retried with the same `seq`.
     SameSeqAgain,
-    /// The revoke does not test the `seq` that the controller saw.
+    /// The revocation does not test the `seq` that the controller observed.
     RevokeWithoutSeqTest,
     /// The guard's deadline is as late as the controllers' expiry.
     NoGap,
-    /// The guard believes until its release is answered.
-    BelievesUntilReleased,
-    /// A revoke before its time frees the slot immediately.
-    RevokeByForceFreesAtOnce,
-    /// The slot of a deleted claim is free immediately.
-    VanishedClaimFreesAtOnce,
-    /// The slot of a deleted claim is free when the last renewal that a controller saw has expired.
-    VanishedClaimFreesByLastSight,
-    /// The guard that adopted the claim releases it before the former guard has stopped believing.
+    /// The guard uses the slot until its release is acknowledged.
+    HoldsUntilReleaseAcknowledged,
+    /// A forced revocation frees the slot immediately.
+    ForcedRevocationFreesImmediately,
+    /// The slot of a deleted claim is freed immediately.
+    DeletedClaimFreesImmediately,
+    /// The slot of a deleted claim is freed when the last renewal that a controller observed has expired.
+    DeletedClaimFreesByLastObservation,
+    /// The adopting guard releases the claim before the previous guard has stopped using the slot.
     AdopterReleasesTooEarly,
     /// No lock delay after an expiry.
     NoLockDelay,
     /// No lock delay after a claim was deleted.
     NoLockDelayAfterVanishing,
-    /// The guard that adopts the claim believes as soon as the swap is acknowledged.
-    AdopterBelievesAtOnce,
+    /// The adopting guard uses the slot as soon as the swap is acknowledged.
+    AdopterHoldsImmediately,
     /// The swap leaves `seq` as it is.
     SwapWithoutNewSeq,
     /// The swap does not test the `seq` that it was computed from.
     SwapWithoutSeqTest,
-    /// The swap does not test that no release was asked for.
+    /// The swap does not test that `release` is unset.
     SwapWithoutReleaseTest,
     /// A release does not test the session.
     ReleaseWithoutSessionTest,
     /// A renewal does not test the session.
     RenewWithoutSessionTest,
     /// Two copies of a guard give their renewals the same numbers.
-    CopiesCountAlike,
+    CopiesUseSameSeq,
     /// A renewal does not test the last `seq` that its guard knows.
     CopyRenewsWithoutSeqTest,
     /// A release does not test the last `seq` that its guard knows.
     CopyReleasesWithoutSeqTest,
 }
 
-/// Events beside renewals and expiry.
+/// Events that a configuration enables in addition to renewals and expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Also {
+enum Event {
     /// The guard releases.
     Release,
-    /// A person revokes the claim before its time.
+    /// A user revokes the claim before it expires.
     Force,
-    /// A person deletes the claim.
+    /// A user deletes the claim.
     Vanish,
-    /// Something that a holder has sent may arrive after the holder has stopped believing.
+    /// A holder's message may arrive after the holder has stopped using the slot.
     Linger,
-    /// Each controller's clock gains a tick in a duration.
+    /// Each controller's clock gains one tick per lease duration.
     Drift,
     /// A second guard adopts the claim.
     Adopt,
-    /// The second guard adopts the claim only when it knows that the first guard's process has ended.
+    /// The second guard adopts the claim only when it knows that the first guard's process has exited.
     Dies,
     /// The machine of the first guard is copied. The second guard is the one in the copy.
     Copy,
@@ -119,12 +119,12 @@ enum Also {
 /// The model with its bounds and rules.
 #[derive(Clone, Debug)]
 struct Renewal {
-    also: &'static [Also],
-    /// How many ticks a guard believes, counted from when it sent the request that was acknowledged.
+    events: &'static [Event],
+    /// How many ticks a guard considers its lease valid, measured from when it sent the acknowledged request.
     hold: Ticks,
     /// Maximum number of patches of guards that are in flight at the same time, late duplicates included.
-    in_flight: usize,
-    wrong: Option<Wrong>,
+    in_flight_max: usize,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -132,13 +132,13 @@ enum Phase {
     Granted,
     /// Revoked after an expiry.
     Revoked,
-    /// Revoked by force, before its time. The status says so.
+    /// Revoked by force before it expired. The status records that.
     RevokedByForce,
     /// Deleted.
     Gone,
 }
 
-/// The claim, which renewals and revokes change.
+/// The claim that renewals and revocations modify.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Claim {
     phase: Phase,
@@ -147,66 +147,66 @@ struct Claim {
     session: usize,
     /// `spec.release`. The phase Released follows from it, so the model has no such phase.
     released: bool,
-    /// Ticks since the time that its last renewal carries. Kept only in the variant that trusts that time.
+    /// Ticks since the timestamp in its last renewal. Tracked only in the variant that trusts that timestamp.
     age: Ticks,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
-enum Stage {
-    /// The guard has nothing to do with the claim yet.
+enum GuardPhase {
+    /// The guard has not accessed the claim yet.
     Idle,
-    /// The guard is in a copy of a machine that does not run yet. Its clock stands still.
+    /// The guard is in a copy of a machine that is not running yet. Its clock is stopped.
     Saved,
     /// The guard has read the claim, to adopt it.
     Read(Seq),
-    /// The guard adopted the claim this many ticks ago. The former guard may still believe.
+    /// The guard adopted the claim this many ticks ago. The previous guard may still be using the slot.
     Waiting(Ticks),
-    /// The guard believes until its deadline.
+    /// The guard considers its lease valid until its deadline.
     Holding,
-    /// The guard lost the claim or gave it back. `alone`: no other guard can still believe.
+    /// The guard lost or released the claim. If `alone`, no other guard can still be using the slot.
     Over { alone: bool },
 }
 
 /// The holder's side of the claim, in one process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Guard {
-    stage: Stage,
+    phase: GuardPhase,
     /// Ticks to its deadline.
     left: Ticks,
-    /// The last `seq` of the claim that it knows to be its own. Kept only where machines are copied.
+    /// The last `seq` of the claim that it knows to be its own. Tracked only if machines are copied.
     known: Option<Seq>,
 }
 
 impl Guard {
-    fn believes(self) -> bool {
-        self.stage == Stage::Holding && self.left > 0
+    fn considers_valid(self) -> bool {
+        self.phase == GuardPhase::Holding && self.left > 0
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 enum Content {
-    /// Tests uid and session. Writes a new `seq`.
+    /// Tests UID and session. Writes a new `seq`.
     Renew,
-    /// Tests uid, the former guard's session, this `seq`, and that
-    /// there is no `release`. Writes its own session and a new `seq`.
+    /// Tests the UID, the previous guard's session, this `seq`, and that `release` is unset. Writes its own session and
+    /// a new `seq`.
     Swap(Seq),
-    /// Tests uid and session. Writes `release`.
+    /// Tests UID and session. Writes `release`.
     Release,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
-enum Answer {
+enum Response {
     /// The patch has not arrived.
     None,
     /// The patch was applied to a granted claim.
     Applied,
-    /// The patch was refused: the claim has another session, or is not granted any more.
-    Refused,
-    /// The guard has read the answer, or does not wait for it.
+    /// The patch was rejected: the claim has another session or is no longer granted.
+    Rejected,
+    /// The guard has read the response, or is not waiting for it.
     Read,
 }
 
-/// A guard's patch on its way. It stays there after its answer, because it may arrive again.
+/// A guard's in-flight patch. It stays in flight after its response, because it may arrive again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 struct Patch {
     guard: usize,
@@ -214,122 +214,122 @@ struct Patch {
     seq: Seq,
     /// The last `seq` that the guard knew, which the patch tests where machines are copied.
     after: Option<Seq>,
-    /// Ticks since it was sent, as long as its answer can matter.
+    /// Ticks since it was sent, tracked while its response can matter.
     age: Ticks,
-    answer: Answer,
+    response: Response,
 }
 
-/// What a controller knows of the claim.
+/// A controller's view of the claim.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 struct Controller {
-    seen: Option<(Phase, Seq)>,
-    /// Ticks since the controller saw that, by its own clock.
+    observed: Option<(Phase, Seq)>,
+    /// Ticks since the controller observed that, by its own clock.
     elapsed: Ticks,
     /// Its clock has gained a tick since then.
     gained: bool,
 }
 
-/// Everything there is.
+/// The complete state of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct State {
     claim: Claim,
     guards: [Guard; GUARDS],
     /// Sorted.
-    wire: Vec<Patch>,
-    /// Sorted, because controllers are alike.
+    in_flight: Vec<Patch>,
+    /// Sorted, because controllers are symmetric.
     controllers: [Controller; CONTROLLERS],
     /// Ticks until everything that a holder has sent has certainly arrived.
     effect: Ticks,
-    /// Ticks until a copied machine has run for one duration.
-    doubt: Ticks,
+    /// Ticks until a copied machine has run for one lease duration.
+    copy_grace: Ticks,
     /// The next holder has the slot, and uses it.
     passed_on: bool,
 }
 
-/// One step. The number is that of the guard or controller that acts.
+/// One step. The number identifies the guard or controller that acts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
     /// Time passes; one controller's clock may gain a tick.
     Tick(Option<usize>),
     /// A guard sends a renewal.
     Renew(usize),
-    /// Wrong on purpose: a guard sends its last renewal again.
+    /// Injected bug: a guard resends its last renewal.
     RenewAgain(usize),
-    /// A guard stops believing, and sends the release.
+    /// A guard stops using the slot and sends the release.
     Release(usize),
-    /// A guard sends something to what it works on.
+    /// A guard sends a message to the protected resource.
     Effect(usize),
-    /// The first guard's process ends.
+    /// The first guard's process exits.
     Die,
-    /// The second guard reads the claim by its id.
+    /// The second guard reads the claim by ID.
     Read,
     /// The second guard sends the swap.
     Swap,
     /// The machine of the first guard is copied.
     Copy,
-    /// The copy begins to run.
+    /// The copy starts running.
     Wake,
     /// A guard reads the claim, and finds its own `seq` or that of a copy.
-    Look(usize),
+    Reread(usize),
     /// A patch arrives, for the first time or again.
     Arrive(Patch),
-    /// The guard reads the answer.
-    Answer(Patch),
-    /// A patch never arrives, or never again, and its answer is lost.
+    /// The guard reads the response.
+    ReadResponse(Patch),
+    /// A patch never arrives, or never arrives again, and its response is lost.
     Lose(Patch),
-    /// A controller sees the claim, or that it is gone.
-    See(usize),
+    /// A controller observes the claim or its deletion.
+    Observe(usize),
     /// A controller revokes the claim.
     Revoke(usize),
-    /// A person revokes the claim by force.
+    /// A user revokes the claim by force.
     Force,
-    /// A person deletes the claim.
+    /// A user deletes the claim.
     Delete,
     /// A controller frees the slot, and the next holder gets it.
     PassOn(usize),
 }
 
 impl Renewal {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
-    fn has(&self, also: Also) -> bool {
-        self.also.contains(&also)
+    fn has(&self, event: Event) -> bool {
+        self.events.contains(&event)
     }
 
     /// Ticks after which a `seq` expires if it stays the same.
     fn expiry(&self) -> Ticks {
-        self.hold + Ticks::from(self.has(Also::Drift) && !self.is(Wrong::NoGap))
+        self.hold + Ticks::from(self.has(Event::Drift) && !self.is(Bug::NoGap))
     }
 
     /// Ticks that a slot stays empty after an expiry.
     fn lock_delay(&self) -> Ticks {
-        match self.has(Also::Linger) && !self.is(Wrong::NoLockDelay) {
+        match self.has(Event::Linger) && !self.is(Bug::NoLockDelay) {
             true => self.linger(),
             false => 0,
         }
     }
 
-    /// The most ticks that something takes from a holder to what the holder works on.
+    /// Maximum ticks for a holder's message to reach the protected resource.
     fn linger(&self) -> Ticks {
         self.hold + 1
     }
 }
 
 impl State {
-    /// What a controller sees if it looks now. The `seq` of a claim that is not granted does not matter.
-    fn sight(&self) -> (Phase, Seq) {
+    /// Returns the claim as a controller would observe it now. The `seq` matters only while the claim is granted.
+    fn observation(&self) -> (Phase, Seq) {
         match self.claim.phase {
             Phase::Granted => (Phase::Granted, self.claim.seq),
             phase => (phase, 0),
         }
     }
 
-    /// Guards that believe. Two copies of a guard cannot know of each other at first. So for one duration, those do not
-    /// count that will have stopped when it is over.
-    fn believers(&self) -> usize {
-        let counts = |guard: &&Guard| guard.believes() && guard.left > self.doubt;
+    /// Counts the guards that consider their lease valid. Two copies of a guard cannot initially detect each other, so
+    /// for one lease duration this excludes guards that will have stopped by its end.
+    fn valid_guards(&self) -> usize {
+        let counts = |guard: &&Guard| guard.considers_valid() && guard.left > self.copy_grace;
         self.guards.iter().filter(counts).count()
     }
 }
@@ -340,12 +340,12 @@ impl Model for Renewal {
 
     fn init_states(&self) -> Vec<State> {
         let holding = Guard {
-            stage: Stage::Holding,
+            phase: GuardPhase::Holding,
             left: self.hold,
-            known: self.has(Also::Copy).then_some(0),
+            known: self.has(Event::Copy).then_some(0),
         };
         let idle = Guard {
-            stage: Stage::Idle,
+            phase: GuardPhase::Idle,
             left: 0,
             known: None,
         };
@@ -358,10 +358,10 @@ impl Model for Renewal {
                 age: 0,
             },
             guards: [holding, idle],
-            wire: Vec::new(),
+            in_flight: Vec::new(),
             controllers: [Controller::default(); CONTROLLERS],
             effect: 0,
-            doubt: 0,
+            copy_grace: 0,
             passed_on: false,
         }]
     }
@@ -369,7 +369,7 @@ impl Model for Renewal {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         self.time_actions(state, actions);
         self.guard_actions(state, actions);
-        self.wire_actions(state, actions);
+        self.network_actions(state, actions);
         if !state.passed_on {
             self.user_actions(state, actions);
             self.controller_actions(state, actions);

@@ -2,8 +2,8 @@
 //! controllers.
 
 use super::{
-    Action, Also, Answer, Content, Controller, Guard, Patch, Phase, Renewal, Seq, Stage, State,
-    Ticks, Wrong,
+    Action, Bug, Content, Controller, Event, Guard, GuardPhase, Patch, Phase, Renewal, Response,
+    Seq, State, Ticks,
 };
 
 impl Renewal {
@@ -13,7 +13,7 @@ impl Renewal {
             Action::Renew(at) => {
                 let seq = self.next_seq(state, at);
                 let after = state.guards[at].known;
-                let after = after.filter(|_| !self.is(Wrong::CopyRenewsWithoutSeqTest));
+                let after = after.filter(|_| !self.is(Bug::CopyRenewsWithoutSeqTest));
                 send(state, at, Content::Renew, seq, after)?;
             }
             Action::RenewAgain(at) => {
@@ -21,41 +21,41 @@ impl Renewal {
                 send(state, at, Content::Renew, seq, None)?;
             }
             Action::Release(at) => {
-                if !self.is(Wrong::BelievesUntilReleased) {
+                if !self.is(Bug::HoldsUntilReleaseAcknowledged) {
                     state.guards[at].end();
                 }
                 let after = state.guards[at].known;
-                let after = after.filter(|_| !self.is(Wrong::CopyReleasesWithoutSeqTest));
+                let after = after.filter(|_| !self.is(Bug::CopyReleasesWithoutSeqTest));
                 send(state, at, Content::Release, 0, after)?;
             }
             Action::Effect(_) => state.effect = self.linger(),
             Action::Die => state.guards[0].end(),
-            Action::Read => state.guards[1].stage = Stage::Read(state.claim.seq),
+            Action::Read => state.guards[1].phase = GuardPhase::Read(state.claim.seq),
             Action::Swap => {
-                let Stage::Read(seq) = state.guards[1].stage else {
+                let GuardPhase::Read(seq) = state.guards[1].phase else {
                     return None;
                 };
-                let new = seq + u8::from(!self.is(Wrong::SwapWithoutNewSeq));
-                state.guards[1].stage = Stage::Idle;
+                let new = seq + u8::from(!self.is(Bug::SwapWithoutNewSeq));
+                state.guards[1].phase = GuardPhase::Idle;
                 send(state, 1, Content::Swap(seq), new, None)?;
             }
             Action::Copy => {
                 state.guards[1] = Guard {
-                    stage: Stage::Saved,
+                    phase: GuardPhase::Saved,
                     ..state.guards[0]
                 };
             }
             Action::Wake => {
-                state.guards[1].stage = Stage::Holding;
-                state.doubt = self.hold;
+                state.guards[1].phase = GuardPhase::Holding;
+                state.copy_grace = self.hold;
             }
-            Action::Look(at) => self.look(state, at),
+            Action::Reread(at) => self.reread(state, at),
             Action::Arrive(patch) => self.arrive(state, patch)?,
-            Action::Answer(patch) => self.answer(state, patch)?,
+            Action::ReadResponse(patch) => self.read_response(state, patch)?,
             Action::Lose(patch) => {
                 take(state, patch)?;
             }
-            Action::See(at) => self.see(state, at),
+            Action::Observe(at) => self.observe(state, at),
             Action::Revoke(_) => state.claim.phase = Phase::Revoked,
             Action::Force => state.claim.phase = Phase::RevokedByForce,
             Action::Delete => state.claim.phase = Phase::Gone,
@@ -66,35 +66,35 @@ impl Renewal {
         }
         rank(state);
         state.controllers.sort();
-        // A patch that tests the former `seq` changes nothing when it arrives again.
-        let again = |it: &Patch| it.after.is_none() || self.is(Wrong::CopiesCountAlike);
+        // A patch that tests the previous `seq` has no effect when it arrives again.
+        let again = |it: &Patch| it.after.is_none() || self.is(Bug::CopiesUseSameSeq);
         state
-            .wire
-            .retain(|it| again(it) || it.answer != Answer::Read);
+            .in_flight
+            .retain(|it| again(it) || it.response != Response::Read);
         // An identical patch does no more than the first one and its duplicates.
-        state.wire.sort();
-        state.wire.dedup();
+        state.in_flight.sort();
+        state.in_flight.dedup();
         Some(())
     }
 
     /// One more than the highest `seq` that the guard knows to be in use. Two copies of a guard raise it by random steps, so
     /// their numbers differ.
     fn next_seq(&self, state: &State, guard: usize) -> Seq {
-        let alike = self.is(Wrong::CopiesCountAlike);
-        let copied = self.has(Also::Copy);
+        let same_seq = self.is(Bug::CopiesUseSameSeq);
+        let copied = self.has(Event::Copy);
         let known = state
-            .wire
+            .in_flight
             .iter()
-            .filter(|patch| patch.guard == guard || copied && !alike);
+            .filter(|patch| patch.guard == guard || copied && !same_seq);
         let highest = known.map(|patch| patch.seq).max().unwrap_or_default();
-        let claimed = state.guards[guard].known.filter(|_| alike);
+        let claimed = state.guards[guard].known.filter(|_| same_seq);
         highest.max(claimed.unwrap_or(state.claim.seq)) + 1
     }
 
     fn tick(&self, state: &mut State, gains: Option<usize>) {
         let longest = self.expiry() + self.lock_delay();
         for (at, controller) in state.controllers.iter_mut().enumerate() {
-            if controller.seen.is_none() {
+            if controller.observed.is_none() {
                 continue;
             }
             let gained = gains == Some(at);
@@ -102,121 +102,123 @@ impl Renewal {
             controller.elapsed = longest.min(controller.elapsed + 1 + u8::from(gained));
         }
         for guard in &mut state.guards {
-            if guard.stage == Stage::Saved {
+            if guard.phase == GuardPhase::Saved {
                 continue;
             }
-            guard.stage = match (guard.stage, guard.left.saturating_sub(1)) {
-                (Stage::Waiting(_) | Stage::Holding, 0) => guard.ended(),
-                (Stage::Waiting(ticks), _) if ticks + 1 >= self.hold => Stage::Holding,
-                (Stage::Waiting(ticks), _) => Stage::Waiting(ticks + 1),
-                (stage, _) => stage,
+            guard.phase = match (guard.phase, guard.left.saturating_sub(1)) {
+                (GuardPhase::Waiting(_) | GuardPhase::Holding, 0) => guard.ended(),
+                (GuardPhase::Waiting(ticks), _) if ticks + 1 >= self.hold => GuardPhase::Holding,
+                (GuardPhase::Waiting(ticks), _) => GuardPhase::Waiting(ticks + 1),
+                (phase, _) => phase,
             };
             guard.left = guard.left.saturating_sub(1);
         }
-        for patch in &mut state.wire {
-            let matters = matches!(patch.answer, Answer::None | Answer::Applied);
+        for patch in &mut state.in_flight {
+            let matters = matches!(patch.response, Response::None | Response::Applied);
             if matters && patch.content != Content::Release {
                 patch.age = self.hold.min(patch.age + 1);
             }
         }
         state.effect = state.effect.saturating_sub(1);
-        state.doubt = state.doubt.saturating_sub(1);
-        if self.is(Wrong::WallClock) {
+        state.copy_grace = state.copy_grace.saturating_sub(1);
+        if self.is(Bug::WallClock) {
             state.claim.age = longest.min(state.claim.age + 1);
         }
     }
 
-    /// What the API server does with a guard's patch.
+    /// Applies a guard's patch as the API server would.
     fn arrive(&self, state: &mut State, patch: Patch) -> Option<()> {
         take(state, patch)?;
         let claim = &mut state.claim;
         let granted = claim.phase == Phase::Granted
-            || self.is(Wrong::RenewsARevokedClaim) && claim.phase != Phase::Gone;
-        let own = claim.session == patch.guard || self.has(Also::Copy);
+            || self.is(Bug::RenewsARevokedClaim) && claim.phase != Phase::Gone;
+        let own = claim.session == patch.guard || self.has(Event::Copy);
         let is_known = |after| after == claim.seq && !claim.released;
         let known = patch.after.is_none_or(is_known);
-        let answer = match patch.content {
+        let response = match patch.content {
             Content::Release => {
-                let own = own || self.is(Wrong::ReleaseWithoutSessionTest);
+                let own = own || self.is(Bug::ReleaseWithoutSessionTest);
                 claim.released |= own && known && claim.phase != Phase::Gone;
-                match self.is(Wrong::BelievesUntilReleased) {
-                    true => Answer::Applied,
+                match self.is(Bug::HoldsUntilReleaseAcknowledged) {
+                    true => Response::Applied,
                     false => return Some(()),
                 }
             }
             Content::Renew => {
-                let own = own || self.is(Wrong::RenewWithoutSessionTest);
+                let own = own || self.is(Bug::RenewWithoutSessionTest);
                 if !granted || !own {
-                    Answer::Refused
-                } else if !known || patch.seq < claim.seq && !self.is(Wrong::SeqFalls) {
+                    Response::Rejected
+                } else if !known || patch.seq < claim.seq && !self.is(Bug::SeqDecreases) {
                     // A later renewal was applied, so nothing is lost, unless it was that of a copy.
-                    Answer::Read
+                    Response::Read
                 } else {
                     claim.seq = patch.seq;
-                    if self.is(Wrong::WallClock) {
+                    if self.is(Bug::WallClock) {
                         claim.age = patch.age;
                     }
-                    Answer::Applied
+                    Response::Applied
                 }
             }
-            Content::Swap(seen) => {
-                let falls = patch.seq < claim.seq;
-                let same = seen == claim.seq || self.is(Wrong::SwapWithoutSeqTest) && !falls;
-                let kept = !claim.released || self.is(Wrong::SwapWithoutReleaseTest);
+            Content::Swap(observed) => {
+                let decreases = patch.seq < claim.seq;
+                let same = observed == claim.seq || self.is(Bug::SwapWithoutSeqTest) && !decreases;
+                let kept = !claim.released || self.is(Bug::SwapWithoutReleaseTest);
                 match granted && kept && claim.session == 0 && same {
                     true => {
                         claim.session = 1;
                         claim.seq = patch.seq;
-                        Answer::Applied
+                        Response::Applied
                     }
-                    false => Answer::Refused,
+                    false => Response::Rejected,
                 }
             }
         };
-        let first = patch.answer == Answer::None;
-        let answer = if first { answer } else { patch.answer };
-        let age = match answer {
-            Answer::None | Answer::Applied => patch.age,
-            Answer::Refused | Answer::Read => 0,
+        let first = patch.response == Response::None;
+        let response = if first { response } else { patch.response };
+        let age = match response {
+            Response::None | Response::Applied => patch.age,
+            Response::Rejected | Response::Read => 0,
         };
-        state.wire.push(Patch {
+        state.in_flight.push(Patch {
             age,
-            answer,
+            response,
             ..patch
         });
         Some(())
     }
 
-    /// A guard reads an answer; the patch may still arrive again.
-    fn answer(&self, state: &mut State, patch: Patch) -> Option<()> {
+    /// Delivers a response to its guard. The patch may still arrive again.
+    fn read_response(&self, state: &mut State, patch: Patch) -> Option<()> {
         take(state, patch)?;
         let guard = &mut state.guards[patch.guard];
-        let age = match self.is(Wrong::DeadlineFromAnswer) {
+        let age = match self.is(Bug::DeadlineFromResponse) {
             true => 0,
             false => patch.age,
         };
         let left = self.hold - age;
-        match (patch.answer, patch.content, guard.stage) {
+        match (patch.response, patch.content, guard.phase) {
             (_, Content::Release, _) => guard.end(),
-            (Answer::Applied, _, Stage::Holding | Stage::Waiting(_)) => {
+            (Response::Applied, _, GuardPhase::Holding | GuardPhase::Waiting(_)) => {
                 guard.renewed(patch.seq, left)
             }
-            (Answer::Applied, _, Stage::Idle) if left > 0 => {
+            (Response::Applied, _, GuardPhase::Idle) if left > 0 => {
                 guard.left = left;
-                guard.stage = match self.is(Wrong::AdopterBelievesAtOnce) || self.has(Also::Dies) {
-                    true => Stage::Holding,
-                    false => Stage::Waiting(0),
+                guard.phase = match self.is(Bug::AdopterHoldsImmediately) || self.has(Event::Dies) {
+                    true => GuardPhase::Holding,
+                    false => GuardPhase::Waiting(0),
                 };
             }
-            // A guard whose renewal is refused has lost the claim. A guard whose swap is refused may try again: perhaps
+            // A guard whose renewal is rejected has lost the claim. A guard whose swap is rejected may retry: perhaps
             // the swap was sent twice, and the first copy was applied.
-            (Answer::Refused, Content::Renew, Stage::Holding | Stage::Waiting(_)) => guard.end(),
+            (Response::Rejected, Content::Renew, GuardPhase::Holding | GuardPhase::Waiting(_)) => {
+                guard.end()
+            }
             _ => {}
         }
         if patch.content != Content::Release {
-            state.wire.push(Patch {
+            state.in_flight.push(Patch {
                 age: 0,
-                answer: Answer::Read,
+                response: Response::Read,
                 ..patch
             });
         }
@@ -224,35 +226,35 @@ impl Renewal {
     }
 
     /// A guard reads the claim. A `seq` that it has not sent is that of a copy, which has won the claim.
-    fn look(&self, state: &mut State, at: usize) {
+    fn reread(&self, state: &mut State, at: usize) {
         let (claim, guard) = (state.claim, &mut state.guards[at]);
-        let mut own = state.wire.iter().filter(|patch| patch.guard == at);
+        let mut own = state.in_flight.iter().filter(|patch| patch.guard == at);
         let sent = own.find(|patch| patch.content == Content::Renew && patch.seq == claim.seq);
         if claim.phase != Phase::Granted || claim.released {
             guard.end();
         } else if let Some(patch) = sent {
-            let counts = matches!(patch.answer, Answer::None | Answer::Applied);
+            let counts = matches!(patch.response, Response::None | Response::Applied);
             let left = if counts { self.hold - patch.age } else { 0 };
             guard.renewed(patch.seq, left);
         } else if guard.known != Some(claim.seq) {
             guard.end();
-            (guard.stage, guard.known) = (Stage::Over { alone: false }, None);
+            (guard.phase, guard.known) = (GuardPhase::Over { alone: false }, None);
         }
     }
 
-    fn see(&self, state: &mut State, at: usize) {
-        let sight = state.sight();
+    fn observe(&self, state: &mut State, at: usize) {
+        let observation = state.observation();
         let controller = &mut state.controllers[at];
-        let counts_on = self.is(Wrong::VanishedClaimFreesByLastSight)
-            && sight.0 == Phase::Gone
-            && controller.seen.is_some();
+        let counts_on = self.is(Bug::DeletedClaimFreesByLastObservation)
+            && observation.0 == Phase::Gone
+            && controller.observed.is_some();
         *controller = match counts_on {
             true => Controller {
-                seen: Some(sight),
+                observed: Some(observation),
                 ..*controller
             },
             false => Controller {
-                seen: Some(sight),
+                observed: Some(observation),
                 ..Controller::default()
             },
         };
@@ -260,10 +262,14 @@ impl Renewal {
 }
 
 impl Guard {
-    /// Its stage when its belief ends. A guard that waited for a former guard cannot know whether that one has stopped.
-    fn ended(self) -> Stage {
-        let alone = !matches!(self.stage, Stage::Waiting(_) | Stage::Over { alone: false });
-        Stage::Over { alone }
+    /// Returns its phase once it stops. A guard that was waiting for the previous guard cannot know whether that one
+    /// has stopped.
+    fn ended(self) -> GuardPhase {
+        let alone = !matches!(
+            self.phase,
+            GuardPhase::Waiting(_) | GuardPhase::Over { alone: false }
+        );
+        GuardPhase::Over { alone }
     }
 
     /// A renewal was applied.
@@ -272,9 +278,9 @@ impl Guard {
         self.known = self.known.map(|known| known.max(seq));
     }
 
-    /// The guard stops believing, and never believes again.
+    /// Stops using the slot permanently.
     fn end(&mut self) {
-        self.stage = self.ended();
+        self.phase = self.ended();
         self.left = 0;
     }
 }
@@ -282,23 +288,23 @@ impl Guard {
 /// Replaces each number by its rank among those that still matter, because only their order counts.
 fn rank(state: &mut State) {
     let mut seqs = vec![&mut state.claim.seq];
-    for patch in &mut state.wire {
+    for patch in &mut state.in_flight {
         seqs.extend(&mut patch.after);
         match &mut patch.content {
             Content::Release => continue,
             Content::Renew => {}
-            Content::Swap(seen) => seqs.push(seen),
+            Content::Swap(observed) => seqs.push(observed),
         }
         seqs.push(&mut patch.seq);
     }
     for controller in &mut state.controllers {
-        if let Some((Phase::Granted, seq)) = &mut controller.seen {
+        if let Some((Phase::Granted, seq)) = &mut controller.observed {
             seqs.push(seq);
         }
     }
     for guard in &mut state.guards {
         seqs.extend(&mut guard.known);
-        if let Stage::Read(seq) = &mut guard.stage {
+        if let GuardPhase::Read(seq) = &mut guard.phase {
             seqs.push(seq);
         }
     }
@@ -325,12 +331,12 @@ fn send(
         seq,
         after,
         age: 0,
-        answer: Answer::None,
+        response: Response::None,
     };
-    (!state.wire.contains(&patch)).then(|| state.wire.push(patch))
+    (!state.in_flight.contains(&patch)).then(|| state.in_flight.push(patch))
 }
 
 fn take(state: &mut State, patch: Patch) -> Option<Patch> {
-    let at = state.wire.iter().position(|it| *it == patch)?;
-    Some(state.wire.remove(at))
+    let at = state.in_flight.iter().position(|it| *it == patch)?;
+    Some(state.in_flight.remove(at))
 }

@@ -1,13 +1,13 @@
 //! Enabled actions of the `pods` model: local decisions by leaders, delivery of in-flight patches,
 //! and remaining user actions.
 
-use super::{Action, Leader, Phase, Pod, Pods, REQUESTS, SLOTS, State, Status, Wrong};
+use super::{Action, Bug, Leader, Phase, Pod, Pods, REQUESTS, SLOTS, State, Status};
 use crate::leases::{Attempt, Lease};
 
 impl Pods {
     fn is_void(&self, pod: Pod, lease: Lease) -> bool {
         let without_gate =
-            self.is(Wrong::AbortWithoutGateTest) || self.is(Wrong::RecountWithoutGateTest);
+            self.is(Bug::AbortWithoutGateTest) || self.is(Bug::RecountWithoutGateTest);
         let may_be_void = match pod.phase {
             Phase::Gated => true,
             Phase::Running(..) => without_gate,
@@ -20,26 +20,26 @@ impl Pods {
         let Leader::Granting {
             request,
             attempt,
-            asks,
+            wants,
             ready,
         } = state.leaders[at]
         else {
             return;
         };
-        for limit in asks.iter().filter(|limit| !ready.has(*limit)) {
+        for limit in wants.iter().filter(|limit| !ready.has(*limit)) {
             let status = state.limits[limit];
             let mine = status.leases.has(Lease { request, attempt });
-            let room = status.leases.len() < SLOTS && !status.leases.has_any_of(request);
+            let has_capacity = status.leases.len() < SLOTS && !status.leases.has_any_of(request);
             if status.disabled {
                 actions.push(Action::PassDisabled(at, limit));
-            } else if status.fenced && (mine || room) {
+            } else if status.fenced && (mine || has_capacity) {
                 actions.push(Action::Take(at, limit));
             }
-            if self.is(Wrong::OpenFromCache) && status.was_open && !status.disabled {
+            if self.is(Bug::OpenFromCache) && status.was_open && !status.disabled {
                 actions.push(Action::PassByCache(at, limit));
             }
         }
-        if ready == asks {
+        if ready == wants {
             actions.push(Action::OpenGate(at));
         }
     }
@@ -65,7 +65,7 @@ impl Pods {
 
     pub(super) fn leader_actions(&self, state: &State, at: usize, actions: &mut Vec<Action>) {
         match state.leaders[at] {
-            // Leaders are alike, so only one of the idle leaders acts.
+            // Leaders are symmetric, so only one idle leader acts.
             Leader::Idle if at > 0 && state.leaders[at - 1] == Leader::Idle => return,
             Leader::Idle => return self.idle_actions(state, at, actions),
             Leader::Granting { .. } => self.grant_actions(state, at, actions),
@@ -91,7 +91,7 @@ impl Pods {
             let gated = pod.phase == Phase::Gated;
             let runs = matches!(pod.phase, Phase::Running(..));
             left |= gated;
-            if (gated || runs && self.is(Wrong::RecountWithoutGateTest))
+            if (gated || runs && self.is(Bug::RecountWithoutGateTest))
                 && pod.attempt < self.last_attempt
             {
                 actions.push(Action::RecountRaise(at, request));
@@ -109,7 +109,7 @@ impl Pods {
                 Phase::Running(..) => actions.push(Action::End(request)),
                 Phase::Gated => {
                     let raised = !self.edits_raise || pod.attempt < self.last_attempt;
-                    let empty = pod.asks.toggled(1).is_empty();
+                    let empty = pod.wants.toggled(1).is_empty();
                     if state.left.edits > 0 && raised && !empty {
                         actions.push(Action::Edit(request));
                     }

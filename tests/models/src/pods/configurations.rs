@@ -1,25 +1,25 @@
 //! Configurations of the `pods` model: pairwise feature combinations and every faulty variant.
 
-use super::{Budget, Pods, Wrong};
-use crate::check::{Configuration, Searched, Size, words};
+use super::{Budget, Bug, Pods};
+use crate::check::{Checkable, Configuration, Size, bug_name};
 use crate::leases::Set;
 use crate::properties::RUN;
 
 /// Two leaders, attempts up to 2, the policies in force.
-fn pods(asks: [&[usize]; 3], budget: Budget) -> Pods {
+fn pods(wants: [&[usize]; 3], budget: Budget) -> Pods {
     Pods {
-        asks: asks.map(Set::of),
+        wants: wants.map(Set::of),
         late: Set::default(),
         leaders: 2,
         last_attempt: 2,
         budget,
         recreated: 0,
         edits_raise: true,
-        wrong: None,
+        bug: None,
     }
 }
 
-const NOTHING: Budget = Budget::new(0, 0, 0, 0);
+const NO_ACTIONS: Budget = Budget::new(0, 0, 0, 0);
 const EDITS: Budget = Budget::new(2, 0, 0, 0);
 const FLIPS: Budget = Budget::new(0, 2, 0, 0);
 const RECREATION: Budget = Budget::new(0, 0, 1, 0);
@@ -28,7 +28,7 @@ const FORGERY: Budget = Budget::new(0, 0, 0, 1);
 /// All configurations of this model.
 pub(crate) fn configurations() -> Vec<Configuration> {
     let mut all = protocol();
-    all.extend(wrong());
+    all.extend(faulty());
     all
 }
 
@@ -54,12 +54,12 @@ fn protocol() -> Vec<Configuration> {
         ..two(RECREATION)
     };
     vec![
-        small("aborts", pods([&[0, 1], &[1], &[]], NOTHING)),
+        small("aborts", pods([&[0, 1], &[1], &[]], NO_ACTIONS)),
         small("edits", edits()),
         small("edits without the policy", without_policy),
         small("modes", pods([&[0], &[0], &[]], FLIPS)),
         small("re-creation", two(RECREATION)),
-        large("three aborts", pods([&[0, 1], &[1], &[1]], NOTHING)),
+        large("three aborts", pods([&[0, 1], &[1], &[1]], NO_ACTIONS)),
         large("three edits", pods([&[0, 1], &[1], &[0]], EDITS)),
         large("three modes", pods([&[0], &[0], &[0, 1]], FLIPS)),
         pods([&[0, 1], &[0], &[0]], RECREATION + RECREATION)
@@ -73,13 +73,13 @@ fn protocol() -> Vec<Configuration> {
     ]
 }
 
-fn wrong() -> Vec<Configuration> {
-    let breaks = |wrong, mut model: Pods, steps| {
-        model.wrong = Some(wrong);
-        model.breaks(&words(wrong), RUN, steps)
+fn faulty() -> Vec<Configuration> {
+    let breaks = |bug, mut model: Pods, steps| {
+        model.bug = Some(bug);
+        model.breaks(&bug_name(bug), RUN, steps)
     };
     let one_limit = |budget| pods([&[0], &[0], &[]], budget);
-    let aborts = pods([&[0, 1], &[1], &[]], NOTHING);
+    let aborts = pods([&[0, 1], &[1], &[]], NO_ACTIONS);
     let without_policy = Pods {
         edits_raise: false,
         ..pods([&[0], &[1], &[]], EDITS)
@@ -98,18 +98,18 @@ fn wrong() -> Vec<Configuration> {
         ..one_limit(FLIPS)
     };
     vec![
-        breaks(Wrong::AbortWithoutGateTest, aborts, 11),
-        breaks(Wrong::RecountWithoutGateTest, one_limit(RECREATION), 13),
-        breaks(Wrong::ZombieLeaseSatisfiesAdoption, one_limit(FLIPS), 18),
-        breaks(Wrong::OpenGateWithoutAnnotationTest, without_policy, 7),
-        breaks(Wrong::OpenGateWithoutAttemptTest, one_limit(NOTHING), 10),
-        breaks(Wrong::AttemptUnguarded, one_limit(RECREATION + FORGERY), 11),
+        breaks(Bug::AbortWithoutGateTest, aborts, 11),
+        breaks(Bug::RecountWithoutGateTest, one_limit(RECREATION), 13),
+        breaks(Bug::ZombieLeaseSatisfiesAdoption, one_limit(FLIPS), 18),
+        breaks(Bug::OpenGateWithoutAnnotationTest, without_policy, 7),
+        breaks(Bug::OpenGateWithoutAttemptTest, one_limit(NO_ACTIONS), 10),
+        breaks(Bug::AttemptUnguarded, one_limit(RECREATION + FORGERY), 11),
         edited_back.breaks("edited away, fenced, edited back", RUN, 13),
-        breaks(Wrong::DisabledUnmarked, one_limit(FLIPS), 8),
-        breaks(Wrong::RecountOutlivesDisabled, more_attempts, 12),
-        breaks(Wrong::OpenFromCache, late, 11),
-        breaks(Wrong::RecountByWaiting, one_limit(RECREATION), 9),
-        breaks(Wrong::NoRecount, one_limit(RECREATION), 7),
-        breaks(Wrong::NoAdoption, one_limit(RECREATION), 10),
+        breaks(Bug::DisabledUnmarked, one_limit(FLIPS), 8),
+        breaks(Bug::RecountOutlivesDisabled, more_attempts, 12),
+        breaks(Bug::OpenFromCache, late, 11),
+        breaks(Bug::RecountByWaiting, one_limit(RECREATION), 9),
+        breaks(Bug::NoRecount, one_limit(RECREATION), 7),
+        breaks(Bug::NoAdoption, one_limit(RECREATION), 10),
     ]
 }

@@ -24,25 +24,25 @@ use stateright::{Model, Property};
 use crate::leases::{Attempt, Lease, Leases, Limit, Request, Set};
 use crate::properties::{ALL_END, FITS, ONE_EACH, RUN, RUNS_AFTER_ABORT, STAYS};
 
-const POOLS: usize = 2;
+const LIMITS: usize = 2;
 const REQUESTS: usize = 3;
 const SLOTS: usize = 1;
 
 const ADOPTS: &str = "a new incarnation counts a running holder";
-const EDITED_RUNS: &str = "a request runs with what it was edited to";
-const PASSES_DISABLED: &str = "more run than there are slots, for the limit was Disabled";
-const COUNTED_AFTER: &str = "who passed a Disabled limit is counted when it is Active again";
+const EDITED_RUNS: &str = "a request runs with its edited entries";
+const PASSES_DISABLED: &str = "running pods exceed the slots because the limit was Disabled";
+const COUNTED_AFTER: &str = "a pod that passed a Disabled limit is counted when it is Active again";
 const LATE_RUNS: &str = "a pod that was created late runs";
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Wrong {
+pub(crate) enum Bug {
     /// The patch with which an abort raises the attempt does not test
     /// the gate. A raised attempt then proves that the gate is there.
     AbortWithoutGateTest,
     /// The same for the patches of a recount.
     RecountWithoutGateTest,
-    /// A recount takes a pod with an entry of any attempt for counted, even if the entry is void.
+    /// A recount treats a pod with an entry of any attempt as counted, even if the entry is void.
     ZombieLeaseSatisfiesAdoption,
     /// The patch that opens the gate does not test the annotations that it was decided from.
     OpenGateWithoutAnnotationTest,
@@ -52,9 +52,9 @@ pub(crate) enum Wrong {
     AttemptUnguarded,
     /// Gates open past a Disabled limit that is not marked `open`.
     DisabledUnmarked,
-    /// A leader trusts a cache that shows a limit as Disabled and open.
+    /// A leader trusts a cache in which a limit is Disabled and open.
     OpenFromCache,
-    /// A recount goes on with the list that it made before the limit was Disabled for a while.
+    /// A recount continues with the list that it made before the limit was temporarily Disabled.
     RecountOutlivesDisabled,
     /// A recount waits, and raises no attempt.
     RecountByWaiting,
@@ -64,10 +64,10 @@ pub(crate) enum Wrong {
     NoAdoption,
 }
 
-/// How often people do something.
+/// The number of user actions of each kind.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Budget {
-    /// Edits that add limit 1 to what a gated pod asks for, or remove it.
+    /// Edits that add limit 1 to a gated pod's request, or remove it.
     pub(crate) edits: u8,
     /// Changes of limit 0 to Disabled, or back to Active.
     pub(crate) flips: u8,
@@ -104,22 +104,22 @@ impl std::ops::Add for Budget {
 /// The model with its bounds and rules.
 #[derive(Clone, Debug)]
 pub(crate) struct Pods {
-    /// What each pod asks for at first.
-    pub(crate) asks: [Set; REQUESTS],
+    /// The initial request of each pod.
+    pub(crate) wants: [Set; REQUESTS],
     /// Pods that are created later.
     pub(crate) late: Set,
     /// Number of leaders. None of them knows of the others.
     pub(crate) leaders: usize,
     /// No attempt is raised above this one.
     pub(crate) last_attempt: Attempt,
-    /// How often people do something.
+    /// The number of user actions of each kind.
     pub(crate) budget: Budget,
     /// Which limit is re-created.
     pub(crate) recreated: Limit,
     /// The policy *attempt* exists (a cluster with MutatingAdmissionPolicy).
     pub(crate) edits_raise: bool,
-    /// The rule that is wrong, if there is one.
-    pub(crate) wrong: Option<Wrong>,
+    /// The injected bug, if any.
+    pub(crate) bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -128,7 +128,7 @@ struct Status {
     open: bool,
     fenced: bool,
     leases: Leases,
-    /// Some cache may still show the limit as Disabled and open. Kept only in the variant that trusts a cache.
+    /// Whether some cache may still have the limit as Disabled and open. Tracked only in the variant that trusts a cache.
     was_open: bool,
 }
 
@@ -144,11 +144,11 @@ enum Phase {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 struct Pod {
     attempt: Attempt,
-    asks: Set,
+    wants: Set,
     phase: Phase,
 }
 
-/// What one leader has decided and not done yet.
+/// The operation that a leader has decided on but not yet completed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 enum Leader {
     Idle,
@@ -156,47 +156,47 @@ enum Leader {
     Granting {
         request: Request,
         attempt: Attempt,
-        asks: Set,
+        wants: Set,
         ready: Set,
     },
-    /// The patch with which an abort raises the attempt is on its way.
+    /// The patch with which an abort raises the attempt is in flight.
     Aborting {
         request: Request,
         from: Attempt,
     },
-    /// The patches with which a recount raises the listed attempts are on their way.
+    /// The patches with which a recount raises the listed attempts are in flight.
     Recounting {
         limit: Limit,
         listed: [Option<Attempt>; REQUESTS],
     },
-    /// The removal of a void lease is on its way.
+    /// The removal of a void lease is in flight.
     Removing {
         limit: Limit,
         lease: Lease,
     },
 }
 
-/// Everything there is.
+/// The complete state of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct State {
-    limits: [Status; POOLS],
+    limits: [Status; LIMITS],
     pods: [Pod; REQUESTS],
     leaders: Vec<Leader>,
     left: Budget,
-    /// A gate opened, and since then more pods run on a limit that counts than it has slots.
+    /// Whether a gate opened and left an enforcing limit with more running pods than slots.
     overrun: bool,
 }
 
-/// One step. The first number is that of the leader.
+/// One step. The first number identifies the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
     /// A leader decides to grant a request.
     Plan(usize, Request),
-    /// A leader writes its lease into an Active limit, or sees that the lease is there.
+    /// A leader writes its lease into an Active limit, or observes that the lease is there.
     Take(usize, Limit),
-    /// A leader marks a Disabled limit `open`, and sees the mark.
+    /// A leader marks a Disabled limit `open`, and observes the mark.
     PassDisabled(usize, Limit),
-    /// Wrong on purpose: a leader trusts a cache that shows the limit as Disabled and open.
+    /// Injected bug: a leader trusts a cache in which the limit is Disabled and open.
     PassByCache(usize, Limit),
     /// The patch that opens the gate arrives.
     OpenGate(usize),
@@ -216,13 +216,13 @@ pub(crate) enum Action {
     Remove(usize),
     /// A leader crashes.
     Forget(usize),
-    /// Any leader removes the lease of an ended pod.
+    /// Any leader removes the lease of a terminated pod.
     Release(Limit, Lease),
-    /// A pod ends.
+    /// A pod terminates.
     End(Request),
     /// A pod is created.
     Create(Request),
-    /// A user edits what a gated pod asks for.
+    /// A user edits a gated pod's request.
     Edit(Request),
     /// A user sets an attempt to 0.
     Forge(Request),
@@ -233,20 +233,20 @@ pub(crate) enum Action {
 }
 
 impl Pods {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 
-    /// Whether no more pods run than there are slots. Only pods that were let through uncounted may exceed that.
-    fn never_more_run(&self, state: &State) -> bool {
+    /// Returns `true` if the running pods fit the slots. Only pods that a Disabled limit admitted may exceed them.
+    fn running_fit(&self, state: &State) -> bool {
         let fit = |limit: Limit| state.running(limit).count() <= SLOTS;
-        !state.overrun && (self.budget.flips > 0 || (0..POOLS).all(fit))
+        !state.overrun && (self.budget.flips > 0 || (0..LIMITS).all(fit))
     }
 }
 
 impl State {
-    /// Ends all recounts of this limit. They have to begin again, because their lists do not count any more.
-    fn begin_recounts_anew(&mut self, limit: Limit) {
+    /// Aborts all recounts of this limit. They must restart, because their lists are no longer valid.
+    fn restart_recounts(&mut self, limit: Limit) {
         let recounts = |leader: &Leader| matches!(leader, Leader::Recounting { limit: of, .. } if *of == limit);
         for leader in self.leaders.iter_mut().filter(|it| recounts(it)) {
             *leader = Leader::Idle;
@@ -257,14 +257,14 @@ impl State {
     fn running(&self, limit: Limit) -> impl Iterator<Item = Lease> {
         let pods = self.pods.iter().enumerate();
         pods.filter_map(move |(request, pod)| match pod.phase {
-            Phase::Running(attempt, asks) if asks.has(limit) => Some(Lease { request, attempt }),
+            Phase::Running(attempt, wants) if wants.has(limit) => Some(Lease { request, attempt }),
             _ => None,
         })
     }
 
     /// Whether every limit that grants counts its running pods.
     fn leases_stay(&self) -> bool {
-        (0..POOLS).all(|limit| {
+        (0..LIMITS).all(|limit| {
             let status = self.limits[limit];
             let counts = status.fenced && !status.disabled;
             !counts || self.running(limit).all(|lease| status.leases.has(lease))
@@ -286,15 +286,15 @@ impl Model for Pods {
         };
         let pod = |request: Request| Pod {
             attempt: 0,
-            asks: self.asks[request],
-            phase: match (self.asks[request].is_empty(), self.late.has(request)) {
+            wants: self.wants[request],
+            phase: match (self.wants[request].is_empty(), self.late.has(request)) {
                 (true, _) => Phase::Ended,
                 (_, true) => Phase::Absent,
                 (_, false) => Phase::Gated,
             },
         };
         vec![State {
-            limits: [status; POOLS],
+            limits: [status; LIMITS],
             pods: [pod(0), pod(1), pod(2)],
             leaders: vec![Leader::Idle; self.leaders],
             left: self.budget,
@@ -331,7 +331,7 @@ impl Model for Pods {
                 state.limits.iter().all(one)
             }),
             Property::always(STAYS, |_, state: &State| state.leases_stay()),
-            Property::always(RUN, |it: &Self, state: &State| it.never_more_run(state)),
+            Property::always(RUN, |it: &Self, state: &State| it.running_fit(state)),
             Property::sometimes(ALL_END, |_, state: &State| {
                 state.pods.iter().all(|pod| pod.phase == Phase::Ended)
             }),
@@ -347,11 +347,11 @@ impl Model for Pods {
 }
 
 impl Pods {
-    /// Adds what must be reached, for all that people may do in this configuration.
+    /// Adds the reachability properties for the user actions that this configuration enables.
     fn reached_properties(&self, properties: &mut Vec<Property<Self>>) {
-        let mut reaches = |may_happen, name, is_so: fn(&Self, &State) -> bool| {
+        let mut reaches = |may_happen, name, condition: fn(&Self, &State) -> bool| {
             if may_happen {
-                properties.push(Property::sometimes(name, is_so));
+                properties.push(Property::sometimes(name, condition));
             }
         };
         reaches(self.budget.recreations > 0, ADOPTS, |it, state| {
@@ -361,8 +361,8 @@ impl Pods {
             counts && running.any(|lease| status.leases.has(lease))
         });
         reaches(self.budget.edits > 0, EDITED_RUNS, |it, state| {
-            let edited = |(pod, first): (&Pod, &Set)| matches!(pod.phase, Phase::Running(_, asks) if asks != *first);
-            state.pods.iter().zip(&it.asks).any(edited)
+            let edited = |(pod, first): (&Pod, &Set)| matches!(pod.phase, Phase::Running(_, wants) if wants != *first);
+            state.pods.iter().zip(&it.wants).any(edited)
         });
         reaches(self.budget.flips > 0, PASSES_DISABLED, |_, state| {
             state.running(0).count() > SLOTS

@@ -1,17 +1,17 @@
 //! State transitions of the `pods` model: the effect of each action on objects and leader state.
 
-use super::{Action, Leader, Phase, Pod, Pods, REQUESTS, SLOTS, State, Status, Wrong};
+use super::{Action, Bug, Leader, Phase, Pod, Pods, REQUESTS, SLOTS, State, Status};
 use crate::leases::{Attempt, Lease, Leases, Limit, Set};
 
 impl Pods {
     pub(super) fn act(&self, state: &mut State, action: Action) -> Option<()> {
         match action {
             Action::Plan(at, request) => {
-                let Pod { attempt, asks, .. } = state.pods[request];
+                let Pod { attempt, wants, .. } = state.pods[request];
                 state.leaders[at] = Leader::Granting {
                     request,
                     attempt,
-                    asks,
+                    wants,
                     ready: Set::default(),
                 };
             }
@@ -29,7 +29,7 @@ impl Pods {
                 let Leader::Aborting { request, from } = state.leaders[at] else {
                     return None;
                 };
-                self.raise(&mut state.pods[request], from, Wrong::AbortWithoutGateTest);
+                self.raise(&mut state.pods[request], from, Bug::AbortWithoutGateTest);
                 state.leaders[at] = Leader::Idle;
             }
             Action::List(at, limit) => state.leaders[at] = self.list(state, limit),
@@ -38,11 +38,7 @@ impl Pods {
                     return None;
                 };
                 let from = listed[request]?;
-                self.raise(
-                    &mut state.pods[request],
-                    from,
-                    Wrong::RecountWithoutGateTest,
-                );
+                self.raise(&mut state.pods[request], from, Bug::RecountWithoutGateTest);
             }
             Action::Adopt(at) => self.adopt(state, at),
             Action::DecideRemove(at, limit, lease) => {
@@ -63,10 +59,10 @@ impl Pods {
             Action::Flip => {
                 state.left.flips -= 1;
                 state.limits[0].disabled ^= true;
-                if !self.is(Wrong::RecountOutlivesDisabled) {
+                if !self.is(Bug::RecountOutlivesDisabled) {
                     // A recount ends with a write that tests the generation its
-                    // leader has seen. This edit changes the generation.
-                    state.begin_recounts_anew(0);
+                    // leader has observed. This edit changes the generation.
+                    state.restart_recounts(0);
                 }
             }
             Action::Recreate => self.recreate(state),
@@ -86,10 +82,10 @@ impl Pods {
             *ready = ready.with(limit);
             let status = &mut state.limits[limit];
             match action {
-                Action::PassDisabled(..) if !self.is(Wrong::DisabledUnmarked) => {
+                Action::PassDisabled(..) if !self.is(Bug::DisabledUnmarked) => {
                     status.open = true;
                     status.fenced = false;
-                    status.was_open = self.is(Wrong::OpenFromCache);
+                    status.was_open = self.is(Bug::OpenFromCache);
                 }
                 Action::Take(..) => status.leases.insert(Lease {
                     request: *request,
@@ -104,7 +100,7 @@ impl Pods {
         let Leader::Granting {
             request,
             attempt,
-            asks,
+            wants,
             ..
         } = state.leaders[at]
         else {
@@ -112,11 +108,11 @@ impl Pods {
         };
         state.leaders[at] = Leader::Idle;
         let pod = &mut state.pods[request];
-        let same_attempt = pod.attempt == attempt || self.is(Wrong::OpenGateWithoutAttemptTest);
-        let same_text = pod.asks == asks || self.is(Wrong::OpenGateWithoutAnnotationTest);
-        if pod.phase == Phase::Gated && same_attempt && same_text {
-            pod.phase = Phase::Running(attempt, pod.asks);
-            for limit in pod.asks.iter() {
+        let same_attempt = pod.attempt == attempt || self.is(Bug::OpenGateWithoutAttemptTest);
+        let same_request = pod.wants == wants || self.is(Bug::OpenGateWithoutAnnotationTest);
+        if pod.phase == Phase::Gated && same_attempt && same_request {
+            pod.phase = Phase::Running(attempt, pod.wants);
+            for limit in pod.wants.iter() {
                 let counts = state.limits[limit].fenced && !state.limits[limit].disabled;
                 state.overrun |= counts && state.running(limit).count() > SLOTS;
             }
@@ -126,8 +122,8 @@ impl Pods {
     fn list(&self, state: &State, limit: Limit) -> Leader {
         let mut listed = [None; REQUESTS];
         for (request, pod) in state.pods.iter().enumerate() {
-            let named = pod.phase == Phase::Gated && pod.asks.has(limit);
-            if named && !self.is(Wrong::RecountByWaiting) {
+            let named = pod.phase == Phase::Gated && pod.wants.has(limit);
+            if named && !self.is(Bug::RecountByWaiting) {
                 listed[request] = Some(pod.attempt);
             }
         }
@@ -146,7 +142,7 @@ impl Pods {
         let status = &mut state.limits[limit];
         for lease in holders {
             let there = status.leases.has_any_of(lease.request);
-            if self.is(Wrong::NoAdoption) || there && self.is(Wrong::ZombieLeaseSatisfiesAdoption) {
+            if self.is(Bug::NoAdoption) || there && self.is(Bug::ZombieLeaseSatisfiesAdoption) {
                 continue;
             }
             status.leases.remove_all_of(lease.request);
@@ -163,7 +159,7 @@ impl Pods {
             Action::Edit(request) => {
                 state.left.edits -= 1;
                 let pod = &mut state.pods[request];
-                pod.asks = pod.asks.toggled(1);
+                pod.wants = pod.wants.toggled(1);
                 pod.attempt += u8::from(self.edits_raise);
             }
             Action::Forge(request) => {
@@ -177,7 +173,7 @@ impl Pods {
     fn recreate(&self, state: &mut State) {
         state.left.recreations -= 1;
         let limit = self.recreated;
-        state.begin_recounts_anew(limit);
+        state.restart_recounts(limit);
         let lost =
             |leader: &Leader| matches!(leader, Leader::Removing { limit: of, .. } if *of == limit);
         for leader in state.leaders.iter_mut().filter(|it| lost(it)) {
@@ -186,13 +182,13 @@ impl Pods {
         state.limits[limit] = Status {
             disabled: false,
             open: false,
-            fenced: self.is(Wrong::NoRecount),
+            fenced: self.is(Bug::NoRecount),
             leases: Leases::default(),
             was_open: state.limits[limit].was_open,
         };
     }
 
-    fn raise(&self, pod: &mut Pod, from: Attempt, untested: Wrong) {
+    fn raise(&self, pod: &mut Pod, from: Attempt, untested: Bug) {
         let gated = pod.phase == Phase::Gated;
         let runs = matches!(pod.phase, Phase::Running(..));
         if pod.attempt == from && (gated || runs && self.is(untested)) {

@@ -2,49 +2,49 @@
 //! delivery of in-flight messages.
 
 use super::{
-    Action, Answer, Claim, Controller, EXPIRY, LAPSE, OpenGate, SEEN_WAITING, SKEW, Stage, State,
-    Timer, Ttl, Wrong,
+    Action, Bug, Claim, Controller, EXPIRY, GuardPhase, LAPSE, OBSERVED_WAITING, OpenGate,
+    Response, SKEW, State, Timer, Ttl,
 };
 
 impl Ttl {
-    /// Whether the controller has seen the claim wait for so long that its grant may lapse.
+    /// Returns `true` if the controller has observed the claim waiting for so long that its grant may lapse.
     pub(super) fn long(&self, state: &State) -> bool {
-        let waiting = match self.is(Wrong::WaitingByStamp) {
+        let waiting = match self.is(Bug::WaitingByTimestamp) {
             true => state.stamp + SKEW,
             false => state.controller.waiting.unwrap_or_default(),
         };
-        waiting > SEEN_WAITING
+        waiting > OBSERVED_WAITING
     }
 
     pub(super) fn guard_actions(&self, state: &State, actions: &mut Vec<Action>) {
         let guard = state.guard;
-        let answers = self.is(Wrong::WaitedFromAnswer) || self.is(Wrong::DeadlineFromAnswer);
-        if answers && guard.answered.is_none() && state.claim != Claim::Unborn {
-            actions.push(Action::CreateAnswered);
+        let from_response = self.is(Bug::WaitedFromResponse) || self.is(Bug::DeadlineFromResponse);
+        if from_response && guard.since_response.is_none() && state.claim != Claim::Absent {
+            actions.push(Action::CreateResponse);
         }
-        if guard.stage == Stage::Waiting && state.claim == Claim::Pending && !guard.adopted {
+        if guard.phase == GuardPhase::Waiting && state.claim == Claim::Pending && !guard.adopted {
             actions.push(Action::Adopt);
         }
-        let again = self.is(Wrong::DeadlineFromSecondCreate) && !guard.adopted;
-        if again && guard.stage == Stage::Waiting && state.claim != Claim::Unborn {
+        let again = self.is(Bug::DeadlineFromSecondCreate) && !guard.adopted;
+        if again && guard.phase == GuardPhase::Waiting && state.claim != Claim::Absent {
             actions.push(Action::CreateAgain);
         }
-        let may_count = !answers || guard.answered.is_some();
-        if guard.stage == Stage::Waiting && state.claim.is_granted() && may_count {
-            actions.push(Action::SeeGranted);
+        let may_count = !from_response || guard.since_response.is_some();
+        if guard.phase == GuardPhase::Waiting && state.claim.is_granted() && may_count {
+            actions.push(Action::ObserveGranted);
         }
-        let renews = match guard.stage {
-            Stage::Confirming => true,
-            Stage::Holding { .. } => guard.left > 0,
-            Stage::Waiting | Stage::Over => false,
+        let renews = match guard.phase {
+            GuardPhase::Confirming => true,
+            GuardPhase::Holding { .. } => guard.left > 0,
+            GuardPhase::Waiting | GuardPhase::Over => false,
         };
         match state.renewal {
             None if renews => actions.push(Action::Renew),
             None => {}
-            Some((_, Answer::None)) => {
+            Some((_, Response::None)) => {
                 actions.extend([Action::RenewalArrives, Action::RenewalLost]);
             }
-            Some(_) => actions.extend([Action::RenewalAnswered, Action::RenewalLost]),
+            Some(_) => actions.extend([Action::RenewalResponse, Action::RenewalLost]),
         }
     }
 
@@ -58,17 +58,17 @@ impl Ttl {
         if state.claim == Claim::Pending {
             actions.push(Action::OpenGateOfAnother);
             if waiting.is_none() {
-                actions.push(Action::LookWaiting);
+                actions.push(Action::ObserveWaiting);
             }
         }
         match open_gate {
-            // The controller's watch may be late: a claim that it shows as Pending may be granted.
+            // The controller's watch may lag: a claim that is Pending in its cache may already be granted.
             OpenGate::None if waiting.is_some() && timer.is_none() => {
                 actions.push(Action::SendOpenGate);
             }
             OpenGate::None => {}
             OpenGate::Sent { .. } => actions.push(Action::OpenGateArrives),
-            OpenGate::Applied { .. } => actions.push(Action::OpenGateAnswered),
+            OpenGate::Applied { .. } => actions.push(Action::OpenGateResponse),
         }
         if state.claim.is_granted() {
             if timer.is_none_or(|timer| !timer.current) {

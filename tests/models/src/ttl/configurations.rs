@@ -1,27 +1,27 @@
 //! Configurations of the `ttl` model: the correct protocol and every faulty variant.
 
-use super::{Ttl, Wrong};
-use crate::check::{Configuration, Searched, Size, words};
-use crate::properties::BELIEVES;
+use super::{Bug, Ttl};
+use crate::check::{Checkable, Configuration, Size, bug_name};
+use crate::properties::EXCLUSIVE;
 
 /// All configurations of this model.
 pub(crate) fn configurations() -> Vec<Configuration> {
-    let breaks = |wrong, steps| {
-        let model = Ttl { wrong: Some(wrong) };
-        model.breaks(&words(wrong), BELIEVES, steps)
+    let breaks = |bug, steps| {
+        let model = Ttl { bug: Some(bug) };
+        model.breaks(&bug_name(bug), EXCLUSIVE, steps)
     };
     vec![
-        Ttl { wrong: None }.holds("first deadline", Size::Small),
-        breaks(Wrong::DeadlineFromSight, 17),
-        breaks(Wrong::DeadlineFromAnswer, 18),
-        breaks(Wrong::DeadlineFromSecondCreate, 16),
-        breaks(Wrong::NoRenewFirst, 15),
-        breaks(Wrong::HandedOverUnanswered, 16),
-        breaks(Wrong::NoGap, 15),
-        breaks(Wrong::WaitedFromAnswer, 16),
-        breaks(Wrong::WaitingUntilOpened, 15),
-        breaks(Wrong::LapsesByWatch, 14),
-        breaks(Wrong::WaitingByStamp, 13),
-        breaks(Wrong::WaitedFromSwap, 16),
+        Ttl { bug: None }.holds("first deadline", Size::Small),
+        breaks(Bug::DeadlineFromObservation, 17),
+        breaks(Bug::DeadlineFromResponse, 18),
+        breaks(Bug::DeadlineFromSecondCreate, 16),
+        breaks(Bug::NoRenewFirst, 15),
+        breaks(Bug::HandedOverUnacknowledged, 16),
+        breaks(Bug::NoGap, 15),
+        breaks(Bug::WaitedFromResponse, 16),
+        breaks(Bug::WaitingUntilOpened, 15),
+        breaks(Bug::LapsesByWatch, 14),
+        breaks(Bug::WaitingByTimestamp, 13),
+        breaks(Bug::WaitedFromSwap, 16),
     ]
 }

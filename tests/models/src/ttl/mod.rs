@@ -28,67 +28,67 @@ pub(crate) use configurations::configurations;
 
 use stateright::{Model, Property};
 
-use crate::properties::BELIEVES;
+use crate::properties::EXCLUSIVE;
 
-const AT_ONCE: &str = "a claim that waited shortly is handed over without a renewal";
+const WITHOUT_RENEWAL: &str = "a claim that waited briefly is handed over without a renewal";
 const RENEWED_FIRST: &str = "a claim that waited is handed over after a renewal";
 const LAPSED: &str = "a grant to a waiter that died lapses";
 const ADOPTED: &str = "a claim that was adopted while it waited is handed over";
 const EXPIRED: &str = "a grant expires after its full duration";
-const STALE: &str = "a watch still shows a claim waiting that is held";
+const STALE: &str = "a held claim is still Pending in a controller's cache";
 
-/// 0.9 of the duration: how long a holder believes after it sent the request that was acknowledged.
+/// 0.9 of the duration: how long a holder considers its lease valid after sending the acknowledged request.
 const HOLD: Ticks = 9;
 /// 1.05 of the duration, rounded up to a whole tick.
 const EXPIRY: Ticks = 11;
 /// 0.4 of the duration: a holder that waited longer renews first.
 const RENEW_FIRST: Ticks = 4;
-/// 0.5 of the duration: a grant may lapse if its claim was seen waiting for longer.
-const SEEN_WAITING: Ticks = 5;
-/// The shortest possible time, which stands for 15 s of a long duration.
+/// 0.5 of the duration: a grant may lapse if its claim was observed waiting for longer.
+const OBSERVED_WAITING: Ticks = 5;
+/// The shortest possible time, which represents 15 s of a long duration.
 const LAPSE: Ticks = 1;
-/// How many ticks too old a creationTimestamp may look to a process with a wrong clock.
+/// How many ticks older a creationTimestamp may appear to a process with a skewed clock.
 const SKEW: Ticks = 2;
 
 type Ticks = u8;
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wrong {
-    /// The first deadline counts from when the holder saw Granted.
-    DeadlineFromSight,
-    /// The first deadline counts from the answer to the create.
-    DeadlineFromAnswer,
-    /// The first deadline counts from a second create, which was sent because the first one was not answered.
+enum Bug {
+    /// The first deadline is measured from when the holder observed Granted.
+    DeadlineFromObservation,
+    /// The first deadline is measured from the response to the create.
+    DeadlineFromResponse,
+    /// The first deadline is measured from a second create, sent because the first got no response.
     DeadlineFromSecondCreate,
     /// The holder never renews first.
     NoRenewFirst,
     /// A holder that waited uses the claim as soon as it has sent its first renewal.
-    HandedOverUnanswered,
-    /// Holder and controller use the same limit for the waiting, 0.5 of the duration.
+    HandedOverUnacknowledged,
+    /// Holder and controller use the same threshold for the wait, 0.5 of the duration.
     NoGap,
-    /// The holder counts its waiting from the answer to the create.
-    WaitedFromAnswer,
-    /// The controller counts the waiting up to the answer to its patch.
+    /// The holder measures its wait from the response to the create.
+    WaitedFromResponse,
+    /// The controller measures the wait up to the response to its patch.
     WaitingUntilOpened,
     /// The controller lets a grant lapse that it knows only from its watch.
     LapsesByWatch,
-    /// The controller counts the waiting from the claim's creationTimestamp.
-    WaitingByStamp,
-    /// A guard that adopts a waiting claim counts the waiting from when it sent the swap.
+    /// The controller measures the wait from the claim's creationTimestamp.
+    WaitingByTimestamp,
+    /// A guard that adopts a waiting claim measures the wait from when it sent the swap.
     WaitedFromSwap,
 }
 
 /// The model and its rules.
 #[derive(Clone, Debug)]
 struct Ttl {
-    wrong: Option<Wrong>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Claim {
     /// The create has not arrived.
-    Unborn,
+    Absent,
     Pending,
     Granted {
         /// Whether a renewal was applied.
@@ -106,12 +106,12 @@ impl Claim {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Stage {
-    /// The holder has not seen Granted yet.
+enum GuardPhase {
+    /// The holder has not observed Granted yet.
     Waiting,
-    /// The holder has seen Granted, and must renew first.
+    /// The holder has observed Granted, and must renew first.
     Confirming,
-    /// The holder believes until its deadline.
+    /// The holder considers its lease valid until its deadline.
     Holding {
         renewed: bool,
     },
@@ -121,13 +121,13 @@ enum Stage {
 /// The holder's side.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Guard {
-    stage: Stage,
+    phase: GuardPhase,
     /// Ticks since it sent the create or the swap, as long as it waits.
     waited: Ticks,
     /// Whether it adopted the claim while the claim waited.
     adopted: bool,
-    /// Ticks since the create was answered. Kept only in variants that count from the answer.
-    answered: Option<Ticks>,
+    /// Ticks since the response to the create. Tracked only in variants that measure from the response.
+    since_response: Option<Ticks>,
     /// Ticks to its deadline.
     left: Ticks,
 }
@@ -136,53 +136,53 @@ struct Guard {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum OpenGate {
     None,
-    /// On its way. `long`: when the patch was sent, the claim had waited for long.
+    /// In flight. `long` is set if the claim had waited a long time when the patch was sent.
     Sent {
         long: bool,
     },
-    /// Applied, but the controller has not read the answer.
+    /// Applied, but the controller has not read the response.
     Applied {
         long: bool,
     },
 }
 
-/// The lease of a grant, as a controller counts it.
+/// A controller's timer for the lease of a grant.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Timer {
     elapsed: Ticks,
-    /// Whether no renewal was applied since the controller saw the claim.
+    /// Whether no renewal was applied since the controller observed the claim.
     current: bool,
     /// Whether the grant may lapse early.
     lapses: bool,
 }
 
-/// What the controller remembers.
+/// The controller's in-memory state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Controller {
-    /// Ticks since it first saw the claim wait.
+    /// Ticks since it first observed the claim wait.
     waiting: Option<Ticks>,
     open_gate: OpenGate,
     timer: Option<Timer>,
 }
 
-/// The renewal in flight.
+/// The response to the in-flight renewal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Answer {
+enum Response {
     None,
     Applied,
-    Refused,
+    Rejected,
 }
 
-/// Everything there is.
+/// The complete state of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct State {
     claim: Claim,
-    /// Ticks since the create arrived. Kept only in the variant that reads the creationTimestamp.
+    /// Ticks since the create arrived. Tracked only in the variant that reads the creationTimestamp.
     stamp: Ticks,
     guard: Guard,
     controller: Controller,
-    /// Ticks since the renewal was sent, and its answer.
-    renewal: Option<(Ticks, Answer)>,
+    /// Ticks since the renewal was sent, and its response.
+    renewal: Option<(Ticks, Response)>,
     /// The controller's clock has gained its tick.
     gained: bool,
     passed_on: bool,
@@ -197,36 +197,36 @@ enum Action {
     Gain,
     /// The create arrives.
     Create,
-    /// The holder reads the answer to the create.
-    CreateAnswered,
-    /// Wrong on purpose: the holder sends the create again, finds its own claim, and forgets how long it has waited.
+    /// The holder reads the response to the create.
+    CreateResponse,
+    /// Injected bug: the holder resends the create, finds its own claim, and forgets how long it has waited.
     CreateAgain,
-    /// A second guard has read the waiting claim by its id, and sends the swap, which is applied. The former guard sees
-    /// Granted with another session, and never believes.
+    /// A second guard has read the waiting claim by ID and sends the swap, which is applied. The previous guard
+    /// observes Granted with another session, and never uses the slot.
     Adopt,
-    /// The holder sees Granted.
-    SeeGranted,
+    /// The holder observes Granted.
+    ObserveGranted,
     /// The holder sends a renewal.
     Renew,
     /// The renewal arrives.
     RenewalArrives,
-    /// The holder reads the answer.
-    RenewalAnswered,
-    /// The renewal or its answer is lost.
+    /// The holder reads the response.
+    RenewalResponse,
+    /// The renewal or its response is lost.
     RenewalLost,
-    /// The controller sees the claim wait.
-    LookWaiting,
+    /// The controller observes the waiting claim.
+    ObserveWaiting,
     /// The controller sends the patch that grants the claim. The leases are durable.
     SendOpenGate,
     /// The patch that grants the claim arrives.
     OpenGateArrives,
-    /// The controller reads the answer to that patch.
-    OpenGateAnswered,
+    /// The controller reads the response to that patch.
+    OpenGateResponse,
     /// The patch of another controller grants the claim.
     OpenGateOfAnother,
-    /// The controller sees Granted, or a renewal, by its watch.
+    /// The controller's watch delivers Granted or a renewal.
     Watch,
-    /// Another controller leads now, and knows nothing.
+    /// Another controller becomes the leader, with no prior state.
     TakeOver,
     /// The controller revokes the claim.
     Revoke,
@@ -234,23 +234,23 @@ enum Action {
     PassOn,
 }
 
-const KNOWS_NOTHING: Controller = Controller {
+const NEW_CONTROLLER: Controller = Controller {
     waiting: None,
     open_gate: OpenGate::None,
     timer: None,
 };
 
 impl Ttl {
-    fn is(&self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    fn is(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 }
 
 impl State {
-    /// Whether the holder believes, after a renewal or without one.
+    /// Returns `true` if the holder is using the slot, with or without a prior renewal.
     fn handed_over(&self, after_renewal: bool) -> bool {
-        let stage = self.guard.stage;
-        matches!(stage, Stage::Holding { renewed } if renewed == after_renewal)
+        let phase = self.guard.phase;
+        matches!(phase, GuardPhase::Holding { renewed } if renewed == after_renewal)
     }
 
     /// Whether the slot is passed on, after a lapse or after an expiry.
@@ -266,16 +266,16 @@ impl Model for Ttl {
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            claim: Claim::Unborn,
+            claim: Claim::Absent,
             stamp: 0,
             guard: Guard {
-                stage: Stage::Waiting,
+                phase: GuardPhase::Waiting,
                 waited: 0,
                 adopted: false,
-                answered: None,
+                since_response: None,
                 left: 0,
             },
-            controller: KNOWS_NOTHING,
+            controller: NEW_CONTROLLER,
             renewal: None,
             gained: false,
             passed_on: false,
@@ -287,7 +287,7 @@ impl Model for Ttl {
         if !state.gained {
             actions.push(Action::Gain);
         }
-        if state.claim == Claim::Unborn {
+        if state.claim == Claim::Absent {
             actions.push(Action::Create);
         }
         self.guard_actions(state, actions);
@@ -304,11 +304,11 @@ impl Model for Ttl {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(BELIEVES, |_, state: &State| {
-                let believes = matches!(state.guard.stage, Stage::Holding { .. });
-                !state.passed_on || !believes || state.guard.left == 0
+            Property::always(EXCLUSIVE, |_, state: &State| {
+                let is_holding = matches!(state.guard.phase, GuardPhase::Holding { .. });
+                !state.passed_on || !is_holding || state.guard.left == 0
             }),
-            Property::sometimes(AT_ONCE, |_, state: &State| state.handed_over(false)),
+            Property::sometimes(WITHOUT_RENEWAL, |_, state: &State| state.handed_over(false)),
             Property::sometimes(RENEWED_FIRST, |_, state: &State| state.handed_over(true)),
             Property::sometimes(LAPSED, |_, state: &State| state.passed_on_after(true)),
             Property::sometimes(EXPIRED, |_, state: &State| state.passed_on_after(false)),

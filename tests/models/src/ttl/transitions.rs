@@ -2,79 +2,82 @@
 //! controller.
 
 use super::{
-    Action, Answer, Claim, Controller, EXPIRY, HOLD, KNOWS_NOTHING, OpenGate, RENEW_FIRST,
-    SEEN_WAITING, Stage, State, Ticks, Timer, Ttl, Wrong,
+    Action, Bug, Claim, Controller, EXPIRY, GuardPhase, HOLD, NEW_CONTROLLER, OBSERVED_WAITING,
+    OpenGate, RENEW_FIRST, Response, State, Ticks, Timer, Ttl,
 };
 
 impl Ttl {
     fn tick(&self, state: &mut State) {
         let guard = &mut state.guard;
-        if guard.stage == Stage::Waiting {
+        if guard.phase == GuardPhase::Waiting {
             guard.waited = HOLD.min(guard.waited + 1);
-            guard.answered = guard.answered.map(|it| HOLD.min(it + 1));
+            guard.since_response = guard.since_response.map(|it| HOLD.min(it + 1));
         }
         guard.left = guard.left.saturating_sub(1);
-        if guard.left == 0 && matches!(guard.stage, Stage::Holding { .. }) {
-            guard.stage = Stage::Over;
+        if guard.left == 0 && matches!(guard.phase, GuardPhase::Holding { .. }) {
+            guard.phase = GuardPhase::Over;
         }
-        if let Some((age, Answer::None | Answer::Applied)) = &mut state.renewal {
+        if let Some((age, Response::None | Response::Applied)) = &mut state.renewal {
             *age = HOLD.min(*age + 1);
         }
-        if self.is(Wrong::WaitingByStamp) && state.claim == Claim::Pending {
-            state.stamp = SEEN_WAITING.min(state.stamp + 1);
+        if self.is(Bug::WaitingByTimestamp) && state.claim == Claim::Pending {
+            state.stamp = OBSERVED_WAITING.min(state.stamp + 1);
         }
         Self::tick_controller(&mut state.controller);
     }
 
     fn tick_controller(controller: &mut Controller) {
-        let longer = |it: Ticks| (SEEN_WAITING + 1).min(it + 1);
+        let longer = |it: Ticks| (OBSERVED_WAITING + 1).min(it + 1);
         controller.waiting = controller.waiting.map(longer);
         if let Some(timer) = &mut controller.timer {
             timer.elapsed = EXPIRY.min(timer.elapsed + 1);
         }
     }
 
-    /// The holder sees Granted. It either uses the claim, or renews first.
-    fn see_granted(&self, state: &mut State) {
+    /// The holder observes Granted. It either uses the claim, or renews first.
+    fn observe_granted(&self, state: &mut State) {
         let guard = &mut state.guard;
-        let waited = match self.is(Wrong::WaitedFromAnswer) {
-            true => guard.answered.unwrap_or_default(),
+        let waited = match self.is(Bug::WaitedFromResponse) {
+            true => guard.since_response.unwrap_or_default(),
             false => guard.waited,
         };
-        let limit = match self.is(Wrong::NoGap) {
-            true => SEEN_WAITING,
+        let limit = match self.is(Bug::NoGap) {
+            true => OBSERVED_WAITING,
             false => RENEW_FIRST,
         };
-        let passed = match self.wrong {
-            Some(Wrong::DeadlineFromSight) => 0,
-            Some(Wrong::DeadlineFromAnswer) => guard.answered.unwrap_or_default(),
+        let passed = match self.bug {
+            Some(Bug::DeadlineFromObservation) => 0,
+            Some(Bug::DeadlineFromResponse) => guard.since_response.unwrap_or_default(),
             _ => guard.waited,
         };
-        let unknown = guard.adopted && !self.is(Wrong::WaitedFromSwap);
-        let first = (waited > limit || unknown) && !self.is(Wrong::NoRenewFirst);
+        let unknown = guard.adopted && !self.is(Bug::WaitedFromSwap);
+        let first = (waited > limit || unknown) && !self.is(Bug::NoRenewFirst);
         guard.left = if first { 0 } else { HOLD - passed };
-        guard.stage = match (first, guard.left) {
-            (true, _) => Stage::Confirming,
-            (false, 0) => Stage::Over,
-            (false, _) => Stage::Holding { renewed: false },
+        guard.phase = match (first, guard.left) {
+            (true, _) => GuardPhase::Confirming,
+            (false, 0) => GuardPhase::Over,
+            (false, _) => GuardPhase::Holding { renewed: false },
         };
         guard.waited = 0;
-        guard.answered = None;
+        guard.since_response = None;
     }
 
-    fn renewal_answered(&self, state: &mut State) -> Option<()> {
-        let (age, answer) = state.renewal.take()?;
+    fn read_renewal_response(&self, state: &mut State) -> Option<()> {
+        let (age, response) = state.renewal.take()?;
         let guard = &mut state.guard;
         let left = HOLD - age;
-        let waits = matches!(guard.stage, Stage::Confirming | Stage::Holding { .. });
-        match answer {
-            Answer::Applied if waits && left > 0 => {
+        let waits = matches!(
+            guard.phase,
+            GuardPhase::Confirming | GuardPhase::Holding { .. }
+        );
+        match response {
+            Response::Applied if waits && left > 0 => {
                 guard.left = guard.left.max(left);
-                guard.stage = Stage::Holding { renewed: true };
+                guard.phase = GuardPhase::Holding { renewed: true };
             }
-            Answer::Refused if waits => {
+            Response::Rejected if waits => {
                 guard.left = 0;
-                guard.stage = Stage::Over;
+                guard.phase = GuardPhase::Over;
             }
             _ => {}
         }
@@ -89,34 +92,34 @@ impl Ttl {
                 if let Some(timer) = &mut state.controller.timer {
                     timer.current = false;
                 }
-                Some((age, Answer::Applied))
+                Some((age, Response::Applied))
             }
-            _ => Some((0, Answer::Refused)),
+            _ => Some((0, Response::Rejected)),
         };
         Some(())
     }
 
-    /// The controller reads the answer to its own patch, which shows the claim as it was then.
-    fn open_gate_answered(&self, state: &mut State) -> Option<()> {
+    /// The controller reads the response to its patch, which contains the claim as it was then.
+    fn read_open_gate_response(&self, state: &mut State) -> Option<()> {
         let OpenGate::Applied { long } = state.controller.open_gate else {
             return None;
         };
-        let later = self.is(Wrong::WaitingUntilOpened) && self.long(state);
+        let later = self.is(Bug::WaitingUntilOpened) && self.long(state);
         state.controller = Controller {
             timer: Some(Timer {
                 elapsed: 0,
                 current: state.claim == Claim::Granted { renewed: false },
                 lapses: long || later,
             }),
-            ..KNOWS_NOTHING
+            ..NEW_CONTROLLER
         };
         Some(())
     }
 
-    /// The watch shows Granted, or a new `seq`.
+    /// The watch delivers Granted or a new `seq`.
     fn watch(&self, state: &mut State) {
         let first = state.controller.timer.is_none();
-        let lapses = self.is(Wrong::LapsesByWatch) && first && self.long(state);
+        let lapses = self.is(Bug::LapsesByWatch) && first && self.long(state);
         let controller = &mut state.controller;
         controller.timer = Some(Timer {
             elapsed: 0,
@@ -131,7 +134,7 @@ impl Ttl {
     fn send_open_gate(&self, state: &mut State) {
         let long = self.long(state);
         state.controller.open_gate = OpenGate::Sent { long };
-        if !self.is(Wrong::WaitingUntilOpened) {
+        if !self.is(Bug::WaitingUntilOpened) {
             state.controller.waiting = None;
         }
     }
@@ -149,29 +152,29 @@ impl Ttl {
                 state.guard.waited = 0;
             }
             Action::CreateAgain => state.guard.waited = 0,
-            Action::CreateAnswered => state.guard.answered = Some(0),
-            Action::SeeGranted => self.see_granted(state),
+            Action::CreateResponse => state.guard.since_response = Some(0),
+            Action::ObserveGranted => self.observe_granted(state),
             Action::Renew => {
-                state.renewal = Some((0, Answer::None));
-                if self.is(Wrong::HandedOverUnanswered) {
-                    state.guard.stage = Stage::Holding { renewed: true };
+                state.renewal = Some((0, Response::None));
+                if self.is(Bug::HandedOverUnacknowledged) {
+                    state.guard.phase = GuardPhase::Holding { renewed: true };
                     state.guard.left = HOLD;
                 }
             }
             Action::RenewalArrives => Self::renewal_arrives(state)?,
-            Action::RenewalAnswered => self.renewal_answered(state)?,
+            Action::RenewalResponse => self.read_renewal_response(state)?,
             Action::RenewalLost => state.renewal = None,
-            Action::LookWaiting => state.controller.waiting = Some(0),
+            Action::ObserveWaiting => state.controller.waiting = Some(0),
             Action::SendOpenGate => self.send_open_gate(state),
             Action::OpenGateArrives => self.open_gate_arrives(state)?,
-            Action::OpenGateAnswered => self.open_gate_answered(state)?,
+            Action::OpenGateResponse => self.read_open_gate_response(state)?,
             Action::OpenGateOfAnother => state.claim = Claim::Granted { renewed: false },
             Action::Watch => self.watch(state),
-            Action::TakeOver => state.controller = KNOWS_NOTHING,
+            Action::TakeOver => state.controller = NEW_CONTROLLER,
             Action::Revoke => {
                 let lapsed = state.controller.timer?.lapses;
                 state.claim = Claim::Revoked { lapsed };
-                state.controller = KNOWS_NOTHING;
+                state.controller = NEW_CONTROLLER;
             }
             Action::PassOn => state.passed_on = true,
         }

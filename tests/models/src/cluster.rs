@@ -16,10 +16,10 @@
 use crate::leases::{Attempt, Lease, Leases, Limit, Request, Set};
 
 /// Number of limits in these models.
-pub(crate) const POOLS: usize = 2;
+pub(crate) const LIMITS: usize = 2;
 /// Maximum number of requests in these models.
 pub(crate) const REQUESTS: usize = 3;
-/// Maximum number of leaders that carry out a plan at the same time.
+/// Maximum number of leaders that execute a plan concurrently.
 pub(crate) const PLANS: usize = 2;
 
 /// The bounds of one configuration.
@@ -32,26 +32,26 @@ pub(crate) struct Scope {
     /// No attempt is raised above this one.
     pub(crate) last_attempt: Attempt,
     /// Maximum number of writes in flight at the same time.
-    pub(crate) in_flight: usize,
+    pub(crate) in_flight_max: usize,
 }
 
-/// How far a request has come.
+/// The lifecycle phase of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
     /// It has its gate.
     Gated,
     /// Its gate opened with the leases of this attempt.
     Running(Attempt),
-    /// It has provably ended.
+    /// It has provably terminated.
     Ended,
 }
 
-/// A pod, as far as the protocol sees it.
+/// The protocol's view of a pod.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) struct Pod {
     /// The attempt in its annotation.
     pub(crate) attempt: Attempt,
-    /// How far it has come.
+    /// Its lifecycle phase.
     pub(crate) phase: Phase,
 }
 
@@ -62,11 +62,11 @@ pub(crate) struct Plan {
     pub(crate) request: Request,
     /// The attempt that the plan was made for.
     pub(crate) attempt: Attempt,
-    /// The limits in which the leader saw its lease durable.
+    /// The limits in which the leader observed its lease durable.
     pub(crate) durable: Set,
 }
 
-/// A write on its way to the API server.
+/// An in-flight write to the API server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) enum Write {
     /// PUT of a limit's status, at the version that it was computed from.
@@ -103,34 +103,34 @@ pub(crate) struct Status {
     pub(crate) fenced: bool,
 }
 
-/// Everything there is.
+/// The complete state of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct World {
+pub(crate) struct ClusterState {
     /// The limits' statuses.
-    pub(crate) limits: [Status; POOLS],
+    pub(crate) limits: [Status; LIMITS],
     /// The pods.
     pub(crate) pods: [Pod; REQUESTS],
-    /// What leaders are about to do. Sorted, because leaders are alike.
+    /// The leaders' current plans. Sorted, because leaders are symmetric.
     pub(crate) plans: [Option<Plan>; PLANS],
-    /// Writes in flight. Sorted and without duplicates, because the same write sent twice does no more than once.
-    pub(crate) wire: Vec<Write>,
+    /// In-flight writes. Sorted and deduplicated, because sending the same write twice has no additional effect.
+    pub(crate) in_flight: Vec<Write>,
 }
 
 /// One step that the three models share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// A leader finds room for a request and decides to grant it.
+    /// A leader finds capacity for a request and decides to grant it.
     Plan(usize, Request),
     /// A leader sends the status of a limit with its lease added.
     Take(usize, Limit),
-    /// A leader sees that its lease is durable.
-    SeeDurable(usize, Limit),
-    /// A leader has seen all leases, and sends the patch that opens the gate.
+    /// A leader observes that its lease is durable.
+    ObserveDurable(usize, Limit),
+    /// A leader has observed all leases, and sends the patch that opens the gate.
     OpenGate(usize),
     /// A leader crashes, or forgets its plan for another reason.
     Forget(usize),
-    /// Wrong on purpose: a leader goes on under the raised attempt with what it saw before.
-    GoOn(usize),
+    /// Injected bug: a leader continues under the raised attempt with its earlier observations.
+    Continue(usize),
     /// Some leader decides to abort, and sends the patch that raises the attempt.
     Abort(Request),
     /// Some leader sends the status without the leases that are garbage.
@@ -139,13 +139,13 @@ pub(crate) enum Step {
     Arrive(Write),
     /// A write never arrives.
     Lose(Write),
-    /// A pod ends.
+    /// A pod terminates.
     End(Request),
 }
 
-/// Wrong rules. A configuration has at most one of them.
+/// Injected bugs. A configuration has at most one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Wrong {
+pub(crate) enum Bug {
     /// An abort removes the leases of a half-done grant, and does not raise the attempt.
     RollbackWithoutRaise,
     /// Leases are garbage as soon as the patch that raises the attempt is sent.
@@ -158,14 +158,14 @@ pub(crate) enum Wrong {
     RaiseWithoutGateTest,
     /// A status is written over any version (or again with the new version after a conflict).
     StatusWithoutVersion,
-    /// A leader looks for room once, and not again when it computes the write.
-    RoomNotRecomputed,
-    /// A pod that a cache does not show has ended.
+    /// A leader checks the capacity once, and not again when it computes the write.
+    CapacityNotRechecked,
+    /// A pod that is missing from a cache counts as terminated.
     AbsenceIsEvidence,
     /// A lease of an older attempt counts as the plan's own.
     VoidLeaseCounts,
-    /// Leases that a leader saw durable still count for it when the attempt is raised.
-    SightOutlivesRaise,
+    /// Leases that a leader observed durable still count for it when the attempt is raised.
+    ObservationOutlivesRaise,
 }
 
 /// The rules that are in force.
@@ -173,20 +173,20 @@ pub(crate) enum Wrong {
 pub(crate) struct Rules {
     /// A leader that finds some of the leases completes the set if the rest fits.
     pub(crate) completes: bool,
-    /// The rule that is wrong, if there is one.
-    pub(crate) wrong: Option<Wrong>,
+    /// The injected bug, if any.
+    pub(crate) bug: Option<Bug>,
 }
 
 impl Rules {
-    /// Whether this rule is wrong.
-    pub(crate) fn is(self, wrong: Wrong) -> bool {
-        self.wrong == Some(wrong)
+    /// Returns `true` if this bug is injected.
+    pub(crate) fn is(self, bug: Bug) -> bool {
+        self.bug == Some(bug)
     }
 }
 
-impl World {
-    /// A world in which nothing is held.
-    pub(crate) fn new(scope: &Scope) -> World {
+impl ClusterState {
+    /// Creates a state in which nothing is held.
+    pub(crate) fn new(scope: &Scope) -> ClusterState {
         let pod = |wants: Set| Pod {
             attempt: 0,
             phase: match wants.is_empty() {
@@ -198,11 +198,11 @@ impl World {
             leases: Leases::default(),
             fenced: true,
         };
-        World {
-            limits: [status; POOLS],
+        ClusterState {
+            limits: [status; LIMITS],
             pods: scope.wants.map(pod),
             plans: [None; PLANS],
-            wire: Vec::new(),
+            in_flight: Vec::new(),
         }
     }
 
@@ -224,7 +224,7 @@ impl World {
     pub(crate) fn current_leases(&self, request: Request) -> Set {
         let attempt = self.pods[request].attempt;
         let lease = Lease { request, attempt };
-        let limits = (0..POOLS).filter(|limit| self.limits[*limit].leases.has(lease));
+        let limits = (0..LIMITS).filter(|limit| self.limits[*limit].leases.has(lease));
         limits.collect()
     }
 
@@ -237,20 +237,20 @@ impl World {
         })
     }
 
-    /// Sends a write. `None` if the same write is already on its way.
+    /// Sends a write. `None` if the same write is already in flight.
     pub(crate) fn send(&mut self, write: Write) -> Option<()> {
-        let at = self.wire.binary_search(&write).err()?;
-        self.wire.insert(at, write);
+        let at = self.in_flight.binary_search(&write).err()?;
+        self.in_flight.insert(at, write);
         Some(())
     }
 
-    /// Drops the writes that were computed from the former content of this status. They cannot be applied any more.
-    pub(crate) fn version_moved(&mut self, limit: Limit) {
-        self.wire
+    /// Drops the writes that were computed from the previous version of this status. They can no longer be applied.
+    pub(crate) fn version_changed(&mut self, limit: Limit) {
+        self.in_flight
             .retain(|write| !matches!(write, Write::Status { limit: of, .. } if *of == limit));
     }
 
-    /// What the API server does with a write.
+    /// Applies a write as the API server would.
     pub(crate) fn arrive(&mut self, rules: Rules, write: Write) {
         match write {
             Write::Status {
@@ -259,13 +259,13 @@ impl World {
                 fenced,
             } => {
                 self.limits[limit] = Status { leases, fenced };
-                if !rules.is(Wrong::StatusWithoutVersion) {
-                    self.version_moved(limit);
+                if !rules.is(Bug::StatusWithoutVersion) {
+                    self.version_changed(limit);
                 }
             }
             Write::OpenGate { request, attempt } => {
                 let pod = &mut self.pods[request];
-                let tested = pod.attempt == attempt || rules.is(Wrong::OpenGateWithoutAttemptTest);
+                let tested = pod.attempt == attempt || rules.is(Bug::OpenGateWithoutAttemptTest);
                 if tested && pod.phase == Phase::Gated {
                     pod.phase = Phase::Running(attempt);
                 }
@@ -274,7 +274,7 @@ impl World {
                 let pod = &mut self.pods[request];
                 let gate = match pod.phase {
                     Phase::Gated => true,
-                    Phase::Running(_) => rules.is(Wrong::RaiseWithoutGateTest),
+                    Phase::Running(_) => rules.is(Bug::RaiseWithoutGateTest),
                     Phase::Ended => false,
                 };
                 if gate && pod.attempt == from {
@@ -300,7 +300,7 @@ impl World {
 
     /// Invariants 3 and 4: each running pod has the leases with which its gate opened, in every limit that grants.
     pub(crate) fn leases_stay(&self, scope: &Scope) -> bool {
-        (0..POOLS)
+        (0..LIMITS)
             .filter(|limit| self.limits[*limit].fenced)
             .all(|limit| {
                 self.running(scope, limit)
@@ -308,12 +308,12 @@ impl World {
             })
     }
 
-    /// The purpose of all rules: no more requests run than there are slots.
-    pub(crate) fn never_more_run(&self, scope: &Scope) -> bool {
-        (0..POOLS).all(|limit| self.running(scope, limit).count() <= scope.slots)
+    /// The purpose of all rules: the running requests fit the slots.
+    pub(crate) fn running_fit(&self, scope: &Scope) -> bool {
+        (0..LIMITS).all(|limit| self.running(scope, limit).count() <= scope.slots)
     }
 
-    /// Whether all requests have run and ended.
+    /// Returns `true` if all requests have run and terminated.
     pub(crate) fn all_ended(&self) -> bool {
         self.pods.iter().all(|pod| pod.phase == Phase::Ended)
     }
