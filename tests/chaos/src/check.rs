@@ -15,59 +15,61 @@ use sluice_checker::{
 
 use crate::store::Segment;
 
-/// The most violations in a report.
-const VIOLATIONS_TOLD: usize = 12;
-/// The number of violations whose objects' stories are in a report.
-const STORIES_TOLD: usize = 3;
+/// Maximum number of violations in a report.
+const VIOLATIONS_MAX: usize = 12;
+/// Number of violations whose object transcripts are included in a report.
+const TRANSCRIPTS_MAX: usize = 3;
 
-/// Judges all segments, including the last one. Each belief comes with the number of its segment.
+/// Checks all segments, including the last. Each holder interval is paired with the index of its segment.
 pub(crate) fn check_round(
     segments: &[&Segment],
-    beliefs: &[(usize, HolderInterval)],
+    intervals: &[(usize, HolderInterval)],
     assumptions: &Assumptions,
 ) -> Vec<String> {
     let mut findings = Vec::new();
     for (index, segment) in segments.iter().enumerate() {
         let mut violations = check(&segment.history, assumptions);
-        let ours = beliefs.iter().filter(|(era, _)| *era == index);
-        let ours: Vec<HolderInterval> = ours.map(|(_, belief)| belief.clone()).collect();
+        let ours = intervals
+            .iter()
+            .filter(|(generation, _)| *generation == index);
+        let ours: Vec<HolderInterval> = ours.map(|(_, interval)| interval.clone()).collect();
         violations.extend(check_holder_intervals(&segment.history, &ours, assumptions));
         if !violations.is_empty() {
-            let told = told(&violations, &segment.history);
-            findings.push(format!("segment {index} of the history: {told}"));
+            let description = describe(&violations, &segment.history);
+            findings.push(format!("segment {index} of the history: {description}"));
         }
     }
-    findings.extend(tokens_go_on(segments));
+    findings.extend(reissued_tokens(segments));
     findings
 }
 
 /// Finds tokens that were issued after a restore, although higher ones had been issued before it.
-fn tokens_go_on(segments: &[&Segment]) -> Vec<String> {
+fn reissued_tokens(segments: &[&Segment]) -> Vec<String> {
     let mut findings = Vec::new();
     let mut highest: BTreeMap<ObjectRef, i64> = BTreeMap::new();
     for segment in segments {
         let mut known = BTreeSet::new();
         let mut issued: BTreeMap<ObjectRef, i64> = BTreeMap::new();
         for version in segment.history.versions().iter().filter(|it| is_limit(it)) {
-            let place = version.object_ref();
+            let object_ref = version.object_ref();
             let is_new = segment.branched_at.is_some_and(|at| version.revision > at);
             for token in tokens(version) {
-                if !known.insert((place.clone(), token)) {
+                if !known.insert((object_ref.clone(), token)) {
                     continue;
                 }
-                let floor = highest.get(&place).copied().unwrap_or_default();
+                let floor = highest.get(&object_ref).copied().unwrap_or_default();
                 if is_new && token <= floor {
                     findings.push(format!(
-                        "{place} issued token {token} at revision {} after a restore, but {floor} was issued before it",
+                        "{object_ref} issued token {token} at revision {} after a restore, but {floor} was issued before it",
                         version.revision
                     ));
                 }
-                let most = issued.entry(place.clone()).or_default();
+                let most = issued.entry(object_ref.clone()).or_default();
                 *most = token.max(*most);
             }
         }
-        for (place, token) in issued {
-            let most = highest.entry(place).or_default();
+        for (object_ref, token) in issued {
+            let most = highest.entry(object_ref).or_default();
             *most = token.max(*most);
         }
     }
@@ -79,7 +81,7 @@ fn is_limit(version: &Version) -> bool {
     matches!(version.kind, Kind::Limit | Kind::Lock)
 }
 
-/// The tokens of the leases in a limit or lock. A token of 0 is left out: its holder was never told one.
+/// Returns the tokens of the leases in a limit or lock. Omits 0, which means that the holder never received a token.
 fn tokens(version: &Version) -> Vec<i64> {
     let leases = version
         .object
@@ -92,14 +94,14 @@ fn tokens(version: &Version) -> Vec<i64> {
     tokens.filter(|token| *token > 0).collect()
 }
 
-/// A text with the violations and the stories of their objects.
-pub(crate) fn told(violations: &[Violation], history: &History) -> String {
+/// Formats the violations and the transcripts of their objects.
+pub(crate) fn describe(violations: &[Violation], history: &History) -> String {
     let mut text = format!("{} violations\n", violations.len());
-    for violation in violations.iter().take(VIOLATIONS_TOLD) {
+    for violation in violations.iter().take(VIOLATIONS_MAX) {
         let _ = writeln!(text, "{violation}");
     }
     let mut about = BTreeSet::new();
-    for violation in violations.iter().take(STORIES_TOLD) {
+    for violation in violations.iter().take(TRANSCRIPTS_MAX) {
         about.insert(violation.object.name.as_str());
         // Finds the limits and locks in the message, which names them as "limit namespace/name".
         let words = violation.message.split([' ', ',', ':']);
@@ -143,12 +145,12 @@ mod tests {
     }
 
     #[test]
-    fn a_token_from_before_a_restore_is_never_issued_again() {
+    fn token_reissued_after_restore_is_reported() {
         let before = segment(None, &[(3, 10), (5, 20)]);
         let after = segment(Some(4), &[(3, 10), (5, 30)]);
-        assert_eq!(tokens_go_on(&[&before, &after]), Vec::<String>::new());
+        assert_eq!(reissued_tokens(&[&before, &after]), Vec::<String>::new());
         let again = segment(Some(4), &[(3, 10), (6, 20)]);
-        let findings = tokens_go_on(&[&before, &again]);
+        let findings = reissued_tokens(&[&before, &again]);
         assert_eq!(findings.len(), 1);
         assert!(
             findings[0].contains("token 20") && findings[0].contains("revision 6"),
@@ -156,6 +158,6 @@ mod tests {
         );
         // Tokens that are in the backup were not issued again.
         let same = segment(Some(4), &[(3, 10)]);
-        assert_eq!(tokens_go_on(&[&before, &same]), Vec::<String>::new());
+        assert_eq!(reissued_tokens(&[&before, &same]), Vec::<String>::new());
     }
 }

@@ -15,40 +15,40 @@ use sluice::api::{ConcurrencyLimit, Lock, SlotClaim, names};
 use sluice_testenv::{Error, RUN_FOR, Result};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// The slots of every limit at the end, so that every request fits. No pod asks for more.
+/// The final capacity of every limit, so that every request fits. No pod requests more.
 pub(crate) const SLOTS_MAX: i32 = 8;
 /// The limit that users delete and create again. It has named slots.
-pub(crate) const COMES_AND_GOES: &str = "come";
+pub(crate) const RECREATED: &str = "come";
 /// The name of the family. It has named slots.
 pub(crate) const FAMILY: &str = "build";
 /// The limit whose slots are freed only with proof.
 pub(crate) const PROOF: &str = "proof";
-/// The limit that few pods ask for, so that claims are granted soon. It has named slots.
+/// The limit that few pods request, so that claims are granted quickly. It has named slots.
 pub(crate) const TOOL: &str = "tool";
-/// The limit whose slots come back with time.
+/// The rate limit.
 pub(crate) const RATED: &str = "api";
 /// Limits whose spec users change.
-pub(crate) const LIMITS: [&str; 7] = ["gpu", "db", "net", COMES_AND_GOES, PROOF, TOOL, RATED];
+pub(crate) const LIMITS: [&str; 7] = ["gpu", "db", "net", RECREATED, PROOF, TOOL, RATED];
 pub(crate) const LOCKS: [&str; 2] = ["door", "schema"];
-/// The limit of the programs with the SDK. Few others use it, so these programs can reuse their claims.
+/// The limit for the SDK clients. Few others use it, so these clients can reuse their claims.
 pub(crate) const CALLS: &str = "calls";
-/// The beginning of all names of poison.
+/// The name prefix of all poison objects.
 pub(crate) const POISON: &str = "poison";
-/// The pod that asks for the limit with the unreadable status.
+/// The pod that requests the limit with the unparsable status.
 const POISON_WAITER: &str = "poison-limit";
-/// A pod that asks for the same limit, and is willing to wait for an hour.
-const PATIENT: &str = "poison-patient";
-/// The tenant whose pods accept no patch, and its limit.
+/// A pod that requests the same limit, with a timeout of one hour.
+const LONG_WAITER: &str = "poison-patient";
+/// The tenant whose pods reject every patch, and its limit.
 const FULL: &str = "poison-full";
-/// How many pods this tenant has: more than the attempts that recounts may raise at the same time.
+/// Number of pods of this tenant: more than the attempts that recounts may raise concurrently.
 const FULL_PODS: usize = 20;
-/// The most bytes that the server accepts in the annotations of one object, names included.
+/// Maximum total size of an object's annotations, including their names, in bytes.
 const ANNOTATION_BYTES_MAX: usize = 256 * 1024;
-/// How long to try something that must succeed.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long to retry an operation that must succeed.
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 
-/// The namespace, and a client of the admin.
+/// The namespace and an admin client.
 #[derive(Clone)]
 pub(crate) struct Fixture {
     pub(crate) client: Client,
@@ -60,7 +60,7 @@ impl Fixture {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// All pods but those of the tenant whose pods accept no patch: these are 5 MB.
+    /// Lists all pods except those of the [`FULL`] tenant, which total 5 MB.
     pub(crate) async fn small_pods(&self) -> kube::Result<Vec<Pod>> {
         let small = ListParams::default().labels(&format!("!{FULL}"));
         Ok(self.pods().list(&small).await?.items)
@@ -82,7 +82,7 @@ impl Fixture {
     }
 
     /// Creates all limits and locks.
-    pub(crate) async fn found(&self) -> Result<()> {
+    pub(crate) async fn create_limits(&self) -> Result<()> {
         for (name, spec) in limits() {
             self.create_limit(name, spec).await?;
         }
@@ -107,8 +107,8 @@ impl Fixture {
         created.map(drop)
     }
 
-    /// Waits until a controller has fenced the limit that becomes poison, then writes a status that no controller knows.
-    /// Returns the revision of that write.
+    /// Waits until a controller has fenced the poison limit, then writes a status that no controller can parse. Returns
+    /// the revision of that write.
     pub(crate) async fn poison_limit(&self) -> Result<i64> {
         let recounted = async {
             let is_fenced = |it: DynamicObject| it.data["status"]["fenced"] == json!(true);
@@ -116,20 +116,20 @@ impl Fixture {
                 sleep(POLL).await;
             }
         };
-        let recounted = timeout(PATIENCE, recounted).await;
-        recounted.map_err(|_| late("a controller to recount the limit that is to be poison"))?;
-        let nonsense = json!({"metadata": {"annotations": {(names::RELEASE): "☃,, nobody"}}, "status": {"schema": 99}});
+        let recounted = timeout(TIMEOUT, recounted).await;
+        recounted.map_err(|_| timed_out("wait for a controller to recount the poison limit"))?;
+        let unparsable = json!({"metadata": {"annotations": {(names::RELEASE): "☃,, nobody"}}, "status": {"schema": 99}});
         let patched = self
             .limits()
-            .patch_status(POISON, &PatchParams::default(), &Patch::Merge(&nonsense))
+            .patch_status(POISON, &PatchParams::default(), &Patch::Merge(&unparsable))
             .await
-            .map_err(Error::request("write nonsense into a status"))?;
+            .map_err(Error::request("write an unparsable status"))?;
         let version = patched.resource_version().unwrap_or_default();
         let revision = version.parse();
         revision.map_err(|error| Error::because(format!("read resourceVersion {version:?}"), error))
     }
 
-    /// Creates the pods that are poison. One of them asks for the limit that is poison already.
+    /// Creates the poison pods. Some of them request the poison limit.
     pub(crate) async fn poison_pods(&self) -> Result<()> {
         for (name, annotations) in poison() {
             let pod = pod(name, &annotations, &json!({}))?;
@@ -139,8 +139,8 @@ impl Fixture {
         Ok(())
     }
 
-    /// Creates pods whose annotations are full, so that nothing can be added to them, and then the limit that they wait for.
-    /// The recount of that limit has to raise their attempts, but cannot.
+    /// Creates pods whose annotations are at the size limit, and then the limit that they are waiting for. That limit's
+    /// recount must raise their attempts, but cannot.
     pub(crate) async fn full_tenant(&self) -> Result<()> {
         let taken = names::SLOTS.len() + FULL.len() + "pad".len();
         let pad = "x".repeat(ANNOTATION_BYTES_MAX - taken);
@@ -157,52 +157,51 @@ impl Fixture {
 
     /// Deletes a limit, creates a pod that waits for it, and creates the limit again.
     pub(crate) async fn replace_limit(&self) -> Result<()> {
-        insist("a limit to go", async || {
+        retry("delete the limit", async || {
             let limits = self.limits();
             let how = DeleteParams::default();
-            gone(limits.delete(COMES_AND_GOES, &how).await)
+            ignore_not_found(limits.delete(RECREATED, &how).await)
         })
         .await?;
-        let annotations = json!({(names::SLOTS): COMES_AND_GOES, (RUN_FOR): "50ms"});
+        let annotations = json!({(names::SLOTS): RECREATED, (RUN_FOR): "50ms"});
         let pod = pod("beside-tenant", &annotations, &json!({}))?;
-        insist("a pod that waits for a limit", async || {
+        retry("create a pod that waits for the limit", async || {
             let created = self.pods().create(&PostParams::default(), &pod).await;
             created.map(drop)
         })
         .await?;
         sleep(Duration::from_secs(1)).await;
-        self.create_limit(COMES_AND_GOES, spec_of(COMES_AND_GOES))
-            .await
+        self.create_limit(RECREATED, spec_of(RECREATED)).await
     }
 
-    /// Deletes the pods of the tenant. Until then all others have to be served in spite of them.
+    /// Deletes the pods of the [`FULL`] tenant. Until then, they must not block other requests.
     pub(crate) async fn end_full_tenant(&self) -> Result<()> {
-        insist("the end of the pods that take no patch", async || {
+        retry("delete the pods that reject every patch", async || {
             for number in 0..FULL_PODS {
                 let name = format!("{FULL}-{number}");
-                gone(self.pods().delete(&name, &DeleteParams::default()).await)?;
+                ignore_not_found(self.pods().delete(&name, &DeleteParams::default()).await)?;
             }
             Ok(())
         })
         .await
     }
 
-    /// Whether the pod that is willing to wait for an hour has failed before that.
-    pub(crate) async fn has_lost_patience(&self) -> bool {
-        let found = self.pods().get(PATIENT).await;
+    /// Returns `true` if the pod with the one-hour timeout has already failed.
+    pub(crate) async fn long_waiter_failed(&self) -> bool {
+        let found = self.pods().get(LONG_WAITER).await;
         found.is_ok_and(|pod| crate::users::has_ended(&pod))
     }
 
-    /// Removes everything that prevents grants. Every limit exists, is active and large, and claims stop waiting, because
-    /// their programs have ended. Claims that hold are left to expire.
-    pub(crate) async fn calm(&self) -> Result<()> {
-        self.let_waiting_claims_go().await?;
+    /// Removes everything that prevents grants. Every limit exists, is active and has full capacity. Waiting claims are
+    /// released, because their clients have exited. Granted claims are left to expire.
+    pub(crate) async fn unblock_grants(&self) -> Result<()> {
+        self.release_waiting_claims().await?;
         for name in LIMITS {
             let mut spec = spec_of(name);
             spec["slots"] = SLOTS_MAX.into();
             spec["mode"] = "Active".into();
             let spec = json!({"spec": spec});
-            insist(&format!("limit {name} to be calm"), async || {
+            retry(&format!("reset limit {name}"), async || {
                 let (limits, patch) = (self.limits(), Patch::Merge(&spec));
                 match limits.patch(name, &PatchParams::default(), &patch).await {
                     Err(kube::Error::Api(status)) if status.code == 404 => {
@@ -216,8 +215,8 @@ impl Fixture {
         Ok(())
     }
 
-    async fn let_waiting_claims_go(&self) -> Result<()> {
-        insist("waiting claims to give up", async || {
+    async fn release_waiting_claims(&self) -> Result<()> {
+        retry("release waiting claims", async || {
             let release = json!({"spec": {"release": true}});
             for claim in self.claims().list(&ListParams::default()).await? {
                 if claim.data["status"]["phase"] != json!("Pending") {
@@ -226,7 +225,7 @@ impl Fixture {
                 let (name, patch) = (claim.name_any(), Patch::Merge(&release));
                 let parameters = PatchParams::default();
                 match self.claims().patch(&name, &parameters, &patch).await {
-                    // The claim is gone, or has ended in between.
+                    // The claim was deleted or reached a final phase in the meantime.
                     Err(kube::Error::Api(status)) if matches!(status.code, 404 | 422) => {}
                     result => drop(result?),
                 }
@@ -236,9 +235,9 @@ impl Fixture {
         .await
     }
 
-    /// An operator releases holders of the limit that asks for proof, if their pods are gone and no kubelet can prove their
-    /// end any more (tests/failures.md). Returns how many there were.
-    pub(crate) async fn vouch_for_the_gone(&self) -> kube::Result<usize> {
+    /// Acts as an operator: releases holders of the `Confirmed` limit whose pods were deleted, so that no kubelet can
+    /// prove their termination (tests/failures.md). Returns their number.
+    pub(crate) async fn release_deleted_holders(&self) -> kube::Result<usize> {
         let limit = self.limits().get(PROOF).await?;
         let mut gone = Vec::new();
         for list in ["leases", "adopted"] {
@@ -257,8 +256,8 @@ impl Fixture {
             }
         }
         if !gone.is_empty() {
-            let word = json!({"metadata": {"annotations": {(names::RELEASE): gone.join(",")}}});
-            let patch = Patch::Merge(&word);
+            let release = json!({"metadata": {"annotations": {(names::RELEASE): gone.join(",")}}});
+            let patch = Patch::Merge(&release);
             self.limits()
                 .patch(PROOF, &PatchParams::default(), &patch)
                 .await?;
@@ -266,40 +265,40 @@ impl Fixture {
         Ok(gone.len())
     }
 
-    /// Deletes the pods that ask for the unreadable limit. Only these may wait without an end.
-    pub(crate) async fn excuse_the_hopeless(&self) -> Result<()> {
-        insist("the end of the pods with a hopeless wish", async || {
-            for name in [POISON_WAITER, PATIENT] {
-                gone(self.pods().delete(name, &DeleteParams::default()).await)?;
-            }
-            Ok(())
-        })
+    /// Deletes the pods that request the unparsable limit. Only these may wait indefinitely.
+    pub(crate) async fn delete_poison_waiters(&self) -> Result<()> {
+        retry(
+            "delete the pods that request the poison limit",
+            async || {
+                for name in [POISON_WAITER, LONG_WAITER] {
+                    ignore_not_found(self.pods().delete(name, &DeleteParams::default()).await)?;
+                }
+                Ok(())
+            },
+        )
         .await
     }
 }
 
-/// Repeats `attempt` until it succeeds.
-pub(crate) async fn insist(what: &str, attempt: impl AsyncFn() -> kube::Result<()>) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+/// Retries `attempt` until it succeeds or [`TIMEOUT`] elapses.
+pub(crate) async fn retry(what: &str, attempt: impl AsyncFn() -> kube::Result<()>) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match timeout_at(deadline, attempt()).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(_)) if Instant::now() < deadline => sleep(POLL).await,
-            Ok(Err(error)) => return Err(Error::request(format!("bring about {what}"))(error)),
-            Err(_) => return Err(late(what)),
+            Ok(Err(error)) => return Err(Error::request(what.to_owned())(error)),
+            Err(_) => return Err(timed_out(what)),
         }
     }
 }
 
-fn late(what: &str) -> Error {
-    Error::because(
-        format!("bring about {what}"),
-        format!("not within {PATIENCE:?}"),
-    )
+fn timed_out(what: &str) -> Error {
+    Error::because(what.to_owned(), format!("timed out after {TIMEOUT:?}"))
 }
 
 /// Treats the deletion of an object that does not exist as a success.
-fn gone<T>(deleted: kube::Result<T>) -> kube::Result<()> {
+fn ignore_not_found<T>(deleted: kube::Result<T>) -> kube::Result<()> {
     match deleted {
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
         result => result.map(drop),
@@ -318,14 +317,14 @@ pub(crate) fn spec_of(name: &str) -> Value {
         "db" => json!({"slots": 5, "settleSeconds": 1, "order": "Strict"}),
         PROOF => json!({"slots": 3, "releasePolicy": "Confirmed"}),
         RATED => json!({"slots": 6, "settleSeconds": 1, "decay": {"slots": 6, "perSeconds": 1}}),
-        // A request may name the family three times, so it may ask for three slots.
+        // A request may name the family three times, so it may need three slots.
         FAMILY => {
             json!({
                 "slots": 3, "slotNames": ["a", "b", "c"], "settleSeconds": 1,
                 "perWorker": {"idleSeconds": 3, "maxWorkers": 8},
             })
         }
-        COMES_AND_GOES | TOOL => {
+        RECREATED | TOOL => {
             json!({"slots": 6, "slotNames": [format!("1..{SLOTS_MAX}")], "settleSeconds": 1})
         }
         _ => json!({"slots": 6, "settleSeconds": 1}),
@@ -342,7 +341,7 @@ fn poison() -> [(&'static str, Value); 5] {
         ("poison-long", json!({(names::SLOTS): "gpu,".repeat(4_000)})),
         (POISON_WAITER, json!({(names::SLOTS): POISON})),
         (
-            PATIENT,
+            LONG_WAITER,
             json!({(names::SLOTS): POISON, (names::TIMEOUT): "1h", (names::ON_TIMEOUT): "Fail"}),
         ),
     ]

@@ -1,24 +1,23 @@
 //! Command-line arguments for the controllers under test.
 
-/// Whether the controllers elect a leader, or all of them lead.
+/// Whether the controllers elect a leader or all act as leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Election {
     /// All controllers write. Only compare-and-swap and the attempts prevent conflicts.
     #[default]
     Off,
-    /// One controller leads, with a short lease.
+    /// One controller is the leader, with a short lease.
     On,
 }
 
 /// With this first argument, the binary of this crate runs a controller.
 pub const CONTROLLER: &str = "controller";
-/// The filter of the log.
+/// The log filter.
 pub(crate) const LOG: &str = "info,sluice=debug";
-/// The length of an election's lease, in seconds.
+/// The leader election lease duration, in seconds.
 pub(crate) const LEASE_SECONDS: u64 = 3;
 
-/// How long claims are kept that were denied, timed out or revoked, in seconds: shorter than the recovery at the end of a
-/// round.
+/// Retention of denied, timed-out and revoked claims, in seconds. It is shorter than the recovery at the end of a round.
 pub(crate) const ENDED_CLAIMS_SECONDS: i64 = 20;
 
 /// Flags for an election with the shortest lease that is allowed.

@@ -48,6 +48,6 @@ mod tally;
 mod users;
 
 pub use crate::flags::{CONTROLLER, Election};
-pub use crate::round::{Report, Settings, play};
+pub use crate::round::{Report, Settings, run_round};
 pub use crate::tally::{Counts, Deed};
 pub use sluice_testenv::{Error, Result};

@@ -7,21 +7,21 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{Parser, ValueEnum};
-use sluice_chaos::{CONTROLLER, Election, Error, Report, Settings, play};
+use sluice_chaos::{CONTROLLER, Election, Error, Report, Settings, run_round};
 
-/// How long one round's faults last at most, in seconds: its history must fit into memory.
+/// Maximum duration of one round's faults, in seconds. Its history must fit in memory.
 const ROUND_SECONDS: f64 = 240.0;
 
-/// Chaos around the controllers, on a real control plane.
+/// Runs chaos tests against the controllers on a real control plane.
 #[derive(Parser)]
 struct Arguments {
-    /// How long faults last, in minutes; start, recovery and judgement of each round come on top.
+    /// Duration of the faults, in minutes, excluding each round's startup, recovery and checks.
     #[arg(long, default_value_t = 4.0)]
     minutes: f64,
-    /// What every fault is drawn from; random without it. Round n has this plus n.
+    /// Seed for all faults. Round n uses this seed plus n. Defaults to a random seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// Whether the controllers elect a leader; with `alternate` in every other round.
+    /// Whether the controllers elect a leader. With `alternate`, they do so in every other round.
     #[arg(long, value_enum, default_value_t = Elections::Off)]
     election: Elections,
 }
@@ -40,11 +40,11 @@ fn main() -> ExitCode {
     {
         return ExitCode::from(sluice::cli::main());
     }
-    play_all(&Arguments::parse())
+    run_all(&Arguments::parse())
 }
 
 #[tokio::main]
-async fn play_all(arguments: &Arguments) -> ExitCode {
+async fn run_all(arguments: &Arguments) -> ExitCode {
     match run(arguments).await {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -55,7 +55,7 @@ async fn play_all(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// Runs all rounds. Returns whether everything was right.
+/// Runs all rounds. Returns `true` if there were no findings.
 async fn run(arguments: &Arguments) -> Result<bool, Error> {
     let program = std::env::current_exe().map_err(Error::io("find this program"))?;
     let seconds = arguments.minutes * 60.0;
@@ -63,7 +63,7 @@ async fn run(arguments: &Arguments) -> Result<bool, Error> {
     let first = arguments
         .seed
         .unwrap_or_else(|| fastrand::u64(..1_000_000_000));
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut total = Report::default();
     let mut round: u64 = 0;
     while (round as f64) < rounds {
@@ -81,7 +81,7 @@ async fn run(arguments: &Arguments) -> Result<bool, Error> {
             election,
             ..Settings::new(&program, seed, seconds / rounds)
         };
-        let report = play(&settings).await?;
+        let report = run_round(&settings).await?;
         for finding in &report.findings {
             println!("FOUND: {finding}\n");
         }
@@ -98,7 +98,7 @@ async fn run(arguments: &Arguments) -> Result<bool, Error> {
         let minutes = settings.seconds * round as f64 / 60.0;
         println!(
             "{round} of {rounds} rounds: {minutes:.1} minutes of faults, in {:.1} minutes",
-            begun.elapsed().as_secs_f64() / 60.0
+            started.elapsed().as_secs_f64() / 60.0
         );
         println!("{total}");
     }

@@ -19,7 +19,7 @@ const SERVER_RESTART_EVERY: f64 = 28.0;
 const ETCD_KILL_EVERY: f64 = 55.0;
 const RESTORE_EVERY: f64 = 150.0;
 const COMPACTION_EVERY: f64 = 5.0;
-/// The part of a period that is kept free at its beginning.
+/// The fraction at the start of each period in which no fault occurs.
 const LEAD: f64 = 0.3;
 
 /// A fault of a controller's process.
@@ -33,9 +33,9 @@ pub(crate) enum Blow {
     Partition { time: Duration, silent: bool },
 }
 
-/// A fault of the control plane, or a step that one needs.
+/// A control plane fault, or a step that prepares one.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Quake {
+pub(crate) enum StoreFault {
     ServerRestart,
     EtcdKill,
     Compaction,
@@ -47,9 +47,9 @@ pub(crate) enum Quake {
 /// The faults of a round, each list in order of time.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Plan {
-    /// When, for which controller, and what.
+    /// The time, the controller's index and the fault.
     pub(crate) blows: Vec<(Duration, usize, Blow)>,
-    pub(crate) quakes: Vec<(Duration, Quake)>,
+    pub(crate) store_faults: Vec<(Duration, StoreFault)>,
 }
 
 impl Plan {
@@ -74,25 +74,28 @@ impl Plan {
                 Blow::Partition { time, silent },
             ));
         }
-        let mut quakes = Vec::new();
-        for (every, quake) in [
-            (SERVER_RESTART_EVERY, Quake::ServerRestart),
-            (ETCD_KILL_EVERY, Quake::EtcdKill),
-            (COMPACTION_EVERY, Quake::Compaction),
-            (RESTORE_EVERY, Quake::Restore),
+        let mut store_faults = Vec::new();
+        for (every, fault) in [
+            (SERVER_RESTART_EVERY, StoreFault::ServerRestart),
+            (ETCD_KILL_EVERY, StoreFault::EtcdKill),
+            (COMPACTION_EVERY, StoreFault::Compaction),
+            (RESTORE_EVERY, StoreFault::Restore),
         ] {
             for at in moments(rng, seconds, every) {
-                quakes.push((at, quake));
-                if quake == Quake::Restore {
+                store_faults.push((at, fault));
+                if fault == StoreFault::Restore {
                     let age = between(rng, 3.0, 20.0);
-                    quakes.push((at.saturating_sub(age), Quake::Backup));
+                    store_faults.push((at.saturating_sub(age), StoreFault::Backup));
                 }
             }
         }
         blows.sort_by_key(|(at, _, _)| *at);
         // If both are due at the same moment, the backup comes before the restore.
-        quakes.sort_by_key(|(at, quake)| (*at, *quake == Quake::Restore));
-        Self { blows, quakes }
+        store_faults.sort_by_key(|(at, fault)| (*at, *fault == StoreFault::Restore));
+        Self {
+            blows,
+            store_faults,
+        }
     }
 }
 
@@ -120,12 +123,17 @@ mod tests {
     #[test]
     fn two_minutes_have_faults_of_every_kind() {
         let plan = Plan::draw(&mut Rng::with_seed(3), 120.0);
-        let quakes = |wanted| plan.quakes.iter().filter(|(_, it)| *it == wanted).count();
-        assert_eq!(quakes(Quake::ServerRestart), 5);
-        assert_eq!(quakes(Quake::EtcdKill), 3);
-        assert_eq!(quakes(Quake::Backup), 1);
-        assert_eq!(quakes(Quake::Restore), 1);
-        assert_eq!(quakes(Quake::Compaction), 24);
+        let store_faults = |wanted| {
+            plan.store_faults
+                .iter()
+                .filter(|(_, it)| *it == wanted)
+                .count()
+        };
+        assert_eq!(store_faults(StoreFault::ServerRestart), 5);
+        assert_eq!(store_faults(StoreFault::EtcdKill), 3);
+        assert_eq!(store_faults(StoreFault::Backup), 1);
+        assert_eq!(store_faults(StoreFault::Restore), 1);
+        assert_eq!(store_faults(StoreFault::Compaction), 24);
         let kills = plan
             .blows
             .iter()
@@ -135,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_comes_before_its_restore_and_pauses_outlast_leases() {
+    fn backup_precedes_restore_and_stops_outlast_leases() {
         for seed in 0..200 {
             let plan = Plan::draw(&mut Rng::with_seed(seed), 240.0);
             let first = plan
-                .quakes
+                .store_faults
                 .iter()
-                .find(|(_, it)| matches!(it, Quake::Backup | Quake::Restore));
-            assert_eq!(first.unwrap().1, Quake::Backup);
+                .find(|(_, it)| matches!(it, StoreFault::Backup | StoreFault::Restore));
+            assert_eq!(first.unwrap().1, StoreFault::Backup);
             for (_, _, blow) in &plan.blows {
                 if let Blow::Stop { time } = blow {
                     assert!(*time > Duration::from_secs(LEASE_SECONDS));
@@ -152,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_gives_the_same_plan() {
+    fn same_seed_produces_same_plan() {
         let draw = |seed| Plan::draw(&mut Rng::with_seed(seed), 60.0);
         assert_eq!(draw(1), draw(1));
         assert_ne!(draw(1), draw(2));

@@ -4,7 +4,7 @@
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use crate::fixture::{CALLS, COMES_AND_GOES, FAMILY, LOCKS, PROOF, RATED, TOOL};
+use crate::fixture::{CALLS, FAMILY, LOCKS, PROOF, RATED, RECREATED, TOOL};
 use crate::raw_clients::LEASE;
 
 /// The spec of a claim.
@@ -15,10 +15,10 @@ pub(crate) struct RandomRequest {
 }
 
 impl RandomRequest {
-    pub(crate) fn draw(rng: &mut Rng, program: usize, session: &str) -> Self {
+    pub(crate) fn draw(rng: &mut Rng, client: usize, session: &str) -> Self {
         let missing = ["Wait", "Deny", "Ignore"].get(rng.usize(..3)).copied();
         let mut spec = json!({
-            "holder": format!("program {program}"), "user": "chaos", "session": session, "ifMissing": missing,
+            "holder": format!("program {client}"), "user": "chaos", "session": session, "ifMissing": missing,
         });
         let rate = rng.u32(..6) == 0;
         if rate {
@@ -49,7 +49,7 @@ fn slots(rng: &mut Rng) -> Value {
             0..3 => json!({"limit": "gpu", "slots": rng.u32(1..3)}),
             3..6 => json!({"limit": "db", "slots": rng.u32(1..3)}),
             6..8 => json!({"limit": "net"}),
-            8 | 9 => json!({"limit": COMES_AND_GOES}),
+            8 | 9 => json!({"limit": RECREATED}),
             10 => json!({"limit": FAMILY, "worker": format!("w{}", rng.u32(..3))}),
             11 => json!({"limit": RATED, "slots": rng.u32(1..3)}),
             12 => json!({"limit": CALLS}),
@@ -68,7 +68,7 @@ fn locks(rng: &mut Rng) -> Value {
     json!([{"lock": lock, "mode": mode}])
 }
 
-/// A random lock, and whether it is wanted exclusively.
+/// Returns a random lock, and whether to request it exclusively.
 pub(crate) fn lock(rng: &mut Rng) -> (&'static str, bool) {
     let name = LOCKS.get(rng.usize(..LOCKS.len())).copied();
     (name.unwrap_or("door"), rng.u32(..3) == 0)

@@ -25,140 +25,145 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::Fixture;
 use crate::random_request::RandomRequest;
-use crate::store::Era;
+use crate::store::Timeline;
 
-/// How many programs there are.
-const PROGRAMS: usize = 30;
+/// Number of clients.
+const CLIENTS: usize = 30;
 /// The lease of every claim: the shortest that is allowed.
 pub(crate) const LEASE: Duration = Duration::from_secs(15);
-/// How long before the end of its lease a holder stops believing: two seconds or a tenth of the lease, whichever is longer.
-const GUARD: Duration = Duration::from_secs(2);
-/// A claim that waited for longer than this is renewed before its program believes to hold.
+/// Safety margin before the lease expires: two seconds or a tenth of the lease, whichever is longer.
+const MARGIN: Duration = Duration::from_secs(2);
+/// A claim that waited longer than this is renewed before its client uses it.
 const LONG_WAIT: Duration = Duration::from_secs(6);
 /// The time between two renewals.
 const RENEW_EVERY: Duration = Duration::from_secs(4);
-/// The time between two reads of a waiting claim, and before something is tried again.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// The longest time that a program waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The longest time that a program waits for its slots before it gives up.
+/// The interval between reads of a waiting claim, and between retries.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Timeout for one API request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a client waits for its slots before it gives up.
 const WAIT_MAX: Duration = Duration::from_secs(25);
-/// The longest time for which a program tries to release a claim.
+/// How long a client retries a release.
 const RELEASE_FOR: Duration = Duration::from_secs(20);
 
-/// When programs believed to hold a claim, each time with its era.
-pub(crate) type Beliefs = Arc<Mutex<Vec<(usize, HolderInterval)>>>;
+/// The intervals during which clients considered their leases valid, each with its generation.
+pub(crate) type HolderLog = Arc<Mutex<Vec<(usize, HolderInterval)>>>;
 
-/// Runs all programs until it is dropped. They send nothing while `world` is locked for writing.
-pub(crate) async fn live(fixture: &Fixture, rng: &mut Rng, world: &RwLock<Era>, beliefs: &Beliefs) {
-    let programs = (0..PROGRAMS).map(|number| {
-        let mut program = Program {
+/// Runs all clients until the future is dropped. They send nothing while `timeline` is locked for writing.
+pub(crate) async fn run(
+    fixture: &Fixture,
+    rng: &mut Rng,
+    timeline: &RwLock<Timeline>,
+    intervals: &HolderLog,
+) {
+    let clients = (0..CLIENTS).map(|number| {
+        let mut client = RawClient {
             fixture: fixture.clone(),
             rng: rng.fork(),
             number,
             claims: 0,
-            world,
-            beliefs: Arc::clone(beliefs),
+            timeline,
+            intervals: Arc::clone(intervals),
         };
         async move {
             loop {
-                program.once().await;
+                client.once().await;
             }
         }
     });
-    let _: Vec<()> = join_all(programs).await;
+    let _: Vec<()> = join_all(clients).await;
 }
 
-/// A program, which has one claim after another.
-struct Program<'a> {
+/// A client that uses one claim after another.
+struct RawClient<'a> {
     fixture: Fixture,
     rng: Rng,
     number: usize,
     claims: usize,
-    world: &'a RwLock<Era>,
-    beliefs: Beliefs,
+    timeline: &'a RwLock<Timeline>,
+    intervals: HolderLog,
 }
 
-/// A claim that a program has.
+/// A client's current claim.
 struct Held {
     name: String,
-    /// The claim takes units for a rate, so the program never believes to hold anything.
+    /// The claim takes units from a rate, so the client never holds anything.
     rate: bool,
     uid: String,
     session: String,
     seq: i64,
-    /// The era in which it was created.
-    era: usize,
+    /// The generation in which it was created.
+    generation: usize,
     /// When its create was sent.
     created: Instant,
-    /// Until when the program may believe to hold.
+    /// Until when the client may consider its lease valid.
     deadline: Instant,
 }
 
-/// What happens to a holder.
+/// How a holder behaves at the end of its work.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Behaviour {
     Works,
     Dies,
     Hangs,
     IsDeleted,
 }
 
-/// How waiting ended.
-enum Waited {
-    /// The claim holds.
-    Holds,
-    /// The program gives up.
-    TooLong,
-    /// The claim has ended, or will never be granted.
-    InVain,
+/// The result of waiting for a grant.
+enum WaitResult {
+    /// The claim was granted.
+    Granted,
+    /// The client gives up.
+    TimedOut,
+    /// The claim is finished, or will never be granted.
+    Failed,
 }
 
-/// What an answer to a request on a claim said.
-enum Answer {
-    Is(Box<DynamicObject>),
+/// The result of an API request for a claim.
+enum Response {
+    Found(Box<DynamicObject>),
     Gone,
-    /// The request was refused or not answered: nothing is known of its effect.
-    Nothing,
+    /// The request was rejected or timed out, so its outcome is unknown.
+    Unknown,
 }
 
-impl Program<'_> {
-    /// Creates a claim, waits for it, uses it and ends it.
+impl RawClient<'_> {
+    /// Runs one claim through its whole lifecycle.
     async fn once(&mut self) {
         sleep(Duration::from_millis(self.rng.u64(50..1_500))).await;
         let Some(mut held) = self.create().await else {
             return;
         };
         match self.wait(&mut held).await {
-            Waited::Holds => {}
-            Waited::TooLong => {
+            WaitResult::Granted => {}
+            WaitResult::TimedOut => {
                 self.release(&held).await;
                 return;
             }
-            Waited::InVain => return,
+            WaitResult::Failed => return,
         }
         if held.rate {
-            // Some programs do not release the claim, and it is deleted after some time.
+            // Some clients do not release the claim, and it is deleted after some time.
             if self.rng.bool() {
                 self.release(&held).await;
             }
             return;
         }
-        let fate = match self.rng.u8(..12) {
-            0 => Fate::Dies,
-            1 => Fate::Hangs,
-            2 => Fate::IsDeleted,
-            _ => Fate::Works,
+        let behaviour = match self.rng.u8(..12) {
+            0 => Behaviour::Dies,
+            1 => Behaviour::Hangs,
+            2 => Behaviour::IsDeleted,
+            _ => Behaviour::Works,
         };
         let from = Instant::now();
-        let until = self.hold(&mut held, fate).await;
-        let belief = HolderInterval {
+        let until = self.hold(&mut held, behaviour).await;
+        let interval = HolderInterval {
             claim: held.uid.clone(),
             from_micros: micros(from),
             until_micros: micros(until),
         };
-        note(&self.beliefs, self.world, held.era, belief).await;
-        if matches!(fate, Fate::Works | Fate::IsDeleted) {
+        record_interval(&self.intervals, self.timeline, held.generation, interval).await;
+        if matches!(behaviour, Behaviour::Works | Behaviour::IsDeleted) {
             self.release(&held).await;
         }
     }
@@ -170,63 +175,67 @@ impl Program<'_> {
         let resource = ApiResource::erase::<SlotClaim>(&());
         let random_request = RandomRequest::draw(&mut self.rng, self.number, &session);
         let claim = DynamicObject::new(&name, &resource).data(json!({"spec": random_request.spec}));
-        let still = self.world.read().await;
+        let guard = self.timeline.read().await;
         let created = Instant::now();
         let claims = self.fixture.claims();
-        let made = timeout(PATIENCE, claims.create(&PostParams::default(), &claim)).await;
-        let made = match made {
-            Ok(Ok(made)) => Some(made),
-            // The claim may exist although the create failed, so the program looks for it. Another program may have made it.
+        let stored = timeout(
+            REQUEST_TIMEOUT,
+            claims.create(&PostParams::default(), &claim),
+        )
+        .await;
+        let stored = match stored {
+            Ok(Ok(stored)) => Some(stored),
+            // The claim may exist although the create failed, so read it. Another client may have created it.
             _ => {
-                let found = timeout(PATIENCE, claims.get(&name)).await.ok()?.ok();
+                let found = timeout(REQUEST_TIMEOUT, claims.get(&name)).await.ok()?.ok();
                 found.filter(|claim| claim.data["spec"]["session"] == session.as_str())
             }
         };
         Some(Held {
-            uid: made?.uid()?,
+            uid: stored?.uid()?,
             name,
             rate: random_request.rate,
             session,
             seq: 0,
-            era: still.number,
+            generation: guard.number,
             created,
-            deadline: created + LEASE - GUARD,
+            deadline: created + LEASE - MARGIN,
         })
     }
 
-    /// Waits until the program may believe that the claim holds.
-    async fn wait(&mut self, held: &mut Held) -> Waited {
+    /// Waits until the client may use the claim.
+    async fn wait(&mut self, held: &mut Held) -> WaitResult {
         while held.created.elapsed() < WAIT_MAX {
-            sleep(LOOK_EVERY).await;
-            let claim = match self.look(held).await {
-                Some(Answer::Is(claim)) => claim,
-                Some(Answer::Nothing) => continue,
-                Some(Answer::Gone) | None => return Waited::InVain,
+            sleep(POLL_INTERVAL).await;
+            let claim = match self.read(held).await {
+                Some(Response::Found(claim)) => claim,
+                Some(Response::Unknown) => continue,
+                Some(Response::Gone) | None => return WaitResult::Failed,
             };
             match phase(&claim) {
                 "Pending" => continue,
                 "Granted" => {}
-                _ => return Waited::InVain,
+                _ => return WaitResult::Failed,
             }
             if held.rate || held.created.elapsed() < LONG_WAIT && Instant::now() < held.deadline {
-                return Waited::Holds;
+                return WaitResult::Granted;
             }
-            // The lease may have run out for the controllers already. A renewal shows that.
+            // The controllers may already consider the lease expired. A renewal reveals that.
             return match self.renew(held).await {
-                Some(Answer::Is(claim))
+                Some(Response::Found(claim))
                     if phase(&claim) == "Granted" && Instant::now() < held.deadline =>
                 {
-                    Waited::Holds
+                    WaitResult::Granted
                 }
-                None | Some(Answer::Gone) => Waited::InVain,
-                Some(_) => Waited::TooLong,
+                None | Some(Response::Gone) => WaitResult::Failed,
+                Some(_) => WaitResult::TimedOut,
             };
         }
-        Waited::TooLong
+        WaitResult::TimedOut
     }
 
-    /// Holds for a while. Returns until when the program believed to hold.
-    async fn hold(&mut self, held: &mut Held, fate: Fate) -> Instant {
+    /// Holds the claim for a while. Returns until when the client considered its lease valid.
+    async fn hold(&mut self, held: &mut Held, behaviour: Behaviour) -> Instant {
         let work = Duration::from_millis(self.rng.u64(200..12_000));
         let done = Instant::now() + work;
         let mut renew_at = Instant::now() + RENEW_EVERY;
@@ -237,36 +246,36 @@ impl Program<'_> {
                 return held.deadline;
             }
             if next == done {
-                return self.end(held, fate).await;
+                return self.end(held, behaviour).await;
             }
             renew_at = Instant::now() + RENEW_EVERY;
             match self.renew(held).await {
-                None | Some(Answer::Gone) => return Instant::now().min(held.deadline),
-                Some(Answer::Is(claim)) if phase(&claim) != "Granted" => {
+                None | Some(Response::Gone) => return Instant::now().min(held.deadline),
+                Some(Response::Found(claim)) if phase(&claim) != "Granted" => {
                     return Instant::now().min(held.deadline);
                 }
-                Some(Answer::Is(_)) => {}
-                Some(Answer::Nothing) => renew_at = Instant::now() + LOOK_EVERY,
+                Some(Response::Found(_)) => {}
+                Some(Response::Unknown) => renew_at = Instant::now() + POLL_INTERVAL,
             }
         }
     }
 
-    /// The work is done, or the fate of the program comes. Returns until when the program believed to hold.
-    async fn end(&mut self, held: &Held, fate: Fate) -> Instant {
-        match fate {
-            Fate::Works | Fate::Dies => Instant::now(),
-            Fate::Hangs => {
-                // The program wakes up after the end of its lease, and looks at the clock first.
-                sleep(LEASE + GUARD).await;
+    /// Finishes the work or injects the client's fault. Returns until when the client considered its lease valid.
+    async fn end(&mut self, held: &Held, behaviour: Behaviour) -> Instant {
+        match behaviour {
+            Behaviour::Works | Behaviour::Dies => Instant::now(),
+            Behaviour::Hangs => {
+                // The client resumes after its lease has expired, and checks the clock first.
+                sleep(LEASE + MARGIN).await;
                 held.deadline
             }
-            Fate::IsDeleted => {
-                if let Some(_still) = self.still(held).await {
+            Behaviour::IsDeleted => {
+                if let Some(_guard) = self.block_restore(held).await {
                     let claims = self.fixture.claims();
                     let how = DeleteParams::default();
-                    let _ = timeout(PATIENCE, claims.delete(&held.name, &how)).await;
+                    let _ = timeout(REQUEST_TIMEOUT, claims.delete(&held.name, &how)).await;
                 }
-                // The program does not learn of the deletion.
+                // The client does not learn of the deletion.
                 tokio::time::sleep_until(held.deadline).await;
                 held.deadline
             }
@@ -275,90 +284,92 @@ impl Program<'_> {
 
     /// Prevents a restore of the store while the result is held. `None` if the store was restored since the claim was
     /// created.
-    async fn still(&self, held: &Held) -> Option<RwLockReadGuard<'_, Era>> {
-        let still = self.world.read().await;
-        (still.number == held.era).then_some(still)
+    async fn block_restore(&self, held: &Held) -> Option<RwLockReadGuard<'_, Timeline>> {
+        let guard = self.timeline.read().await;
+        (guard.number == held.generation).then_some(guard)
     }
 
-    async fn look(&self, held: &Held) -> Option<Answer> {
-        let _still = self.still(held).await?;
+    async fn read(&self, held: &Held) -> Option<Response> {
+        let _guard = self.block_restore(held).await?;
         let claims = self.fixture.claims();
-        let found = timeout(PATIENCE, claims.get(&held.name)).await;
-        Some(answer(held, found.ok()))
+        let found = timeout(REQUEST_TIMEOUT, claims.get(&held.name)).await;
+        Some(classify(held, found.ok()))
     }
 
-    /// Renews the claim with a new number. If the answer says Granted, the deadline moves. `None` after a restore.
-    async fn renew(&self, held: &mut Held) -> Option<Answer> {
-        let _still = self.still(held).await?;
+    /// Renews the claim with a new `seq`. A response with phase Granted extends the deadline. Returns `None` after a restore.
+    async fn renew(&self, held: &mut Held) -> Option<Response> {
+        let _guard = self.block_restore(held).await?;
         held.seq = held.seq.saturating_add(1);
         let renewal = json!({"op": "add", "path": "/spec/renew", "value": {"seq": held.seq}});
         let sent = Instant::now();
-        let answer = self.patch(held, renewal).await;
-        if let Answer::Is(claim) = &answer
+        let response = self.patch(held, renewal).await;
+        if let Response::Found(claim) = &response
             && phase(claim) == "Granted"
         {
-            held.deadline = sent + LEASE - GUARD;
+            held.deadline = sent + LEASE - MARGIN;
         }
-        Some(answer)
+        Some(response)
     }
 
-    /// Releases the claim, or withdraws it while it waits. If no try is answered in time, the claim is left to expire.
+    /// Releases the claim, or withdraws it if it is waiting. If every attempt times out, the claim is left to expire.
     async fn release(&self, held: &Held) {
-        let begun = Instant::now();
-        while begun.elapsed() < RELEASE_FOR {
-            let Some(still) = self.still(held).await else {
+        let started = Instant::now();
+        while started.elapsed() < RELEASE_FOR {
+            let Some(guard) = self.block_restore(held).await else {
                 return;
             };
             let release = json!({"op": "add", "path": "/spec/release", "value": true});
             match self.patch(held, release).await {
-                Answer::Is(_) | Answer::Gone => return,
-                Answer::Nothing => drop(still),
+                Response::Found(_) | Response::Gone => return,
+                Response::Unknown => drop(guard),
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn patch(&self, held: &Held, operation: Value) -> Answer {
+    async fn patch(&self, held: &Held, operation: Value) -> Response {
         let operations = json!([
             {"op": "test", "path": "/metadata/uid", "value": held.uid},
             {"op": "test", "path": "/spec/session", "value": held.session},
             operation,
         ]);
         let Ok(patch) = serde_json::from_value(operations) else {
-            return Answer::Nothing;
+            return Response::Unknown;
         };
         let claims = self.fixture.claims();
         let patch: Patch<()> = Patch::Json(patch);
         let parameters = PatchParams::default();
         let patching = claims.patch(&held.name, &parameters, &patch);
-        answer(held, timeout(PATIENCE, patching).await.ok())
+        classify(held, timeout(REQUEST_TIMEOUT, patching).await.ok())
     }
 }
 
-/// Records when a program believed to hold. If the store was restored in between, the belief ends at the restore.
-pub(crate) async fn note(
-    beliefs: &Beliefs,
-    world: &RwLock<Era>,
-    era: usize,
-    mut belief: HolderInterval,
+/// Records a holder interval. If the store was restored in the meantime, the interval ends at the restore.
+pub(crate) async fn record_interval(
+    intervals: &HolderLog,
+    timeline: &RwLock<Timeline>,
+    generation: usize,
+    mut interval: HolderInterval,
 ) {
-    if let Some(end) = world.read().await.ends.get(era) {
-        belief.until_micros = belief.until_micros.min(*end);
-        if belief.from_micros >= *end {
+    if let Some(end) = timeline.read().await.ends.get(generation) {
+        interval.until_micros = interval.until_micros.min(*end);
+        if interval.from_micros >= *end {
             return;
         }
     }
-    if let Ok(mut beliefs) = beliefs.lock() {
-        beliefs.push((era, belief));
+    if let Ok(mut intervals) = intervals.lock() {
+        intervals.push((generation, interval));
     }
 }
 
-fn answer(held: &Held, answer: Option<kube::Result<DynamicObject>>) -> Answer {
-    match answer {
-        Some(Ok(claim)) if claim.uid().as_deref() == Some(&held.uid) => Answer::Is(Box::new(claim)),
-        Some(Ok(_)) => Answer::Gone,
-        Some(Err(kube::Error::Api(status))) if status.code == 404 => Answer::Gone,
-        _ => Answer::Nothing,
+fn classify(held: &Held, response: Option<kube::Result<DynamicObject>>) -> Response {
+    match response {
+        Some(Ok(claim)) if claim.uid().as_deref() == Some(&held.uid) => {
+            Response::Found(Box::new(claim))
+        }
+        Some(Ok(_)) => Response::Gone,
+        Some(Err(kube::Error::Api(status))) if status.code == 404 => Response::Gone,
+        _ => Response::Unknown,
     }
 }
 
@@ -366,7 +377,7 @@ fn phase(claim: &DynamicObject) -> &str {
     claim.data["status"]["phase"].as_str().unwrap_or("Pending")
 }
 
-/// The wall clock at this moment, in microseconds since 1970.
+/// Converts an instant to wall-clock microseconds since 1970.
 fn micros(at: Instant) -> i64 {
     let now = i128::from(wall_micros());
     let ago = i128::try_from(at.elapsed().as_micros()).unwrap_or_default();

@@ -18,31 +18,31 @@ use crate::fixture::{self, Fixture, POISON, PROOF, TOOL};
 use crate::store::Store;
 use crate::users::{has_ended, is_gated};
 
-/// How long everything may take to recover once the faults have stopped, in seconds. Controllers back off for up to two
-/// minutes from writes that the server refused again and again.
-const PATIENCE_SECONDS: u64 = 240;
-/// How long to wait for proof before an operator releases holders by hand, in seconds.
+/// Timeout for recovery after the faults stop, in seconds. Controllers back off for up to two minutes from writes that
+/// the server rejected repeatedly.
+const TIMEOUT_SECONDS: u64 = 240;
+/// How long to wait for proof before an operator releases holders manually, in seconds.
 const PROOF_SECONDS: u64 = 5;
-/// How long the API server cannot be reached at the end.
+/// Duration of the final API server outage.
 const OUTAGE: Duration = Duration::from_secs(60);
-/// How soon after the outage grants have to go on: five seconds, and time for a busy machine.
+/// How soon after the outage grants must resume: five seconds, plus a margin for a busy machine.
 const RESUMED_WITHIN: Duration = Duration::from_secs(10);
 /// The time between two checks.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// The beginning of the message that a limit is still held.
-const HELD: &str = "these are held by what has ended: ";
+/// Prefix of the message that lists limits that are still held.
+const HELD: &str = "limits still held by terminated holders: ";
 
-/// How the recovery went.
-pub(crate) struct Rest {
+/// The result of the recovery.
+pub(crate) struct Recovery {
     pub(crate) seconds: f64,
     pub(crate) resumed_seconds: f64,
-    /// How many holders an operator released by hand.
-    pub(crate) vouched: usize,
+    /// Number of holders that an operator released manually.
+    pub(crate) released_manually: usize,
     pub(crate) stuck: Option<String>,
 }
 
-/// The steps when all pods have ended but those of the tenant whose pods accept no patch.
+/// The steps to run once all pods have terminated, except those of the tenant whose pods reject every patch.
 #[derive(Clone, Copy, Debug)]
 enum LastStep {
     /// A new limit has to grant while that tenant exists.
@@ -59,21 +59,21 @@ impl LastStep {
     }
 }
 
-/// Waits until everything is right. Returns how long that took, or what was still wrong at the deadline.
+/// Waits for quiescence. Returns how long that took, or what was still wrong at the deadline.
 pub(crate) async fn recover(
     fixture: &Fixture,
     store: &mut Store,
     assumptions: &Assumptions,
-) -> Result<Rest> {
-    let begun = Instant::now();
-    let deadline = begun + Duration::from_secs(PATIENCE_SECONDS);
-    fixture.calm().await?;
-    fixture.excuse_the_hopeless().await?;
-    let mut vouched = 0;
+) -> Result<Recovery> {
+    let started = Instant::now();
+    let deadline = started + Duration::from_secs(TIMEOUT_SECONDS);
+    fixture.unblock_grants().await?;
+    fixture.delete_poison_waiters().await?;
+    let mut released_manually = 0;
     let mut proofless_since = None;
     let mut last_steps = [LastStep::ReplaceLimit, LastStep::EndFullTenant].into_iter();
     let stuck = loop {
-        let mut waiting = not_done(fixture).await;
+        let mut waiting = unfinished(fixture).await;
         if waiting.is_none()
             && let Some(last) = last_steps.next()
         {
@@ -82,52 +82,56 @@ pub(crate) async fn recover(
         }
         if waiting.as_deref() == Some(&format!("{HELD}{PROOF}")) {
             let since: Instant = *proofless_since.get_or_insert_with(Instant::now);
-            if vouched == 0 && since.elapsed() > Duration::from_secs(PROOF_SECONDS) {
-                // If the server does not answer, this is tried again at the next check.
-                vouched = fixture.vouch_for_the_gone().await.unwrap_or_default();
+            if released_manually == 0 && since.elapsed() > Duration::from_secs(PROOF_SECONDS) {
+                // If the server does not respond, the next poll retries.
+                released_manually = fixture.release_deleted_holders().await.unwrap_or_default();
             }
         }
-        let wrong = match waiting {
+        let problem = match waiting {
             Some(waiting) => Some(waiting),
             None => {
-                let present = store.present().await?.history;
-                let violations = check_quiescent(&present, assumptions);
-                (!violations.is_empty()).then(|| check::told(&violations, &present))
+                let current = store.current().await?.history;
+                let violations = check_quiescent(&current, assumptions);
+                (!violations.is_empty()).then(|| check::describe(&violations, &current))
             }
         };
-        match wrong {
+        match problem {
             None => break None,
-            Some(wrong) if Instant::now() > deadline => {
-                let story = transcripts(&wrong, store).await?;
+            Some(problem) if Instant::now() > deadline => {
+                let details = transcripts(&problem, store).await?;
                 break Some(format!(
-                    "{PATIENCE_SECONDS} s after the last fault it is not at rest: {wrong}\n{story}"
+                    "{TIMEOUT_SECONDS} s after the last fault the cluster is not quiescent: {problem}\n{details}"
                 ));
             }
-            Some(_) => sleep(LOOK_EVERY).await,
+            Some(_) => sleep(POLL_INTERVAL).await,
         }
     };
-    Ok(Rest {
-        seconds: begun.elapsed().as_secs_f64(),
+    Ok(Recovery {
+        seconds: started.elapsed().as_secs_f64(),
         resumed_seconds: 0.0,
-        vouched,
+        released_manually,
         stuck,
     })
 }
 
-/// Kills the API server for a while. Soon after its return, requests for free slots have to be granted.
-pub(crate) async fn outage(fixture: &Fixture, store: &Store, rest: &mut Rest) -> Result<()> {
+/// Kills the API server for a while. Grants must resume soon after it restarts.
+pub(crate) async fn outage(
+    fixture: &Fixture,
+    store: &Store,
+    recovery: &mut Recovery,
+) -> Result<()> {
     const NAME: &str = "after-outage";
     store.outage(OUTAGE).await?;
-    let back = Instant::now();
+    let restarted = Instant::now();
     let annotations = json!({(names::SLOTS): TOOL, (RUN_FOR): "50ms"});
     let pod = fixture::pod(NAME, &annotations, &json!({}))?;
-    fixture::insist("a pod after the outage", async || {
+    fixture::retry("create a pod after the outage", async || {
         let pods = fixture.pods();
         pods.create(&PostParams::default(), &pod).await.map(drop)
     })
     .await?;
     loop {
-        rest.resumed_seconds = back.elapsed().as_secs_f64();
+        recovery.resumed_seconds = restarted.elapsed().as_secs_f64();
         if fixture
             .pods()
             .get(NAME)
@@ -136,8 +140,8 @@ pub(crate) async fn outage(fixture: &Fixture, store: &Store, rest: &mut Rest) ->
         {
             return Ok(());
         }
-        if back.elapsed() > RESUMED_WITHIN {
-            rest.stuck = Some(format!(
+        if restarted.elapsed() > RESUMED_WITHIN {
+            recovery.stuck = Some(format!(
                 "nothing is granted {RESUMED_WITHIN:?} after an outage of {OUTAGE:?}"
             ));
             return Ok(());
@@ -146,22 +150,22 @@ pub(crate) async fn outage(fixture: &Fixture, store: &Store, rest: &mut Rest) ->
     }
 }
 
-/// Pods and claims that have not ended, and limits that are held; `None` if there are none.
-async fn not_done(fixture: &Fixture) -> Option<String> {
+/// Describes the unfinished pods and claims, or the limits that are still held. Returns `None` if there are none.
+async fn unfinished(fixture: &Fixture) -> Option<String> {
     let all = ListParams::default();
     let Ok(pods) = fixture.small_pods().await else {
-        return Some("the server does not answer".into());
+        return Some("the server is not responding".into());
     };
     let names = names_of(&pods, |pod| !is_poison(pod) && !has_ended(pod));
     if !names.is_empty() {
         return Some(format!(
-            "{} pods have not had their turn: {}",
+            "{} pods have not finished: {}",
             names.len(),
             names.join(" ")
         ));
     }
     let Ok(claims) = fixture.claims().list(&all).await else {
-        return Some("the server does not answer".into());
+        return Some("the server is not responding".into());
     };
     let is_live = |claim: &DynamicObject| {
         let phase = claim.data["status"]["phase"].as_str();
@@ -174,7 +178,7 @@ async fn not_done(fixture: &Fixture) -> Option<String> {
     let claims = names_of(&claims.items, is_live);
     if !claims.is_empty() {
         return Some(format!(
-            "{} claims have not ended: {}",
+            "{} claims have not finished: {}",
             claims.len(),
             claims.join(" ")
         ));
@@ -182,7 +186,7 @@ async fn not_done(fixture: &Fixture) -> Option<String> {
     let mut held = Vec::new();
     for limits in [fixture.limits(), fixture.locks()] {
         let Ok(found) = limits.list(&all).await else {
-            return Some("the server does not answer".into());
+            return Some("the server is not responding".into());
         };
         let holds = |limit: &DynamicObject| {
             ["leases", "adopted"].iter().any(|list| {
@@ -200,19 +204,19 @@ fn is_poison(object: &impl ResourceExt) -> bool {
     object.name_any().starts_with(POISON)
 }
 
-fn names_of<K: ResourceExt>(objects: &[K], is_meant: impl Fn(&K) -> bool) -> Vec<String> {
-    let meant = objects.iter().filter(|object| is_meant(object));
-    meant.map(ResourceExt::name_any).collect()
+fn names_of<K: ResourceExt>(objects: &[K], predicate: impl Fn(&K) -> bool) -> Vec<String> {
+    let matching = objects.iter().filter(|object| predicate(object));
+    matching.map(ResourceExt::name_any).collect()
 }
 
-/// The stories of the first names in a message.
-async fn transcripts(wrong: &str, store: &mut Store) -> Result<String> {
-    const TOLD: usize = 3;
-    let history = store.present().await?.history;
-    let (_, names) = wrong.split_once(": ").unwrap_or_default();
+/// Returns the transcripts for the first few names in a message.
+async fn transcripts(problem: &str, store: &mut Store) -> Result<String> {
+    const TRANSCRIPTS_MAX: usize = 3;
+    let history = store.current().await?.history;
+    let (_, names) = problem.split_once(": ").unwrap_or_default();
     let transcripts: Vec<String> = names
         .split_whitespace()
-        .take(TOLD)
+        .take(TRANSCRIPTS_MAX)
         .map(|name| format!("--- what happened to {name}:\n{}", history.transcript(name)))
         .collect();
     Ok(transcripts.join("\n"))

@@ -19,10 +19,10 @@ use crate::fixture::Fixture;
 use crate::flags::{ENDED_CLAIMS_SECONDS, Election};
 use crate::fleet::Fleet;
 use crate::plan::Plan;
-use crate::raw_clients::{self, Beliefs};
-use crate::recovery::{Rest, outage, recover};
+use crate::raw_clients::{self, HolderLog};
+use crate::recovery::{Recovery, outage, recover};
 use crate::sdk_clients;
-use crate::store::{Era, Segment, Store};
+use crate::store::{Segment, Store, Timeline};
 use crate::tally::{Counts, Tally};
 use crate::users::Users;
 
@@ -54,39 +54,39 @@ pub struct Report {
     pub takes: usize,
     /// The number of leases that were granted with slot names, counted in the same way.
     pub named: usize,
-    /// How often a program believed to hold for a while.
-    pub beliefs: usize,
-    /// How many of these times a program used a claim that it had used before.
+    /// The number of intervals during which a client considered its lease valid.
+    pub intervals: usize,
+    /// How many of these intervals reused a claim.
     pub reuses: usize,
-    /// The number of versions of objects that were judged.
+    /// The number of object versions checked.
     pub versions: usize,
     /// The number of segments of the history.
     pub segments: usize,
-    /// How long it took from the last fault until everything was right, in seconds.
+    /// The time from the last fault to quiescence, in seconds.
     pub recovery_seconds: f64,
     /// How long after an outage of the API server the first gate was opened, in seconds.
     pub resumed_seconds: f64,
-    /// The number of holders that an operator had to release by hand, because their limit asks for proof.
-    pub vouched: usize,
-    /// What went wrong, in words; empty if nothing did.
+    /// The number of holders that an operator had to release manually, because their limit requires proof.
+    pub released_manually: usize,
+    /// Human-readable descriptions of the failures, if any.
     pub findings: Vec<String>,
 }
 
 impl Report {
-    /// Adds the report of another round. Of times, the longer one is kept.
+    /// Adds the report of another round. For durations, retains the maximum.
     pub fn add(&mut self, other: Self) {
         self.counts.add(&other.counts);
         self.grants += other.grants;
         self.claims += other.claims;
         self.takes += other.takes;
         self.named += other.named;
-        self.beliefs += other.beliefs;
+        self.intervals += other.intervals;
         self.reuses += other.reuses;
         self.versions += other.versions;
         self.segments += other.segments;
         self.recovery_seconds = self.recovery_seconds.max(other.recovery_seconds);
         self.resumed_seconds = self.resumed_seconds.max(other.resumed_seconds);
-        self.vouched += other.vouched;
+        self.released_manually += other.released_manually;
         self.findings.extend(other.findings);
     }
 }
@@ -99,13 +99,13 @@ impl fmt::Display for Report {
             claims,
             takes,
             named,
-            beliefs,
+            intervals,
             reuses,
             versions,
             segments,
             recovery_seconds,
             resumed_seconds,
-            vouched,
+            released_manually,
             findings,
         } = self;
         write!(
@@ -113,10 +113,10 @@ impl fmt::Display for Report {
             "{counts}\n\
              {grants} pods and {claims} claims granted, {takes} takes for a rate, {named} named leases, \
              {versions} versions of objects in \
-             {segments} segments judged, and {beliefs} beliefs of holders, {reuses} of them in a claim that was used before\n\
+             {segments} segments checked, and {intervals} holder intervals, {reuses} of them on a reused claim\n\
              longest recovery {recovery_seconds:.0} s after the last fault, first grant {resumed_seconds:.1} s after an \
              outage at most\n\
-             {vouched} holders without proof of their end, released by an operator's word\n\
+             {released_manually} holders released by an operator without proof of termination\n\
              {} findings",
             findings.len()
         )
@@ -126,27 +126,27 @@ impl fmt::Display for Report {
 /// Runs a round.
 ///
 /// # Errors
-/// When the harness fails; what Sluice does wrong is in the report's findings.
-pub async fn play(settings: &Settings) -> Result<Report> {
+/// Fails if the harness fails. Bugs in Sluice are returned as the report's findings.
+pub async fn run_round(settings: &Settings) -> Result<Report> {
     let mut rng = Rng::with_seed(settings.seed);
     let plan = Plan::draw(&mut rng.fork(), settings.seconds);
     // Nothing here needs the controller manager, and two cores are busy enough without it.
     let plane =
         Arc::new(ControlPlane::start(Options::default().without_controller_manager()).await?);
-    let report = on(&plane, settings, plan, rng).await;
+    let report = run_on(&plane, settings, plan, rng).await;
     match &report {
         Ok(report) if report.findings.is_empty() => {}
         Ok(report) => {
             let file = plane.directory().join("findings.txt");
             let _ = std::fs::write(file, report.findings.join("\n\n"));
-            plane.keep_directory("the chaos found something");
+            plane.keep_directory("the chaos round has findings");
         }
-        Err(_) => plane.keep_directory("the chaos could not go on"),
+        Err(_) => plane.keep_directory("the chaos harness failed"),
     }
     report
 }
 
-async fn on(
+async fn run_on(
     plane: &Arc<ControlPlane>,
     settings: &Settings,
     plan: Plan,
@@ -159,7 +159,7 @@ async fn on(
     };
     let mut store = Store::new(Arc::clone(plane), &fixture.namespace, &tally).await?;
     plane.install_crds().await?;
-    fixture.found().await?;
+    fixture.create_limits().await?;
     let Settings {
         program, election, ..
     } = settings;
@@ -180,38 +180,38 @@ async fn on(
         .written_by_hand(by_hand)
         .watch_gaps()
         .finished_claims_retained(ENDED_CLAIMS_SECONDS);
-    let beliefs = Beliefs::default();
+    let intervals = HolderLog::default();
 
     let supervised = async {
         chaos(
-            settings, plan, &fleet, &mut store, &fixture, &mut rng, &beliefs, &tally,
+            settings, plan, &fleet, &mut store, &fixture, &mut rng, &intervals, &tally,
         )
         .await?;
         fleet.heal().await?;
         tally.note("all faults have stopped");
-        let lost_patience = fixture.has_lost_patience().await;
-        let mut rest = recover(&fixture, &mut store, &assumptions).await?;
-        if lost_patience {
-            let what = "the pod that waits for an hour was failed before its time";
-            rest.stuck.get_or_insert_with(|| what.to_owned());
+        let failed_early = fixture.long_waiter_failed().await;
+        let mut recovery = recover(&fixture, &mut store, &assumptions).await?;
+        if failed_early {
+            let what = "the pod with a one-hour timeout was failed early";
+            recovery.stuck.get_or_insert_with(|| what.to_owned());
         }
-        if settings.outage && rest.stuck.is_none() {
-            outage(&fixture, &store, &mut rest).await?;
+        if settings.outage && recovery.stuck.is_none() {
+            outage(&fixture, &store, &mut recovery).await?;
         }
-        Ok::<Rest, Error>(rest)
+        Ok::<Recovery, Error>(recovery)
     };
-    let rest = tokio::select! {
+    let recovery = tokio::select! {
         ended = supervised => ended?,
         failed = fleet.supervise() => return Err(failed.err().unwrap_or(crate::Error::Task("supervision"))),
     };
-    let last = store.present().await?;
+    let last = store.current().await?;
     let segments: Vec<_> = store.past().iter().chain([&last]).collect();
     let mut findings = fleet.findings().await;
-    findings.extend(rest.stuck);
-    let believed = beliefs.lock().map(|it| it.clone()).unwrap_or_default();
-    findings.extend(check::check_round(&segments, &believed, &assumptions));
+    findings.extend(recovery.stuck);
+    let recorded = intervals.lock().map(|it| it.clone()).unwrap_or_default();
+    findings.extend(check::check_round(&segments, &recorded, &assumptions));
     if !findings.is_empty() {
-        keep(plane.directory(), &segments)?;
+        write_histories(plane.directory(), &segments)?;
     }
     let summaries: Vec<_> = segments.iter().map(|it| it.history.summary()).collect();
     let limits = || summaries.iter().flat_map(|it| it.limits.values());
@@ -221,25 +221,27 @@ async fn on(
         claims: summaries.iter().map(|it| it.claims).sum(),
         takes: limits().map(|it| it.takes).sum(),
         named: limits().map(|it| it.named).sum(),
-        beliefs: believed.len(),
-        reuses: believed.len().saturating_sub(claims_of(&believed)),
+        intervals: recorded.len(),
+        reuses: recorded.len().saturating_sub(claims_of(&recorded)),
         versions: segments.iter().map(|it| it.history.versions().len()).sum(),
         segments: segments.len(),
-        recovery_seconds: rest.seconds,
-        resumed_seconds: rest.resumed_seconds,
-        vouched: rest.vouched,
+        recovery_seconds: recovery.seconds,
+        resumed_seconds: recovery.resumed_seconds,
+        released_manually: recovery.released_manually,
         findings,
     })
 }
 
-/// The number of different claims that programs believed to hold.
-fn claims_of(believed: &[(usize, HolderInterval)]) -> usize {
-    let claims = believed.iter().map(|(era, belief)| (era, &belief.claim));
+/// Counts the distinct claims in these intervals.
+fn claims_of(recorded: &[(usize, HolderInterval)]) -> usize {
+    let claims = recorded
+        .iter()
+        .map(|(generation, interval)| (generation, &interval.claim));
     claims.collect::<HashSet<_>>().len()
 }
 
-/// Writes all versions of all segments to files, one on each line, to examine what went wrong.
-fn keep(directory: &Path, segments: &[&Segment]) -> Result<()> {
+/// Writes each segment to a file for debugging, with one version per line.
+fn write_histories(directory: &Path, segments: &[&Segment]) -> Result<()> {
     for (index, segment) in segments.iter().enumerate() {
         let path = directory.join(format!("history-{index}.jsonl"));
         let lines: Vec<String> = segment
@@ -258,10 +260,10 @@ fn keep(directory: &Path, segments: &[&Segment]) -> Result<()> {
     Ok(())
 }
 
-/// Runs users, programs and faults at the same time, until the time is over and all faults are undone.
+/// Runs users, clients and faults concurrently, until the time has elapsed and all faults are undone.
 #[expect(
     clippy::too_many_arguments,
-    reason = "all that there is takes part in it"
+    reason = "it drives every component of the round"
 )]
 async fn chaos(
     settings: &Settings,
@@ -270,34 +272,34 @@ async fn chaos(
     store: &mut Store,
     fixture: &Fixture,
     rng: &mut Rng,
-    beliefs: &Beliefs,
+    intervals: &HolderLog,
     tally: &Tally,
 ) -> Result<()> {
-    let world = RwLock::new(Era::default());
-    let begun = Instant::now();
+    let timeline = RwLock::new(Timeline::default());
+    let started = Instant::now();
     tally.note(&format!("seed {}: {plan:?}", settings.seed));
     let users = Users::new(fixture.clone(), rng.fork());
-    let mut luck = rng.fork();
-    let programs = raw_clients::live(fixture, &mut luck, &world, beliefs);
-    let mut fortune = rng.fork();
-    let borrowers = sdk_clients::live(fixture, &mut fortune, &world, beliefs);
-    let blows = Arc::clone(fleet).suffer(begun, plan.blows);
-    let quakes = store.suffer(begun, plan.quakes, fleet, &world);
+    let mut raw_rng = rng.fork();
+    let raw = raw_clients::run(fixture, &mut raw_rng, &timeline, intervals);
+    let mut sdk_rng = rng.fork();
+    let sdk = sdk_clients::run(fixture, &mut sdk_rng, &timeline, intervals);
+    let blows = Arc::clone(fleet).suffer(started, plan.blows);
+    let store_faults = store.inject(started, plan.store_faults, fleet, &timeline);
     let time = async {
-        tokio::time::sleep_until(begun + Duration::from_secs_f64(settings.seconds)).await;
+        tokio::time::sleep_until(started + Duration::from_secs_f64(settings.seconds)).await;
         Ok(())
     };
-    let planned = futures::future::try_join3(blows, quakes, time);
+    let planned = futures::future::try_join3(blows, store_faults, time);
     tokio::select! {
         ended = planned => ended.map(drop),
-        failed = users.live(&world) => failed,
-        () = programs => Ok(()),
-        () = borrowers => Ok(()),
+        failed = users.run(&timeline) => failed,
+        () = raw => Ok(()),
+        () = sdk => Ok(()),
     }
 }
 
 impl Settings {
-    /// Settings for a round of this many seconds, with the controllers that this program runs.
+    /// Creates settings for a round of this many seconds, whose controllers run from the binary `program`.
     #[must_use]
     pub fn new(program: &Path, seed: u64, seconds: f64) -> Self {
         Self {

@@ -17,54 +17,59 @@ use tokio::sync::RwLock;
 use tokio::time::{sleep, timeout};
 
 use crate::fixture::{CALLS, Fixture};
-use crate::raw_clients::{Beliefs, LEASE, note, wall_micros};
-use crate::store::Era;
+use crate::raw_clients::{HolderLog, LEASE, record_interval, wall_micros};
+use crate::store::Timeline;
 
-/// How many programs there are.
-const PROGRAMS: usize = 3;
-/// The number of tasks of each program. Together the tasks want twice as many slots as the limit has.
+/// Number of clients.
+const APPLICATIONS: usize = 3;
+/// Number of tasks per client. In total, the tasks request twice as many slots as the limit has.
 const TASKS: usize = 4;
 /// The longest time that a task waits for its slot.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Runs all programs until it is dropped.
-pub(crate) async fn live(fixture: &Fixture, rng: &mut Rng, world: &RwLock<Era>, beliefs: &Beliefs) {
-    let programs: Vec<Program<'_>> = (0..PROGRAMS)
-        .map(|number| Program {
+/// Runs all clients until the future is dropped.
+pub(crate) async fn run(
+    fixture: &Fixture,
+    rng: &mut Rng,
+    timeline: &RwLock<Timeline>,
+    intervals: &HolderLog,
+) {
+    let applications: Vec<Application<'_>> = (0..APPLICATIONS)
+        .map(|number| Application {
             fixture,
             number,
-            world,
-            beliefs,
+            timeline,
+            intervals,
             client: Mutex::new(None),
         })
         .collect();
-    let tasks = programs.iter().flat_map(|program| {
+    let tasks = applications.iter().flat_map(|application| {
         let rng: Vec<Rng> = (0..TASKS).map(|_| rng.fork()).collect();
         rng.into_iter().map(move |mut rng| async move {
             loop {
-                program.once(&mut rng).await;
+                application.once(&mut rng).await;
             }
         })
     });
     let _: Vec<()> = join_all(tasks).await;
 }
 
-/// A program with its tasks.
-struct Program<'a> {
+/// A simulated application, whose tasks share one SDK client.
+struct Application<'a> {
     fixture: &'a Fixture,
     number: usize,
-    world: &'a RwLock<Era>,
-    beliefs: &'a Beliefs,
-    /// The client, and the era in which it was created. After a restored backup the program needs a new client.
+    timeline: &'a RwLock<Timeline>,
+    intervals: &'a HolderLog,
+    /// The client, and the generation in which it was created. A restore requires a new client.
     client: Mutex<Option<(usize, Client)>>,
 }
 
-impl Program<'_> {
+impl Application<'_> {
     /// Acquires a slot, uses it and releases it.
     async fn once(&self, rng: &mut Rng) {
         sleep(Duration::from_millis(rng.u64(..20))).await;
-        let era = self.world.read().await.number;
-        let Some(client) = self.client_of(era) else {
+        let generation = self.timeline.read().await.number;
+        let Some(client) = self.client_of(generation) else {
             return;
         };
         let acquired = client.concurrency(CALLS).timeout(WAIT_MAX).acquire().await;
@@ -75,19 +80,19 @@ impl Program<'_> {
         let _ = timeout(work, slots.lost()).await;
         let until_micros = wall_micros();
         if let Some(claim) = slots.uid() {
-            let belief = HolderInterval {
+            let interval = HolderInterval {
                 claim,
                 from_micros,
                 until_micros,
             };
-            note(self.beliefs, self.world, era, belief).await;
+            record_interval(self.intervals, self.timeline, generation, interval).await;
         }
     }
 
-    fn client_of(&self, era: usize) -> Option<Client> {
+    fn client_of(&self, generation: usize) -> Option<Client> {
         let mut client = self.client.lock().ok()?;
         if let Some((began, client)) = &*client
-            && *began == era
+            && *began == generation
         {
             return Some(client.clone());
         }
@@ -98,7 +103,7 @@ impl Program<'_> {
             .lease(LEASE)
             .build()
             .ok()?;
-        *client = Some((era, new.clone()));
+        *client = Some((generation, new.clone()));
         Some(new)
     }
 }

@@ -13,11 +13,11 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until};
 
 use crate::fleet::Fleet;
-use crate::plan::Quake;
+use crate::plan::StoreFault;
 use crate::raw_clients::wall_micros;
 use crate::tally::{Deed, Tally};
 
-/// How often to try to start a component that does not start the first time.
+/// Number of attempts to start a component.
 const STARTS: usize = 3;
 /// The nodes of the cluster.
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
@@ -29,16 +29,16 @@ pub(crate) struct Segment {
     pub(crate) branched_at: Option<i64>,
 }
 
-/// How often the store was restored, and when each era before ended, by the wall clock in microseconds since 1970.
+/// The store's generations. Each restore starts a new one.
 #[derive(Debug, Default)]
-pub(crate) struct Era {
-    /// The number of the present segment.
+pub(crate) struct Timeline {
+    /// The number of the current segment.
     pub(crate) number: usize,
-    /// When each segment before it ended.
+    /// When each earlier segment ended, in wall-clock microseconds since 1970.
     pub(crate) ends: Vec<i64>,
 }
 
-/// The control plane, its nodes, and the record of its history.
+/// The control plane, its nodes, and the recording of its history.
 pub(crate) struct Store {
     pub(crate) plane: Arc<ControlPlane>,
     nodes: Option<FakeNodes>,
@@ -71,29 +71,28 @@ impl Store {
         })
     }
 
-    /// Carries out the planned faults of the control plane, one after the other. During a restore `world` is locked, and
-    /// users pause.
-    pub(crate) async fn suffer(
+    /// Injects the planned control plane faults in sequence. During a restore, `timeline` is locked and users pause.
+    pub(crate) async fn inject(
         &mut self,
-        begun: Instant,
-        quakes: Vec<(Duration, Quake)>,
+        started: Instant,
+        store_faults: Vec<(Duration, StoreFault)>,
         fleet: &Fleet,
-        world: &RwLock<Era>,
+        timeline: &RwLock<Timeline>,
     ) -> Result<()> {
-        for (at, quake) in quakes {
-            sleep_until(begun + at).await;
-            match quake {
-                Quake::ServerRestart => {
+        for (at, fault) in store_faults {
+            sleep_until(started + at).await;
+            match fault {
+                StoreFault::ServerRestart => {
                     self.did(Deed::ServerRestart, "SIGKILL");
                     self.plane.kill(Component::ApiServer)?;
-                    self.back(Component::ApiServer).await?;
+                    self.restart(Component::ApiServer).await?;
                 }
-                Quake::EtcdKill => {
+                StoreFault::EtcdKill => {
                     self.did(Deed::EtcdKill, "SIGKILL");
                     self.plane.kill(Component::Etcd)?;
-                    self.back(Component::Etcd).await?;
+                    self.restart(Component::Etcd).await?;
                 }
-                Quake::Compaction => {
+                StoreFault::Compaction => {
                     let revision = self.recording.catch_up().await?;
                     if revision > self.compacted {
                         self.plane.compact(revision).await?;
@@ -101,21 +100,21 @@ impl Store {
                         self.did(Deed::Compaction, &format!("at {revision}"));
                     }
                 }
-                Quake::Backup => {
+                StoreFault::Backup => {
                     if let Some(old) = self.backup.replace(self.plane.snapshot()?) {
                         old.discard();
                     }
                     self.tally.note("store: a backup was taken");
                 }
-                Quake::Restore => {
-                    let mut era = world.write().await;
+                StoreFault::Restore => {
+                    let mut timeline = timeline.write().await;
                     let began = wall_micros();
                     self.restore(fleet).await?;
-                    if era.number < self.past.len() {
-                        era.number = self.past.len();
-                        era.ends.push(began);
+                    if timeline.number < self.past.len() {
+                        timeline.number = self.past.len();
+                        timeline.ends.push(began);
                     }
-                    drop(era);
+                    drop(timeline);
                 }
             }
         }
@@ -127,17 +126,18 @@ impl Store {
         self.did(Deed::ServerRestart, &format!("SIGKILL, for {time:?}"));
         self.plane.kill(Component::ApiServer)?;
         tokio::time::sleep(time).await;
-        self.back(Component::ApiServer).await
+        self.restart(Component::ApiServer).await
     }
 
-    /// Starts a killed component again, and other components that have ended because of that.
-    async fn back(&self, component: Component) -> Result<()> {
+    /// Restarts a killed component, and any others that exited as a result.
+    async fn restart(&self, component: Component) -> Result<()> {
         for _ in 0..STARTS {
             match self.plane.start_component(component).await {
                 Err(Error::Died {
                     component: other, ..
                 }) => {
-                    self.tally.note(&format!("store: {other} ended by itself"));
+                    self.tally
+                        .note(&format!("store: {other} exited unexpectedly"));
                     self.plane.kill(other)?;
                     if other != component {
                         self.plane.start_component(other).await?;
@@ -149,14 +149,14 @@ impl Store {
         self.plane.start_component(component).await
     }
 
-    /// Restores the backup as the manual says: all controllers are stopped before, and started after. A controller that runs
-    /// during a restore may learn of it too late, so that cannot be made safe.
+    /// Restores the backup as the manual prescribes: all controllers are stopped before and started after. A controller
+    /// that runs during a restore may detect it too late, so that cannot be made safe.
     async fn restore(&mut self, fleet: &Fleet) -> Result<()> {
         let Some(backup) = self.backup.take() else {
             return Ok(());
         };
         let away = fleet.away().await;
-        // The stand-ins of the kubelets also know writes that the backup does not have.
+        // The fake kubelets have also observed writes that the backup lacks.
         self.nodes = None;
         self.plane.kill(Component::ApiServer)?;
         let read = self.recording.catch_up().await?;
@@ -164,9 +164,9 @@ impl Store {
         backup.discard();
         self.compacted = revision;
         let branch = self.recording.branch(revision);
-        let taken_back = std::mem::replace(&mut self.recording, branch);
+        let previous = std::mem::replace(&mut self.recording, branch);
         self.past.push(Segment {
-            history: taken_back.into_history(),
+            history: previous.into_history(),
             branched_at: self.branched_at.replace(revision),
         });
         self.nodes = Some(FakeNodes::take_over(
@@ -178,8 +178,8 @@ impl Store {
         away.over()
     }
 
-    /// Brings the record up to date, and returns the present segment.
-    pub(crate) async fn present(&mut self) -> Result<Segment> {
+    /// Brings the recording up to date and returns the current segment.
+    pub(crate) async fn current(&mut self) -> Result<Segment> {
         self.recording.catch_up().await?;
         Ok(Segment {
             history: self.recording.clone().into_history(),

@@ -10,26 +10,26 @@ use std::time::Instant;
 
 use sluice_testenv::{Error, Result};
 
-/// A fault that happened.
+/// A kind of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deed {
-    /// A request or its answer was held up.
+    /// A request or its response was delayed.
     Delayed,
-    /// A request was lost before the server saw it.
+    /// A request was dropped before it reached the server.
     DroppedBefore,
-    /// A request was carried out, and its answer lost.
+    /// A request was executed, and its response was dropped.
     DroppedAfter,
-    /// The client got no answer, and the request was carried out some time later.
-    CarriedOutLate,
-    /// A request was carried out twice in a row.
+    /// The client got no response, and the request was executed later.
+    ExecutedLate,
+    /// A request was executed twice in a row.
     Duplicated,
-    /// A request was carried out, and again some time later.
+    /// A request was executed, and again later.
     DuplicatedLate,
-    /// A request was answered with this code, and the server never saw it.
-    Answered(u16),
-    /// An answer had a `Date` that is wrong by hours.
+    /// The proxy rejected a request with this status code, without forwarding it.
+    Rejected(u16),
+    /// A response had a `Date` that was wrong by hours.
     WrongDate,
-    /// An answer ended in the middle.
+    /// A response was truncated.
     Truncated,
     /// A watch ended.
     WatchEnded,
@@ -37,9 +37,9 @@ pub enum Deed {
     WatchBroken,
     /// A watch went silent for a while, and then delivered everything.
     WatchPaused,
-    /// One event of a watch was left out.
+    /// One watch event was dropped.
     WatchEventDropped,
-    /// A watch said that it must begin anew (410).
+    /// A watch returned 410 Gone, which forces a relist.
     WatchGone,
     /// A request, watch or connection of a controller that was cut off.
     CutOff,
@@ -53,14 +53,14 @@ pub enum Deed {
     ServerRestart,
     /// etcd was killed and started again.
     EtcdKill,
-    /// The store was compacted up to its present revision.
+    /// The store was compacted up to its current revision.
     Compaction,
-    /// A backup of the store was put back.
+    /// The store was restored from a backup.
     Restore,
 }
 
 impl Deed {
-    /// Whether this is a fault of a single request, answer or watch.
+    /// Whether this is a fault of a single request, response or watch.
     #[must_use]
     pub fn is_request_fault(self) -> bool {
         self <= Self::CutOff
@@ -73,11 +73,11 @@ impl fmt::Display for Deed {
             Self::Delayed => "delayed",
             Self::DroppedBefore => "dropped before the server",
             Self::DroppedAfter => "dropped after the server",
-            Self::CarriedOutLate => "given up and carried out late",
+            Self::ExecutedLate => "dropped and executed late",
             Self::Duplicated => "duplicated",
             Self::DuplicatedLate => "duplicated late",
-            Self::Answered(code) => return write!(formatter, "answered {code}"),
-            Self::WrongDate => "answered with a wrong Date",
+            Self::Rejected(code) => return write!(formatter, "rejected with {code}"),
+            Self::WrongDate => "response with a wrong Date",
             Self::Truncated => "truncated",
             Self::WatchEnded => "watch ended",
             Self::WatchBroken => "watch broken",
@@ -113,7 +113,7 @@ impl Counts {
         self.deeds.get(&deed).copied().unwrap_or_default()
     }
 
-    /// How many requests, answers and watches had a fault.
+    /// How many requests, responses and watches had a fault.
     #[must_use]
     pub fn request_faults(&self) -> u64 {
         let faults = self
@@ -154,7 +154,7 @@ pub(crate) struct Tally(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    begun: Instant,
+    started: Instant,
     state: Mutex<State>,
 }
 
@@ -171,18 +171,18 @@ impl Tally {
         let log = File::create(&path).map_err(Error::io(format!("create {}", path.display())))?;
         let counts = Counts::default();
         Ok(Self(Arc::new(Inner {
-            begun: Instant::now(),
+            started: Instant::now(),
             state: Mutex::new(State { counts, log }),
         })))
     }
 
-    /// Counts a request of a controller.
+    /// Counts a request from a controller.
     pub(crate) fn request(&self) {
         let mut state = self.state();
         state.counts.requests = state.counts.requests.saturating_add(1);
     }
 
-    /// Counts and logs a fault: what was hit, and the request or another detail.
+    /// Counts and logs a fault, with its target and the request or another detail.
     pub(crate) fn did(&self, deed: Deed, whom: &str, detail: &str) {
         let mut state = self.state();
         let count = state.counts.deeds.entry(deed).or_default();
@@ -190,7 +190,7 @@ impl Tally {
         self.write(&mut state, &format!("{whom}: {deed}: {detail}"));
     }
 
-    /// Logs a line that is about no fault.
+    /// Logs a line without counting a fault.
     pub(crate) fn note(&self, line: &str) {
         self.write(&mut self.state(), line);
     }
@@ -200,8 +200,8 @@ impl Tally {
     }
 
     fn write(&self, state: &mut State, line: &str) {
-        let seconds = self.0.begun.elapsed().as_secs_f64();
-        // The round goes on if the log cannot be written.
+        let seconds = self.0.started.elapsed().as_secs_f64();
+        // The round continues if the log cannot be written.
         let _ = writeln!(state.log, "{seconds:9.3} {line}");
     }
 
@@ -215,14 +215,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_of_requests_are_counted_separately() {
+    fn request_faults_are_counted_separately() {
         let mut counts = Counts::default();
-        counts.deeds.insert(Deed::Answered(409), 3);
+        counts.deeds.insert(Deed::Rejected(409), 3);
         counts.deeds.insert(Deed::CutOff, 1);
         counts.deeds.insert(Deed::Kill, 5);
         assert_eq!(counts.request_faults(), 4);
         counts.add(&counts.clone());
         assert_eq!((counts.request_faults(), counts.of(Deed::Kill)), (8, 10));
-        assert!(counts.to_string().contains("6  answered 409"));
+        assert!(counts.to_string().contains("6  rejected with 409"));
     }
 }

@@ -17,23 +17,23 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::{
-    self, COMES_AND_GOES, FAMILY, Fixture, LIMITS, POISON, PROOF, RATED, SLOTS_MAX, TOOL,
+    self, FAMILY, Fixture, LIMITS, POISON, PROOF, RATED, RECREATED, SLOTS_MAX, TOOL,
 };
 use crate::random_request;
-use crate::store::Era;
+use crate::store::Timeline;
 
-/// The number of pods that have not ended, if the server accepts them fast enough.
+/// Target number of live pods, if the server accepts them fast enough.
 const LIVE_PODS: usize = 100;
-/// The number of ended pods that users do not delete.
+/// Number of terminated pods that users do not delete.
 const ENDED_PODS: usize = 20;
-/// The most pods that are created in one round.
+/// Maximum number of pods created in one iteration.
 const BURST: usize = 15;
-/// The time between two rounds of what users do.
-const PAUSE: Duration = Duration::from_millis(200);
-/// The time between two lists of the pods.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// The longest time that users wait for an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The interval between iterations.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// The interval between pod lists.
+const LIST_INTERVAL: Duration = Duration::from_secs(2);
+/// Timeout for one API request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All users.
 pub(crate) struct Users {
@@ -53,27 +53,27 @@ impl Users {
         }
     }
 
-    /// Runs until it is dropped. Users send nothing while `world` is locked for writing.
-    pub(crate) async fn live(mut self, world: &RwLock<Era>) -> Result<()> {
-        let mut looked = Instant::now();
+    /// Runs until the future is dropped. Users send nothing while `timeline` is locked for writing.
+    pub(crate) async fn run(mut self, timeline: &RwLock<Timeline>) -> Result<()> {
+        let mut refreshed = Instant::now();
         loop {
             {
-                let _busy = world.read().await;
-                if looked.elapsed() >= LOOK_EVERY {
-                    self.look().await;
-                    looked = Instant::now();
+                let _busy = timeline.read().await;
+                if refreshed.elapsed() >= LIST_INTERVAL {
+                    self.refresh().await;
+                    refreshed = Instant::now();
                 }
                 for _ in 0..BURST.min(LIVE_PODS.saturating_sub(self.live.len())) {
                     self.create().await?;
                 }
-                self.meddle().await;
+                self.random_action().await;
             }
-            sleep(PAUSE).await;
+            sleep(INTERVAL).await;
         }
     }
 
-    async fn look(&mut self) {
-        let Some(found) = answered(self.fixture.small_pods()).await else {
+    async fn refresh(&mut self) {
+        let Some(found) = try_request(self.fixture.small_pods()).await else {
             return;
         };
         let (ended, live): (Vec<Pod>, Vec<Pod>) = found
@@ -90,7 +90,7 @@ impl Users {
         self.created = self.created.saturating_add(1);
         let name = format!("p{}", self.created);
         let rng = &mut self.rng;
-        let random_request = Asked::draw(rng);
+        let random_request = PodRequest::draw(rng);
         let mut annotations = json!({
             (names::SLOTS): random_request.slots,
             (RUN_FOR): format!("{}ms", rng.u32(50..1_000)),
@@ -116,14 +116,14 @@ impl Users {
         let labels = json!({(names::WORKER): format!("w{}", rng.u32(..3))});
         let pod = fixture::pod(&name, &annotations, &labels)?;
         let pods = self.fixture.pods();
-        // Without an answer the pod may exist all the same. The next list shows it.
-        let created = answered(pods.create(&PostParams::default(), &pod)).await;
+        // The pod may exist even if there was no response. The next list will include it.
+        let created = try_request(pods.create(&PostParams::default(), &pod)).await;
         self.live.extend(created.map(|_| name));
         Ok(())
     }
 
     /// A user changes or deletes a random pod or limit.
-    async fn meddle(&mut self) {
+    async fn random_action(&mut self) {
         let Some(pod) = self.rng.choice(&self.live).cloned() else {
             return;
         };
@@ -152,11 +152,11 @@ impl Users {
             14 | 15 => self.edit_limit("net", json!({"mode": "Active"})).await,
             16 => {
                 let (limits, how) = (self.fixture.limits(), DeleteParams::default());
-                answered(limits.delete(COMES_AND_GOES, &how)).await;
+                try_request(limits.delete(RECREATED, &how)).await;
             }
             17..=19 => {
-                let spec = fixture::spec_of(COMES_AND_GOES);
-                let _ = timeout(PATIENCE, self.fixture.create_limit(COMES_AND_GOES, spec)).await;
+                let spec = fixture::spec_of(RECREATED);
+                let _ = timeout(REQUEST_TIMEOUT, self.fixture.create_limit(RECREATED, spec)).await;
             }
             20 | 21 => {
                 let decay = json!({"slots": self.rng.u32(2..9), "perSeconds": self.rng.u32(1..3)});
@@ -185,7 +185,7 @@ impl Users {
     }
 
     async fn delete(&self, pod: &str, how: &DeleteParams) {
-        answered(self.fixture.pods().delete(pod, how)).await;
+        try_request(self.fixture.pods().delete(pod, how)).await;
     }
 
     async fn edit_limit(&self, limit: &str, spec: Value) {
@@ -194,13 +194,13 @@ impl Users {
 
     async fn patch_limit(&self, limit: &str, patch: &Value) {
         let (limits, patch) = (self.fixture.limits(), Patch::Merge(patch));
-        answered(limits.patch(limit, &PatchParams::default(), &patch)).await;
+        try_request(limits.patch(limit, &PatchParams::default(), &patch)).await;
     }
 
     /// Changes the request of a waiting pod and raises its attempt, if the pod has not changed since it was read.
     async fn edit(&mut self, pod: &str) {
         let pods = self.fixture.pods();
-        let Some(found) = answered(pods.get(pod)).await else {
+        let Some(found) = try_request(pods.get(pod)).await else {
             return;
         };
         let attempt = match found.annotations().get(names::ATTEMPT) {
@@ -210,7 +210,7 @@ impl Users {
         let (Some(attempt), true) = (attempt, is_gated(&found)) else {
             return;
         };
-        let random_request = Asked::draw(&mut self.rng);
+        let random_request = PodRequest::draw(&mut self.rng);
         let patch = json!({"metadata": {
             "resourceVersion": found.resource_version(),
             "annotations": {
@@ -220,14 +220,14 @@ impl Users {
             },
         }});
         let patch = Patch::Merge(&patch);
-        answered(pods.patch(pod, &PatchParams::default(), &patch)).await;
+        try_request(pods.patch(pod, &PatchParams::default(), &patch)).await;
     }
 
     /// Declares a running pod Failed without proof, as the garbage collector does when a node is gone. Pods whose slots need
-    /// proof are left out, because that proof would never come.
+    /// proof are skipped, because that proof would never arrive.
     async fn fail_like_pod_gc(&self, pod: &str) {
         let pods = self.fixture.pods();
-        let Some(found) = answered(pods.get(pod)).await else {
+        let Some(found) = try_request(pods.get(pod)).await else {
             return;
         };
         let bound = found
@@ -246,13 +246,13 @@ impl Users {
             }],
         }});
         let patch = Patch::Strategic(&patch);
-        answered(pods.patch_status(pod, &PatchParams::default(), &patch)).await;
+        try_request(pods.patch_status(pod, &PatchParams::default(), &patch)).await;
     }
 }
 
-/// The server's answer, if it comes in time and is no error. Users do not ask for the reason.
-async fn answered<T>(request: impl Future<Output = kube::Result<T>>) -> Option<T> {
-    timeout(PATIENCE, request).await.ok()?.ok()
+/// Returns the response if it is successful and arrives in time. Users ignore errors.
+async fn try_request<T>(request: impl Future<Output = kube::Result<T>>) -> Option<T> {
+    timeout(REQUEST_TIMEOUT, request).await.ok()?.ok()
 }
 
 pub(crate) fn has_ended(pod: &Pod) -> bool {
@@ -271,15 +271,15 @@ pub(crate) fn is_gated(pod: &Pod) -> bool {
     gates.flatten().any(|gate| gate.name == names::GATE)
 }
 
-/// What a pod asks for.
-struct Asked {
+/// A pod's request.
+struct PodRequest {
     /// Slots of one to three limits.
     slots: String,
-    /// Rates, of limits of which the pod holds no slots.
+    /// Rates, from limits in which the pod holds no slots.
     rates: Option<String>,
 }
 
-impl Asked {
+impl PodRequest {
     fn draw(rng: &mut Rng) -> Self {
         let slots = slots(rng);
         let takes = rng.u32(..5) == 0 && !slots.contains(RATED);
@@ -289,7 +289,7 @@ impl Asked {
 }
 
 fn slots(rng: &mut Rng) -> String {
-    let mut wishes = Vec::new();
+    let mut entries = Vec::new();
     for _ in 0..rng.usize(1..4) {
         let random_request = match rng.u32(..14) {
             13 => RATED.to_owned(),
@@ -297,13 +297,13 @@ fn slots(rng: &mut Rng) -> String {
             0..3 => format!("gpu={}", rng.u32(1..3)),
             3..6 => format!("db={}", rng.u32(1..3)),
             6..8 => format!("net={}", rng.u32(1..3)),
-            8 | 9 => COMES_AND_GOES.to_owned(),
+            8 | 9 => RECREATED.to_owned(),
             10 => FAMILY.to_owned(),
             _ => PROOF.to_owned(),
         };
-        wishes.push(random_request);
+        entries.push(random_request);
     }
-    wishes.join(", ")
+    entries.join(", ")
 }
 
 fn lock(rng: &mut Rng) -> String {

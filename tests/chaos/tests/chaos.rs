@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use sluice_chaos::{Deed, Settings, play};
+use sluice_chaos::{Deed, Settings, run_round};
 
 /// How long the faults last by default, in seconds.
 const SECONDS: f64 = 16.0;
@@ -17,7 +17,7 @@ fn from_environment<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> O
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_granted_twice_and_no_request_is_forgotten() {
+async fn chaos_round_preserves_safety_and_liveness() {
     let seed = from_environment("SLUICE_SEED");
     let seed = seed.unwrap_or_else(|| fastrand::u64(..1_000_000_000));
     let seconds = from_environment("SLUICE_CHAOS_SECONDS").unwrap_or(SECONDS);
@@ -28,14 +28,14 @@ async fn nothing_is_granted_twice_and_no_request_is_forgotten() {
         outage: false,
         ..Settings::new(program, seed, seconds)
     };
-    let report = play(&settings).await.unwrap();
+    let report = run_round(&settings).await.unwrap();
     eprintln!("{report:#?}");
     assert!(
         report.findings.is_empty(),
         "SLUICE_SEED={seed}\n{}",
         report.findings.join("\n\n")
     );
-    // The round must have had these faults, and work must have been done in it.
+    // The round must have injected these faults and made progress.
     for deed in [
         Deed::Kill,
         Deed::Stop,
@@ -47,7 +47,7 @@ async fn nothing_is_granted_twice_and_no_request_is_forgotten() {
         Deed::Delayed,
         Deed::DroppedBefore,
         Deed::DroppedAfter,
-        Deed::CarriedOutLate,
+        Deed::ExecutedLate,
         Deed::Duplicated,
         Deed::Truncated,
         Deed::WatchEventDropped,
@@ -55,7 +55,7 @@ async fn nothing_is_granted_twice_and_no_request_is_forgotten() {
     ] {
         assert!(
             report.counts.of(deed) > 0,
-            "never {deed}: {}",
+            "fault was never injected: {deed}: {}",
             report.counts
         );
     }
@@ -64,11 +64,14 @@ async fn nothing_is_granted_twice_and_no_request_is_forgotten() {
         ("claims", report.claims, 25.0),
         ("takes for a rate", report.takes, 25.0),
         ("named leases", report.named, 25.0),
-        ("beliefs", report.beliefs, 10.0),
+        ("holder intervals", report.intervals, 10.0),
         ("reuses", report.reuses, 100.0),
     ] {
         let least = in_two_minutes * (seconds / 120.0);
-        assert!(count as f64 > least, "{count} {what}, of {least} at least");
+        assert!(
+            count as f64 > least,
+            "{count} {what}, expected more than {least}"
+        );
     }
     assert_eq!(report.segments, 2, "one restore");
 }

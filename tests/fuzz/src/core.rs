@@ -15,9 +15,9 @@ use sluice::ledger::{
     WriteOutcome,
 };
 
-/// With more effects from a single event, the ledger is taken to work without an end.
+/// A single event that produces this many effects indicates a livelock.
 const EFFECTS_MAX: usize = 10_000;
-/// The most effects that wait for their answers.
+/// Maximum number of effects that are awaiting a response.
 const PENDING_MAX: usize = 64;
 
 /// Bytes from which random choices are made, one after another. When none are left, every choice is 0.
@@ -37,7 +37,7 @@ impl Choices<'_> {
     }
 }
 
-/// Gives the ledger the events that the bytes stand for.
+/// Decodes the bytes into events and feeds them to the ledger.
 pub fn core(data: &[u8]) {
     let mut choices = Choices(data);
     let mut ledger = Ledger::new(Options {
@@ -66,7 +66,10 @@ pub fn core(data: &[u8]) {
         let mut effects = 0;
         while let Some(effect) = ledger.poll_effect() {
             effects += 1;
-            assert!(effects < EFFECTS_MAX, "it does not come to an end");
+            assert!(
+                effects < EFFECTS_MAX,
+                "livelock: one event produced too many effects"
+            );
             if pending.len() < PENDING_MAX {
                 pending.push(effect);
             }
@@ -103,13 +106,13 @@ fn command(choices: &mut Choices<'_>, version: u64, pending: &mut Vec<Effect>) -
         _ if pending.is_empty() => return None,
         _ => {
             let at = usize::from(choices.of(u8::MAX)) % pending.len();
-            return answer(pending.swap_remove(at), choices, version);
+            return respond(pending.swap_remove(at), choices, version);
         }
     })
 }
 
-/// A random answer to an effect, in the right form.
-fn answer(effect: Effect, choices: &mut Choices<'_>, version: u64) -> Option<Command> {
+/// Generates a random, well-formed response to an effect.
+fn respond(effect: Effect, choices: &mut Choices<'_>, version: u64) -> Option<Command> {
     Some(match effect {
         Effect::WriteStatus(write) => {
             let outcome = match choices.of(7) {
@@ -174,7 +177,7 @@ fn answer(effect: Effect, choices: &mut Choices<'_>, version: u64) -> Option<Com
                     ChildOutcome::Written(Box::new(object))
                 }
                 1 => ChildOutcome::Deleted,
-                _ => ChildOutcome::Doubtful("no answer".to_owned()),
+                _ => ChildOutcome::Doubtful("no response".to_owned()),
             };
             Command::ChildWritten {
                 limit: write.limit().clone(),
@@ -289,11 +292,11 @@ fn numbered(number: u8, choices: &mut Choices<'_>, version: u64) -> RequestView 
     translate::pod(read(object), None)
 }
 
-/// The examples above have the form that is read.
+/// Deserializes a generated object. All of them are well-formed.
 #[allow(
     clippy::expect_used,
-    reason = "a fuzz target panics where something is wrong"
+    reason = "a fuzz target reports failures by panicking"
 )]
 fn read<T: serde::de::DeserializeOwned>(object: Value) -> T {
-    serde_json::from_value(object).expect("an example that cannot be read")
+    serde_json::from_value(object).expect("failed to deserialize a generated object")
 }

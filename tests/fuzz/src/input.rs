@@ -21,7 +21,7 @@ const ANNOTATIONS: [&str; 8] = [
     "sluice.dev/only-latest",
 ];
 
-/// Gives the bytes to one of the parsers. The first byte chooses the parser.
+/// Feeds the bytes to a parser. The first byte selects the parser.
 pub fn input(data: &[u8]) {
     let Some((which, rest)) = data.split_first() else {
         return;
@@ -35,7 +35,7 @@ pub fn input(data: &[u8]) {
                 let again = record.render().map(|it| Granted::parse(&it).is_ok());
                 assert!(
                     matches!(again, Ok(true)),
-                    "a record is not read again: {text}"
+                    "failed to parse a rendered record: {text}"
                 );
             }
         }
@@ -81,7 +81,7 @@ fn annotations(text: &str) {
     }
 }
 
-/// A key must stay the same when it is turned into the name of its object and back.
+/// A key must round-trip through its object name.
 fn key(text: &str) {
     let _ = QualifiedKey::parse(text);
     if let Ok(key) = Key::parse(text) {

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-/// Parts of the grammars.
+/// Tokens from the grammars.
 const WORDS: [&str; 24] = [
     "\"",
     "{",
@@ -30,7 +30,7 @@ const WORDS: [&str; 24] = [
     "sluice.dev/",
 ];
 
-/// Changes an example in one to eight places.
+/// Applies one to eight random mutations to an example.
 pub fn mutate(example: &[u8], random: &mut Rng) -> Vec<u8> {
     let mut bytes = example.to_vec();
     for _ in 0..random.usize(1..=8) {

@@ -11,13 +11,13 @@ use sluice_fuzz::mutate::mutate;
 const TIME: Duration = Duration::from_secs(3);
 const CORE_BYTES_MAX: usize = 400;
 
-/// Runs a target with the bytes that `make` draws, until the time is over.
-fn run(target: fn(&[u8]), make: impl Fn(&mut Rng) -> Vec<u8>) {
+/// Runs a target on inputs that `generate` produces, until [`TIME`] has elapsed.
+fn run(target: fn(&[u8]), generate: impl Fn(&mut Rng) -> Vec<u8>) {
     let one = |seed: u64| {
-        let bytes = make(&mut Rng::with_seed(seed));
-        let tried = std::panic::catch_unwind(|| target(&bytes));
+        let bytes = generate(&mut Rng::with_seed(seed));
+        let result = std::panic::catch_unwind(|| target(&bytes));
         assert!(
-            tried.is_ok(),
+            result.is_ok(),
             "SLUICE_SEED={seed}: {:?}",
             String::from_utf8_lossy(&bytes)
         );
@@ -30,16 +30,16 @@ fn run(target: fn(&[u8]), make: impl Fn(&mut Rng) -> Vec<u8>) {
     }
     let begin = Instant::now();
     let first = fastrand::u64(..) >> 16;
-    let mut tries = 0;
+    let mut runs = 0;
     while begin.elapsed() < TIME {
-        one(first + tries);
-        tries += 1;
+        one(first + runs);
+        runs += 1;
     }
-    assert!(tries > 100, "only {tries} tries in {TIME:?}");
+    assert!(runs > 100, "only {runs} runs in {TIME:?}");
 }
 
 #[test]
-fn any_user_input_is_parsed_or_refused_with_a_message() {
+fn user_input_is_parsed_or_rejected_with_a_message() {
     run(sluice_fuzz::input, |random| {
         let (which, example) = examples::INPUT[random.usize(0..examples::INPUT.len())];
         let mut bytes = vec![which];
@@ -62,7 +62,7 @@ fn every_example_is_parsed() {
 }
 
 #[test]
-fn the_core_stays_consistent_with_events_in_any_order() {
+fn ledger_stays_consistent_with_events_in_any_order() {
     run(sluice_fuzz::core, |random| {
         let length = random.usize(1..CORE_BYTES_MAX);
         std::iter::repeat_with(|| random.u8(..))

@@ -4,27 +4,27 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-/// One in so many requests has a fault.
+/// One in this many requests has a fault.
 const ONE_IN: u32 = 5;
 /// The average time between two faults of a watch, in milliseconds.
-const WATCH_PEACE_MILLIS: u64 = 3_000;
+const WATCH_FAULT_INTERVAL_MILLIS: u64 = 3_000;
 
-/// A fault of a request that is no watch.
+/// A fault in a non-watch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     DelayBefore(Duration),
     DelayAfter(Duration),
     DropBefore,
     DropAfter,
-    /// The client gets no answer, and the request is sent this much later.
+    /// The client gets no response, and the request is forwarded after this delay.
     Late(Duration),
-    /// The request is sent twice. The client gets the second answer or the first.
+    /// The request is sent twice. The client gets the second response or the first.
     Duplicate {
         second: bool,
     },
     DuplicateLate(Duration),
-    Answer(u16),
-    /// The answer is right, but its `Date` is two hours ahead or behind.
+    Reject(u16),
+    /// The response is correct, but its `Date` is two hours ahead or behind.
     WrongDate {
         ahead: bool,
     },
@@ -41,7 +41,7 @@ pub(super) enum WatchFault {
     Gone,
 }
 
-/// Draws the fault of a request; `None`: it has none.
+/// Draws the fault for a request, if any.
 pub(super) fn of_request(rng: &mut Rng, is_write: bool) -> Option<Fault> {
     if rng.u32(..ONE_IN) > 0 {
         return None;
@@ -55,7 +55,7 @@ pub(super) fn of_request(rng: &mut Rng, is_write: bool) -> Option<Fault> {
         18..21 => Fault::DelayBefore(millis(rng, 3_000, 9_000)),
         21..31 => Fault::DropBefore,
         31..44 => Fault::DropAfter,
-        44..58 => Fault::Answer(code(rng)),
+        44..58 => Fault::Reject(code(rng)),
         58..66 => Fault::Truncate,
         66..78 => Fault::Late(millis(rng, 100, 8_000)),
         78..90 => Fault::Duplicate { second: rng.bool() },
@@ -64,7 +64,7 @@ pub(super) fn of_request(rng: &mut Rng, is_write: bool) -> Option<Fault> {
 }
 
 fn code(rng: &mut Rng) -> u16 {
-    // 422 is rarer, because a real server that refuses a write twice will always refuse it.
+    // 422 is rarer, because a real server that rejects a write twice will always reject it.
     match rng.u32(..19) {
         0..4 => 409,
         4..7 => 410,
@@ -78,7 +78,7 @@ fn code(rng: &mut Rng) -> u16 {
 
 /// Draws the next fault of a watch, and the time until then.
 pub(super) fn of_watch(rng: &mut Rng) -> (Duration, WatchFault) {
-    let peace = millis(rng, 50, 2 * WATCH_PEACE_MILLIS);
+    let delay = millis(rng, 50, 2 * WATCH_FAULT_INTERVAL_MILLIS);
     let fault = match rng.u32(..100) {
         0..25 => WatchFault::End,
         25..40 => WatchFault::Break,
@@ -86,7 +86,7 @@ pub(super) fn of_watch(rng: &mut Rng) -> (Duration, WatchFault) {
         65..85 => WatchFault::DropEvent,
         _ => WatchFault::Gone,
     };
-    (peace, fault)
+    (delay, fault)
 }
 
 fn millis(rng: &mut Rng, least: u64, most: u64) -> Duration {
@@ -114,7 +114,7 @@ mod tests {
             .iter()
             .flatten()
             .map(|fault| match fault {
-                Fault::Answer(code) => format!("answer {code}"),
+                Fault::Reject(code) => format!("reject {code}"),
                 other => format!("{other:?}")
                     .split(['(', ' '])
                     .next()
@@ -123,12 +123,12 @@ mod tests {
             })
             .collect();
         assert_eq!(kinds.len(), 9 + 7, "{kinds:?}");
-        let hurt = drawn.iter().flatten().count();
-        assert!((800..1_200).contains(&hurt), "{hurt}");
+        let faulted = drawn.iter().flatten().count();
+        assert!((800..1_200).contains(&faulted), "{faulted}");
     }
 
     #[test]
-    fn a_read_is_never_sent_twice_or_late() {
+    fn reads_are_never_duplicated_or_late() {
         let mut rng = Rng::with_seed(1);
         for _ in 0..5_000 {
             let fault = of_request(&mut rng, false);

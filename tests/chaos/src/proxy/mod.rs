@@ -29,12 +29,12 @@ use tokio::task::AbortHandle;
 
 pub(crate) use self::state::Line;
 use self::state::State;
-use self::upstream::{Sent, Upstream};
+use self::upstream::{BufferedRequest, Upstream};
 use crate::tally::{Deed, Tally};
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// The connection is closed without an answer.
+/// The connection is closed without a response.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection is cut")]
 struct Cut;
@@ -45,7 +45,7 @@ fn body(bytes: impl Into<Bytes>) -> Body {
     body.map_err(|never| match never {}).boxed_unsync()
 }
 
-/// The error at the end of a body that breaks off.
+/// The error that terminates an interrupted body.
 fn reset() -> std::io::Error {
     std::io::ErrorKind::ConnectionReset.into()
 }
@@ -89,20 +89,20 @@ impl Proxy {
         self.state.line.send_replace(line);
     }
 
-    /// Drops all requests that are on their way.
+    /// Drops all in-flight requests.
     pub(crate) fn new_era(&self) {
         self.state
-            .era
-            .send_modify(|era| *era = era.saturating_add(1));
+            .generation
+            .send_modify(|generation| *generation = generation.saturating_add(1));
     }
 
-    /// The client was started again, so it has missed nothing.
+    /// Records that the client restarted, so it has missed no events.
     pub(crate) fn new_client(&self) {
         self.state.forget();
     }
 
-    /// Stops all faults. Watchers that missed an event are told to list again. A real server never leaves out an event for
-    /// good, so controllers have no other way to learn of it.
+    /// Stops all faults. Watchers that missed an event are forced to relist. A real server never drops an event
+    /// permanently, so controllers have no other way to learn of it.
     pub(crate) fn heal(&self) {
         self.state.heal();
     }
@@ -118,7 +118,7 @@ impl Drop for Proxy {
 async fn accept(listener: TcpListener, state: Arc<State>) {
     loop {
         let Ok((stream, from)) = listener.accept().await else {
-            // There are too many open files for a moment. The client tries again.
+            // The process is temporarily out of file descriptors. The client retries.
             tokio::task::yield_now().await;
             continue;
         };
@@ -131,13 +131,13 @@ async fn accept(listener: TcpListener, state: Arc<State>) {
 }
 
 async fn serve(stream: TcpStream, state: Arc<State>) {
-    let mut era = state.era.subscribe();
+    let mut generation = state.generation.subscribe();
     let service = service_fn(|request| handle(Arc::clone(&state), request));
     let server = hyper::server::conn::http1::Builder::new();
     tokio::select! {
         biased;
-        _ = era.changed() => {}
-        // The client notices how the connection ends.
+        _ = generation.changed() => {}
+        // The client observes how the connection closes.
         _ = server.serve_connection(TokioIo::new(stream), service) => {}
     }
 }
@@ -145,29 +145,29 @@ async fn serve(stream: TcpStream, state: Arc<State>) {
 async fn handle(state: Arc<State>, request: Request<Incoming>) -> Result<Response<Body>, Cut> {
     let (head, body) = request.into_parts();
     let target = head.uri.path_and_query().map_or("/", |it| it.as_str());
-    let sent = Sent {
+    let sent = BufferedRequest {
         target: target.to_owned(),
         method: head.method,
         headers: head.headers,
         body: body.collect().await.map_err(|_| Cut)?.to_bytes(),
     };
     state.tally.request();
-    passes(&state, &sent).await?;
+    check_link(&state, &sent).await?;
     if sent.is_watch() {
-        watch::answer(&state, sent).await
+        watch::forward(&state, sent).await
     } else {
-        unary::answer(&state, sent).await
+        unary::forward(&state, sent).await
     }
 }
 
-/// Fails if the line is not open. If it is silent, the request first waits until that ends.
-async fn passes(state: &State, sent: &Sent) -> Result<(), Cut> {
+/// Fails if the link is not open. If it is silent, first waits for the silence to end.
+async fn check_link(state: &State, sent: &BufferedRequest) -> Result<(), Cut> {
     let mut line = state.line.subscribe();
     let now = *line.borrow_and_update();
     if now == Line::Open {
         return Ok(());
     }
-    state.did(Deed::CutOff, &sent.line());
+    state.did(Deed::CutOff, &sent.describe());
     if now == Line::Silent {
         let _ = line.wait_for(|line| *line != Line::Silent).await;
     }

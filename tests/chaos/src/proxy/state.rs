@@ -19,7 +19,7 @@ pub(crate) enum Line {
     Open,
     /// New connections are refused and open ones are broken.
     Cut,
-    /// Nothing passes, and nothing is answered.
+    /// Nothing passes, and requests hang.
     Silent,
 }
 
@@ -28,17 +28,17 @@ pub(super) struct State {
     pub(super) upstream: Upstream,
     pub(super) tally: Tally,
     rng: Mutex<Rng>,
-    hurts: AtomicBool,
+    is_faulty: AtomicBool,
     pub(super) line: watch::Sender<Line>,
-    /// Rises when all requests on their way have to be dropped.
-    pub(super) era: watch::Sender<u64>,
-    /// Rises when the faults stop.
+    /// Incremented when all in-flight requests must be dropped.
+    pub(super) generation: watch::Sender<u64>,
+    /// Incremented when the faults stop.
     pub(super) healed: watch::Sender<u64>,
     /// Paths whose watcher missed an event. It can learn of the change only from a new list.
-    deceived: Mutex<BTreeSet<String>>,
-    /// Those of these paths whose watcher must be told to list again.
-    owed: Mutex<BTreeSet<String>>,
-    /// The next faults in a test, in place of random ones.
+    missed_event: Mutex<BTreeSet<String>>,
+    /// Paths whose watcher must now be forced to relist.
+    relist_due: Mutex<BTreeSet<String>>,
+    /// Scripted faults that a test injects instead of random ones.
     #[cfg(test)]
     pub(super) script: Mutex<std::collections::VecDeque<Option<Fault>>>,
 }
@@ -50,12 +50,12 @@ impl State {
             upstream,
             tally,
             rng: Mutex::new(rng),
-            hurts: AtomicBool::new(true),
+            is_faulty: AtomicBool::new(true),
             line: watch::channel(Line::Open).0,
-            era: watch::channel(0).0,
+            generation: watch::channel(0).0,
             healed: watch::channel(0).0,
-            deceived: Mutex::default(),
-            owed: Mutex::default(),
+            missed_event: Mutex::default(),
+            relist_due: Mutex::default(),
             #[cfg(test)]
             script: Mutex::default(),
         }
@@ -65,8 +65,8 @@ impl State {
         self.tally.did(deed, &self.name, detail);
     }
 
-    pub(super) fn hurts(&self) -> bool {
-        self.hurts.load(Ordering::Relaxed)
+    pub(super) fn is_faulty(&self) -> bool {
+        self.is_faulty.load(Ordering::Relaxed)
     }
 
     pub(super) fn draw(&self, is_write: bool) -> Option<Fault> {
@@ -74,7 +74,7 @@ impl State {
         if let Some(scripted) = lock(&self.script).pop_front() {
             return scripted;
         }
-        self.hurts()
+        self.is_faulty()
             .then(|| fault::of_request(&mut lock(&self.rng), is_write))?
     }
 
@@ -82,29 +82,29 @@ impl State {
         fault::of_watch(&mut lock(&self.rng))
     }
 
-    /// Notes that the watcher of this path missed an event.
-    pub(super) fn deceived(&self, path: &str) {
-        lock(&self.deceived).insert(path.to_owned());
+    /// Records that the watcher of this path missed an event.
+    pub(super) fn record_missed_event(&self, path: &str) {
+        lock(&self.missed_event).insert(path.to_owned());
     }
 
-    /// Forgets missed events, because the client was started again.
+    /// Forgets missed events, because the client restarted.
     pub(super) fn forget(&self) {
-        lock(&self.deceived).clear();
-        lock(&self.owed).clear();
+        lock(&self.missed_event).clear();
+        lock(&self.relist_due).clear();
     }
 
-    /// Stops all faults. Watchers that missed an event will be told to list again.
+    /// Stops all faults. Watchers that missed an event will be forced to relist.
     pub(super) fn heal(&self) {
-        self.hurts.store(false, Ordering::Relaxed);
-        lock(&self.owed).append(&mut lock(&self.deceived));
+        self.is_faulty.store(false, Ordering::Relaxed);
+        lock(&self.relist_due).append(&mut lock(&self.missed_event));
         self.line.send_replace(Line::Open);
         self.healed
             .send_modify(|count| *count = count.saturating_add(1));
     }
 
-    /// Whether the watcher of this path must be told to list again. That is true only once.
-    pub(super) fn owes_listing(&self, path: &str) -> bool {
-        lock(&self.owed).remove(path)
+    /// Returns `true`, only once, if the watcher of this path must be forced to relist.
+    pub(super) fn take_relist(&self, path: &str) -> bool {
+        lock(&self.relist_due).remove(path)
     }
 }
 

@@ -16,18 +16,18 @@ use super::fault::Fault;
 use super::{Line, Proxy};
 use crate::tally::{Deed, Tally};
 
-/// The longest time that anything may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for any operation.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Stage {
+struct Harness {
     plane: ControlPlane,
     proxy: Proxy,
     tally: Tally,
-    through: Api<ConfigMap>,
+    proxied: Api<ConfigMap>,
     direct: Api<ConfigMap>,
 }
 
-impl Stage {
+impl Harness {
     async fn new() -> Self {
         let bare = Options::default()
             .without_scheduler()
@@ -46,7 +46,7 @@ impl Stage {
         config.default_retry = false;
         let client = Client::try_from(config).unwrap();
         Self {
-            through: Api::namespaced(client, "default"),
+            proxied: Api::namespaced(client, "default"),
             direct: Api::namespaced(plane.client(), "default"),
             plane,
             proxy,
@@ -54,27 +54,27 @@ impl Stage {
         }
     }
 
-    fn next(&self, faults: impl IntoIterator<Item = Option<Fault>>) {
+    fn script(&self, faults: impl IntoIterator<Item = Option<Fault>>) {
         self.proxy.state.script.lock().unwrap().extend(faults);
     }
 
     async fn create(&self, name: &str) -> kube::Result<ConfigMap> {
         let map = json!({"metadata": {"name": name}, "data": {"text": "x".repeat(2_000)}});
         let map = serde_json::from_value(map).unwrap();
-        self.through.create(&PostParams::default(), &map).await
+        self.proxied.create(&PostParams::default(), &map).await
     }
 
-    async fn is_there(&self, name: &str) -> bool {
+    async fn exists(&self, name: &str) -> bool {
         self.direct.get_opt(name).await.unwrap().is_some()
     }
 
-    async fn comes(&self, name: &str) {
-        let there = async {
-            while !self.is_there(name).await {
+    async fn wait_for(&self, name: &str) {
+        let created = async {
+            while !self.exists(name).await {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, there).await.unwrap();
+        tokio::time::timeout(TIMEOUT, created).await.unwrap();
     }
 }
 
@@ -86,120 +86,121 @@ fn code(result: kube::Result<ConfigMap>) -> Option<u16> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_lost_duplicated_delayed_and_refused() {
-    let stage = Stage::new().await;
-    stage.next([None, None]);
-    stage.create("passed").await.unwrap();
+async fn requests_are_dropped_duplicated_delayed_and_rejected() {
+    let harness = Harness::new().await;
+    harness.script([None, None]);
+    harness.create("passed").await.unwrap();
     assert_eq!(
-        stage.through.get("passed").await.unwrap().name_any(),
+        harness.proxied.get("passed").await.unwrap().name_any(),
         "passed"
     );
 
-    stage.next([
+    harness.script([
         Some(Fault::DropBefore),
         Some(Fault::DropAfter),
         Some(Fault::Truncate),
     ]);
-    assert!(stage.create("before").await.is_err());
-    assert!(!stage.is_there("before").await);
-    assert!(stage.create("after").await.is_err());
-    assert!(stage.is_there("after").await);
-    assert!(stage.create("truncated").await.is_err());
-    assert!(stage.is_there("truncated").await);
+    assert!(harness.create("before").await.is_err());
+    assert!(!harness.exists("before").await);
+    assert!(harness.create("after").await.is_err());
+    assert!(harness.exists("after").await);
+    assert!(harness.create("truncated").await.is_err());
+    assert!(harness.exists("truncated").await);
 
     let late = Duration::from_millis(200);
-    stage.next([Some(Fault::Late(late)), Some(Fault::Late(PATIENCE))]);
-    assert!(stage.create("late").await.is_err());
-    stage.comes("late").await;
+    harness.script([Some(Fault::Late(late)), Some(Fault::Late(TIMEOUT))]);
+    assert!(harness.create("late").await.is_err());
+    harness.wait_for("late").await;
 
-    stage.next([]);
-    assert!(stage.create("never").await.is_err());
-    stage.proxy.new_era();
-    stage.next([
+    harness.script([]);
+    assert!(harness.create("never").await.is_err());
+    harness.proxy.new_era();
+    harness.script([
         Some(Fault::Duplicate { second: true }),
         Some(Fault::Duplicate { second: false }),
     ]);
-    assert_eq!(code(stage.create("second").await), Some(409));
-    assert!(stage.is_there("second").await);
-    stage.create("first").await.unwrap();
+    assert_eq!(code(harness.create("second").await), Some(409));
+    assert!(harness.exists("second").await);
+    harness.create("first").await.unwrap();
 
-    for refused in [409, 410, 422, 429, 500, 503, 504] {
-        stage.next([Some(Fault::Answer(refused))]);
-        assert_eq!(code(stage.create("refused").await), Some(refused));
+    for rejected in [409, 410, 422, 429, 500, 503, 504] {
+        harness.script([Some(Fault::Reject(rejected))]);
+        assert_eq!(code(harness.create("refused").await), Some(rejected));
     }
-    assert!(!stage.is_there("refused").await && !stage.is_there("never").await);
-    let counts = stage.tally.counts();
+    assert!(!harness.exists("refused").await && !harness.exists("never").await);
+    let counts = harness.tally.counts();
     assert_eq!(counts.of(Deed::Duplicated), 2);
-    assert_eq!(counts.of(Deed::CarriedOutLate), 1);
+    assert_eq!(counts.of(Deed::ExecutedLate), 1);
     assert_eq!(counts.request_faults(), 13);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_is_cut_and_restored() {
-    let stage = Stage::new().await;
-    stage.proxy.line(Line::Cut);
-    assert!(stage.create("cut").await.is_err());
-    stage.proxy.line(Line::Silent);
-    let silence = tokio::time::timeout(Duration::from_millis(300), stage.create("silent")).await;
-    assert!(silence.is_err(), "it was answered");
-    stage.proxy.line(Line::Open);
-    stage.next([None]);
-    stage.create("mended").await.unwrap();
-    assert!(!stage.is_there("cut").await && !stage.is_there("silent").await);
+async fn connection_is_cut_and_restored() {
+    let harness = Harness::new().await;
+    harness.proxy.line(Line::Cut);
+    assert!(harness.create("cut").await.is_err());
+    harness.proxy.line(Line::Silent);
+    let silence = tokio::time::timeout(Duration::from_millis(300), harness.create("silent")).await;
+    assert!(silence.is_err(), "the request got a response");
+    harness.proxy.line(Line::Open);
+    harness.script([None]);
+    harness.create("mended").await.unwrap();
+    assert!(!harness.exists("cut").await && !harness.exists("silent").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_that_missed_an_event_has_to_list_after_the_faults() {
-    let stage = Stage::new().await;
-    stage.next([None]);
-    let begin = stage.through.list(&Default::default()).await.unwrap();
+async fn watcher_that_missed_an_event_relists_after_heal() {
+    let harness = Harness::new().await;
+    harness.script([None]);
+    let begin = harness.proxied.list(&Default::default()).await.unwrap();
     let version = begin.metadata.resource_version.unwrap();
-    stage.next([None]);
-    let watch = stage
-        .through
+    harness.script([None]);
+    let watch = harness
+        .proxied
         .watch(&WatchParams::default(), &version)
         .await
         .unwrap();
-    stage
+    harness
         .proxy
         .state
-        .deceived("/api/v1/namespaces/default/configmaps");
+        .record_missed_event("/api/v1/namespaces/default/configmaps");
     let map = json!({"metadata": {"name": "seen"}});
     let map: ConfigMap = serde_json::from_value(map).unwrap();
-    stage
+    harness
         .direct
         .create(&PostParams::default(), &map)
         .await
         .unwrap();
-    stage.proxy.heal();
-    let told = tokio::time::timeout(PATIENCE, watch.try_collect::<Vec<_>>())
+    harness.proxy.heal();
+    let events = tokio::time::timeout(TIMEOUT, watch.try_collect::<Vec<_>>())
         .await
         .unwrap();
-    let told = told.unwrap();
-    let last = told.last().unwrap();
+    let events = events.unwrap();
+    let last = events.last().unwrap();
     assert!(
         matches!(last, WatchEvent::Error(status) if status.code == 410),
-        "{told:?}"
+        "{events:?}"
     );
-    // The watcher is told that only once. From then on there are no faults.
-    let watch = stage
-        .through
+    // The 410 is sent only once. From then on there are no faults.
+    let watch = harness
+        .proxied
         .watch(&WatchParams::default().timeout(1), &version)
         .await
         .unwrap();
-    let told: Vec<_> = watch.try_collect().await.unwrap();
+    let events: Vec<_> = watch.try_collect().await.unwrap();
     assert!(
-        told.iter()
+        events
+            .iter()
             .any(|it| matches!(it, WatchEvent::Added(map) if map.name_any() == "seen")),
-        "{told:?}"
+        "{events:?}"
     );
     for number in 0..50 {
         let patch = json!({"data": {"number": number.to_string()}});
-        stage
-            .through
+        harness
+            .proxied
             .patch("seen", &PatchParams::default(), &Patch::Merge(patch))
             .await
             .unwrap();
     }
-    drop(stage.plane);
+    drop(harness.plane);
 }

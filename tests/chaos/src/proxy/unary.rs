@@ -13,24 +13,27 @@ use serde_json::json;
 
 use super::fault::Fault;
 use super::state::State;
-use super::upstream::Sent;
+use super::upstream::BufferedRequest;
 use super::{Body, Cut, body, reset};
 use crate::tally::Deed;
 
-/// The `Retry-After` of an answer with 429, in seconds.
+/// The `Retry-After` of a 429 response, in seconds.
 const RETRY_AFTER_SECONDS: &str = "1";
 /// How far a wrong `Date` is ahead or behind.
 const DATE_OFF: SignedDuration = SignedDuration::from_hours(2);
 
-/// Passes on the request and its answer, with a fault if one is drawn.
-pub(super) async fn answer(state: &Arc<State>, sent: Sent) -> Result<Response<Body>, Cut> {
-    let line = sent.line();
+/// Forwards the request and its response, with a fault if one is drawn.
+pub(super) async fn forward(
+    state: &Arc<State>,
+    sent: BufferedRequest,
+) -> Result<Response<Body>, Cut> {
+    let line = sent.describe();
     let did = |deed| state.did(deed, &line);
     let upstream = &state.upstream;
     let Some(fault) = state.draw(sent.is_write()) else {
         return Ok(upstream.send(&sent).await?.map(body));
     };
-    let answer = match fault {
+    let response = match fault {
         Fault::DelayBefore(time) => {
             did(Deed::Delayed);
             tokio::time::sleep(time).await;
@@ -38,9 +41,9 @@ pub(super) async fn answer(state: &Arc<State>, sent: Sent) -> Result<Response<Bo
         }
         Fault::DelayAfter(time) => {
             did(Deed::Delayed);
-            let answer = upstream.send(&sent).await?;
+            let response = upstream.send(&sent).await?;
             tokio::time::sleep(time).await;
-            answer
+            response
         }
         Fault::DropBefore => {
             did(Deed::DroppedBefore);
@@ -52,37 +55,37 @@ pub(super) async fn answer(state: &Arc<State>, sent: Sent) -> Result<Response<Bo
             return Err(Cut);
         }
         Fault::Late(time) => {
-            later(state, sent, time, Deed::CarriedOutLate);
+            later(state, sent, time, Deed::ExecutedLate);
             return Err(Cut);
         }
         Fault::Duplicate { second } => {
-            let answers = [upstream.send(&sent).await?, upstream.send(&sent).await?];
+            let responses = [upstream.send(&sent).await?, upstream.send(&sent).await?];
             did(Deed::Duplicated);
-            let [first, other] = answers;
+            let [first, other] = responses;
             if second { other } else { first }
         }
         Fault::DuplicateLate(time) => {
-            let answer = upstream.send(&sent).await?;
+            let response = upstream.send(&sent).await?;
             later(state, sent, time, Deed::DuplicatedLate);
-            answer
+            response
         }
-        Fault::Answer(code) => {
-            did(Deed::Answered(code));
-            return refusal(code);
+        Fault::Reject(code) => {
+            did(Deed::Rejected(code));
+            return rejection(code);
         }
         Fault::WrongDate { ahead } => {
-            let mut answer = upstream.send(&sent).await?;
+            let mut response = upstream.send(&sent).await?;
             did(Deed::WrongDate);
-            answer.headers_mut().insert(DATE, date(ahead)?);
-            answer
+            response.headers_mut().insert(DATE, date(ahead)?);
+            response
         }
         Fault::Truncate => {
-            let answer = upstream.send(&sent).await?;
+            let response = upstream.send(&sent).await?;
             did(Deed::Truncated);
-            return Ok(truncated(answer));
+            return Ok(truncated(response));
         }
     };
-    Ok(answer.map(body))
+    Ok(response.map(body))
 }
 
 /// A wrong `Date` header, two hours ahead or behind (RFC 9110).
@@ -97,38 +100,38 @@ fn date(ahead: bool) -> Result<HeaderValue, Cut> {
     HeaderValue::from_str(&text).map_err(|_| Cut)
 }
 
-/// Sends a request after this time, even if its client has died. It is dropped if a new era begins first.
-fn later(state: &Arc<State>, sent: Sent, time: Duration, deed: Deed) {
+/// Sends a request after this delay, even if its client has died. Drops it if a new generation starts first.
+fn later(state: &Arc<State>, sent: BufferedRequest, time: Duration, deed: Deed) {
     let state = Arc::clone(state);
-    let mut era = state.era.subscribe();
+    let mut generation = state.generation.subscribe();
     tokio::spawn(async move {
         let send = async {
             tokio::time::sleep(time).await;
             if state.upstream.send(&sent).await.is_ok() {
-                state.did(deed, &sent.line());
+                state.did(deed, &sent.describe());
             }
         };
         tokio::select! {
             biased;
-            _ = era.changed() => {}
+            _ = generation.changed() => {}
             () = send => {}
         }
     });
 }
 
-/// An answer with the right `Content-Length` that breaks off in the middle.
-fn truncated(mut answer: Response<Bytes>) -> Response<Body> {
-    let length = HeaderValue::from(answer.body().len());
-    answer.headers_mut().insert(CONTENT_LENGTH, length);
-    answer.map(|body| {
+/// Returns a response with the correct `Content-Length` whose body is interrupted halfway.
+fn truncated(mut response: Response<Bytes>) -> Response<Body> {
+    let length = HeaderValue::from(response.body().len());
+    response.headers_mut().insert(CONTENT_LENGTH, length);
+    response.map(|body| {
         let half = body.slice(..body.len() / 2);
         let parts = [Ok(Frame::data(half)), Err(reset())];
         StreamBody::new(stream::iter(parts)).boxed_unsync()
     })
 }
 
-/// An answer with an error that the server never gave.
-pub(super) fn refusal(code: u16) -> Result<Response<Body>, Cut> {
+/// Builds an error response that did not come from the server.
+pub(super) fn rejection(code: u16) -> Result<Response<Body>, Cut> {
     let reason = match code {
         409 => "Conflict",
         410 => "Expired",

@@ -11,19 +11,19 @@ use sluice_testenv::{ControlPlane, Error, Result};
 
 use super::Cut;
 
-/// The longest time that the server may take for an answer that is no watch.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for non-watch requests.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request as the client sent it. It can be sent several times.
 #[derive(Clone, Debug)]
-pub(super) struct Sent {
+pub(super) struct BufferedRequest {
     pub(super) method: Method,
     pub(super) target: String,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
 }
 
-impl Sent {
+impl BufferedRequest {
     /// The path without the query.
     pub(super) fn path(&self) -> &str {
         self.target.split('?').next().unwrap_or_default()
@@ -40,8 +40,8 @@ impl Sent {
         self.method != Method::GET
     }
 
-    /// The request in a log.
-    pub(super) fn line(&self) -> String {
+    /// Formats the request for the log.
+    pub(super) fn describe(&self) -> String {
         format!("{} {}", self.method, self.target)
     }
 }
@@ -59,14 +59,16 @@ impl Upstream {
         let client = Client::try_from(config);
         client
             .map(Self)
-            .map_err(Error::request("make the client of a proxy"))
+            .map_err(Error::request("create the proxy's client"))
     }
 
-    /// Sends a request. The answer's body is read later.
-    pub(super) async fn open(&self, sent: &Sent) -> Result<Response<kube::client::Body>, Cut> {
+    /// Sends a request without reading the response body.
+    pub(super) async fn open(
+        &self,
+        sent: &BufferedRequest,
+    ) -> Result<Response<kube::client::Body>, Cut> {
         let mut headers = sent.headers.clone();
-        // Without compression, because the proxy has to find the single events. The connection sets the other headers
-        // itself.
+        // Disable compression, because the proxy must split the stream into events. The connection sets the other headers.
         for name in [
             HOST,
             CONNECTION,
@@ -87,17 +89,19 @@ impl Upstream {
         Ok(response)
     }
 
-    /// Sends a request and waits for the whole answer.
-    pub(super) async fn send(&self, sent: &Sent) -> Result<Response<Bytes>, Cut> {
-        let answer = async { whole(self.open(sent).await?).await };
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, answer).await;
-        answer.map_err(|_| Cut)?
+    /// Sends a request and waits for the complete response.
+    pub(super) async fn send(&self, sent: &BufferedRequest) -> Result<Response<Bytes>, Cut> {
+        let response = async { read_body(self.open(sent).await?).await };
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await;
+        response.map_err(|_| Cut)?
     }
 }
 
-/// Waits for the rest of an answer.
-pub(super) async fn whole(answer: Response<kube::client::Body>) -> Result<Response<Bytes>, Cut> {
-    let (head, body) = answer.into_parts();
+/// Reads the rest of a response.
+pub(super) async fn read_body(
+    response: Response<kube::client::Body>,
+) -> Result<Response<Bytes>, Cut> {
+    let (head, body) = response.into_parts();
     let body = body.collect_bytes().await.map_err(|_| Cut)?;
     Ok(Response::from_parts(head, body))
 }

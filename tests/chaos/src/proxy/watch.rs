@@ -14,51 +14,54 @@ use tokio::time::{Instant, sleep_until};
 
 use super::fault::{Fault, WatchFault};
 use super::state::{Line, State};
-use super::unary::refusal;
-use super::upstream::{Sent, whole};
+use super::unary::rejection;
+use super::upstream::{BufferedRequest, read_body};
 use super::{Body, Cut, body, reset};
 use crate::tally::Deed;
 
-/// The most chunks that wait for a slow client.
+/// Maximum number of chunks buffered for a slow client.
 const CHUNKS_MAX: usize = 64;
-/// The event that tells a watcher to list again.
+/// The event that forces a watcher to relist.
 const GONE: &[u8] = br#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":"chaos: too old resource version","reason":"Expired","code":410}}
 "#;
 
 type Chunk = std::io::Result<Frame<Bytes>>;
 
 /// Opens a watch.
-pub(super) async fn answer(state: &Arc<State>, sent: Sent) -> Result<Response<Body>, Cut> {
-    // This comes before the check, so that a `heal` in between is noticed.
+pub(super) async fn forward(
+    state: &Arc<State>,
+    sent: BufferedRequest,
+) -> Result<Response<Body>, Cut> {
+    // Subscribe before the check, so that a concurrent `heal` is not missed.
     let healed = state.healed.subscribe();
-    if state.owes_listing(sent.path()) {
+    if state.take_relist(sent.path()) {
         let mut response = Response::new(body(GONE));
         let json = HeaderValue::from_static("application/json");
         response.headers_mut().insert(CONTENT_TYPE, json);
         return Ok(response);
     }
     match state.draw(false) {
-        Some(Fault::Answer(code)) => {
-            state.did(Deed::Answered(code), &sent.line());
-            return refusal(code);
+        Some(Fault::Reject(code)) => {
+            state.did(Deed::Rejected(code), &sent.describe());
+            return rejection(code);
         }
         Some(Fault::DropBefore) => {
-            state.did(Deed::DroppedBefore, &sent.line());
+            state.did(Deed::DroppedBefore, &sent.describe());
             return Err(Cut);
         }
-        // The other faults are for requests with a single answer.
+        // The other faults apply only to unary requests.
         _ => {}
     }
     let response = state.upstream.open(&sent).await?;
     if !response.status().is_success() {
-        return Ok(whole(response).await?.map(body));
+        return Ok(read_body(response).await?.map(body));
     }
     let (head, events) = response.into_parts();
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
     let pump = Pump {
         state: Arc::clone(state),
         path: sent.path().to_owned(),
-        line: sent.line(),
+        request: sent.describe(),
         sender,
         unread: Vec::new(),
         drops_next: false,
@@ -72,44 +75,44 @@ pub(super) async fn answer(state: &Arc<State>, sent: Sent) -> Result<Response<Bo
 }
 
 /// The watch has ended.
-struct Over;
+struct Closed;
 
 struct Pump {
     state: Arc<State>,
     path: String,
-    line: String,
+    request: String,
     sender: mpsc::Sender<Chunk>,
-    /// The beginning of a line that is not complete yet.
+    /// The start of an incomplete line.
     unread: Vec<u8>,
-    /// The next event is left out.
+    /// Whether to drop the next event.
     drops_next: bool,
 }
 
 impl Pump {
     async fn run(mut self, mut events: kube::client::Body, mut healed: watch::Receiver<u64>) {
-        let mut era = self.state.era.subscribe();
+        let mut generation = self.state.generation.subscribe();
         let mut line = self.state.line.subscribe();
         let (mut at, mut fault) = self.draw();
         loop {
             let is_open = *line.borrow() == Line::Open;
             let result = tokio::select! {
                 biased;
-                _ = era.changed() => self.breaks().await,
-                () = self.sender.closed() => Err(Over),
+                _ = generation.changed() => self.interrupt().await,
+                () = self.sender.closed() => Err(Closed),
                 _ = line.changed() => {
                     let now = *line.borrow_and_update();
-                    self.line_is(now).await
+                    self.on_link_change(now).await
                 }
-                _ = healed.changed() => self.pays().await,
-                () = sleep_until(at), if self.state.hurts() => {
-                    let result = self.suffer(fault).await;
+                _ = healed.changed() => self.on_heal().await,
+                () = sleep_until(at), if self.state.is_faulty() => {
+                    let result = self.inject(fault).await;
                     (at, fault) = self.draw();
                     result
                 }
                 chunk = events.frame(), if is_open => match chunk {
                     Some(Ok(frame)) => self.pass(frame).await,
-                    Some(Err(_)) => self.breaks().await,
-                    None => Err(Over),
+                    Some(Err(_)) => self.interrupt().await,
+                    None => Err(Closed),
                 },
             };
             if result.is_err() {
@@ -119,44 +122,44 @@ impl Pump {
     }
 
     fn draw(&self) -> (Instant, WatchFault) {
-        let (peace, fault) = self.state.draw_watch();
-        (Instant::now() + peace, fault)
+        let (delay, fault) = self.state.draw_watch();
+        (Instant::now() + delay, fault)
     }
 
-    async fn line_is(&self, line: Line) -> Result<(), Over> {
+    async fn on_link_change(&self, line: Line) -> Result<(), Closed> {
         if line != Line::Open {
-            self.state.did(Deed::CutOff, &self.line);
+            self.state.did(Deed::CutOff, &self.request);
         }
         match line {
             Line::Open | Line::Silent => Ok(()),
-            Line::Cut => self.breaks().await,
+            Line::Cut => self.interrupt().await,
         }
     }
 
-    /// The faults have stopped. A watcher that missed an event is told to list again.
-    async fn pays(&mut self) -> Result<(), Over> {
-        self.owes().await?;
+    /// Handles the end of the faults. A watcher that missed an event is forced to relist.
+    async fn on_heal(&mut self) -> Result<(), Closed> {
+        self.relist_if_due().await?;
         self.drops_next = false;
         Ok(())
     }
 
-    async fn suffer(&mut self, fault: WatchFault) -> Result<(), Over> {
-        let did = |deed| self.state.did(deed, &self.line);
+    async fn inject(&mut self, fault: WatchFault) -> Result<(), Closed> {
+        let did = |deed| self.state.did(deed, &self.request);
         match fault {
             WatchFault::End => {
                 did(Deed::WatchEnded);
-                Err(Over)
+                Err(Closed)
             }
             WatchFault::Break => {
                 did(Deed::WatchBroken);
-                // Sends the part of the next event that has arrived, or else a made-up beginning.
+                // Send the part of the next event that has arrived, or else a fabricated prefix.
                 let part = if self.unread.is_empty() {
                     b"{\"type\":\"MOD".to_vec()
                 } else {
                     std::mem::take(&mut self.unread)
                 };
                 self.send(part).await?;
-                self.breaks().await
+                self.interrupt().await
             }
             WatchFault::Pause(time) => {
                 did(Deed::WatchPaused);
@@ -169,34 +172,34 @@ impl Pump {
             WatchFault::Gone => {
                 did(Deed::WatchGone);
                 self.send(GONE.into()).await?;
-                Err(Over)
+                Err(Closed)
             }
         }
     }
 
-    async fn pause(&self, time: Duration) -> Result<(), Over> {
-        let mut era = self.state.era.subscribe();
+    async fn pause(&self, time: Duration) -> Result<(), Closed> {
+        let mut generation = self.state.generation.subscribe();
         let mut healed = self.state.healed.subscribe();
         tokio::select! {
             biased;
-            _ = era.changed() => self.breaks().await,
-            () = self.sender.closed() => Err(Over),
+            _ = generation.changed() => self.interrupt().await,
+            () = self.sender.closed() => Err(Closed),
             // `run` sees this change too.
-            _ = healed.changed() => self.owes().await,
+            _ = healed.changed() => self.relist_if_due().await,
             () = tokio::time::sleep(time) => Ok(()),
         }
     }
 
-    async fn owes(&self) -> Result<(), Over> {
-        if self.state.owes_listing(&self.path) {
+    async fn relist_if_due(&self) -> Result<(), Closed> {
+        if self.state.take_relist(&self.path) {
             self.send(GONE.into()).await?;
-            return Err(Over);
+            return Err(Closed);
         }
         Ok(())
     }
 
-    /// Passes on complete lines, except for an event that is to be left out.
-    async fn pass(&mut self, frame: Frame<Bytes>) -> Result<(), Over> {
+    /// Forwards complete lines, except for an event that must be dropped.
+    async fn pass(&mut self, frame: Frame<Bytes>) -> Result<(), Closed> {
         let Ok(data) = frame.into_data() else {
             return Ok(());
         };
@@ -206,8 +209,8 @@ impl Pump {
         };
         let rest = self.unread.split_off(end.saturating_add(1));
         let mut lines = std::mem::replace(&mut self.unread, rest);
-        if self.drops_next && self.state.hurts() {
-            lines = self.without_one(lines);
+        if self.drops_next && self.state.is_faulty() {
+            lines = self.drop_one_event(lines);
         }
         if lines.is_empty() {
             Ok(())
@@ -216,14 +219,14 @@ impl Pump {
         }
     }
 
-    fn without_one(&mut self, lines: Vec<u8>) -> Vec<u8> {
+    fn drop_one_event(&mut self, lines: Vec<u8>) -> Vec<u8> {
         let mut kept = Vec::with_capacity(lines.len());
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
-            if self.drops_next && is_about_an_object(line) {
+            if self.drops_next && is_object_event(line) {
                 self.drops_next = false;
-                self.state.deceived(&self.path);
+                self.state.record_missed_event(&self.path);
                 let event = String::from_utf8_lossy(line);
-                let detail = format!("{} {} {event:.60}", self.line, name(line));
+                let detail = format!("{} {} {event:.60}", self.request, name(line));
                 self.state.did(Deed::WatchEventDropped, detail.trim_end());
             } else {
                 kept.extend_from_slice(line);
@@ -232,18 +235,18 @@ impl Pump {
         kept
     }
 
-    async fn send(&self, bytes: Vec<u8>) -> Result<(), Over> {
+    async fn send(&self, bytes: Vec<u8>) -> Result<(), Closed> {
         let chunk = Ok(Frame::data(Bytes::from(bytes)));
-        self.sender.send(chunk).await.map_err(|_| Over)
+        self.sender.send(chunk).await.map_err(|_| Closed)
     }
 
-    async fn breaks(&self) -> Result<(), Over> {
+    async fn interrupt(&self) -> Result<(), Closed> {
         let _ = self.sender.send(Err(reset())).await;
-        Err(Over)
+        Err(Closed)
     }
 }
 
-fn is_about_an_object(line: &[u8]) -> bool {
+fn is_object_event(line: &[u8]) -> bool {
     let begins = |kind: &str| line.starts_with(format!("{{\"type\":\"{kind}\"").as_bytes());
     ["ADDED", "MODIFIED", "DELETED"].into_iter().any(begins)
 }
@@ -267,10 +270,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bookmarks_and_errors_are_never_left_out() {
-        assert!(is_about_an_object(br#"{"type":"ADDED","object":{}}"#));
-        assert!(!is_about_an_object(br#"{"type":"BOOKMARK","object":{}}"#));
-        assert!(!is_about_an_object(GONE));
+    fn bookmarks_and_errors_are_never_dropped() {
+        assert!(is_object_event(br#"{"type":"ADDED","object":{}}"#));
+        assert!(!is_object_event(br#"{"type":"BOOKMARK","object":{}}"#));
+        assert!(!is_object_event(GONE));
         let event = br#"{"type":"ADDED","object":{"metadata":{"name":"p","resourceVersion":"7"}}}"#;
         assert_eq!(name(event), "p@7");
     }
