@@ -108,7 +108,7 @@ impl Controller {
         })
     }
 
-    /// Waits until it has listed everything.
+    /// Waits until the controller has listed everything.
     pub(super) async fn ready(&self) -> Result<()> {
         eventually("the controller to be ready", async || {
             let response = get(self.health, "/readyz").await;
@@ -117,7 +117,7 @@ impl Controller {
         .await
     }
 
-    /// Waits until it is the leader.
+    /// Waits until the controller is the leader.
     pub(super) async fn leads(&self) -> Result<()> {
         eventually("the controller to become the leader", async || {
             let text = get(self.metrics, "/metrics").await.unwrap_or_default();

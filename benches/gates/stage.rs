@@ -20,7 +20,7 @@ pub(super) const LIMIT: &str = "gpu";
 const SETUP_CONCURRENCY: usize = 16;
 /// Writes count as finished after this long without one. It is longer than the controller may delay a new count of
 /// waiting requests.
-const QUIET: Duration = Duration::from_secs(6);
+const IDLE_PERIOD: Duration = Duration::from_secs(6);
 /// Timeout for [`eventually`].
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -107,7 +107,7 @@ impl Stage {
             if now != last {
                 (last, since) = (now, Instant::now());
             }
-            Ok(since.elapsed() >= QUIET)
+            Ok(since.elapsed() >= IDLE_PERIOD)
         })
         .await?;
         Ok(last)
@@ -161,13 +161,13 @@ impl Stage {
             .await
     }
 
-    /// Creates copies of a pod, with `at_once` requests in flight.
+    /// Creates copies of a pod, with `concurrency` requests in flight.
     pub(super) async fn create_all(
         &self,
         namespace: &str,
         pod: &Value,
         count: usize,
-        at_once: usize,
+        concurrency: usize,
     ) -> Result<Vec<BenchPod>> {
         let pods = self.pods(namespace);
         let pod: Pod = serde_json::from_value(pod.clone())?;
@@ -179,7 +179,7 @@ impl Stage {
                     uid: created.uid().unwrap_or_default(),
                 })
             })
-            .buffer_unordered(at_once)
+            .buffer_unordered(concurrency)
             .try_collect()
             .await
     }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::environment::{PACKAGE, run};
 
 /// The timeout for the server to start serving new CRDs, which normally takes about a second.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A control plane and its controller. Both stop on drop.
 pub(crate) struct Cluster {
@@ -39,7 +39,7 @@ impl Cluster {
             .status
             .success()
         {
-            assert!(begun.elapsed() < PATIENCE, "our kinds are not served");
+            assert!(begun.elapsed() < TIMEOUT, "our kinds are not served");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let (stop, stopped) = watch::channel(false);

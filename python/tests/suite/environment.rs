@@ -15,7 +15,7 @@ const INTERPRETERS: [&str; 6] = [
     "python3.11",
 ];
 /// A script that succeeds only on a suitable interpreter.
-const SUITS: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))";
+const VERSION_CHECK: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))";
 
 /// The package directory.
 pub(crate) const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
@@ -33,11 +33,11 @@ static FOLDER: LazyLock<(PathBuf, fs::File)> = LazyLock::new(|| {
 static INTERPRETER: LazyLock<String> = LazyLock::new(|| {
     let named = std::env::var("PYTHON").ok();
     let mut all = named.into_iter().chain(INTERPRETERS.map(str::to_owned));
-    let suits = |python: &String| {
-        let asked = Command::new(python).args(["-c", SUITS]).output();
-        asked.is_ok_and(|output| output.status.success())
+    let is_suitable = |python: &String| {
+        let output = Command::new(python).args(["-c", VERSION_CHECK]).output();
+        output.is_ok_and(|output| output.status.success())
     };
-    all.find(suits).unwrap_or_else(|| {
+    all.find(is_suitable).unwrap_or_else(|| {
         panic!(
             "the tests of python/ need Python 3.11 or later with its module venv (Debian: python3-venv); \
              PYTHON names another interpreter"
@@ -77,23 +77,23 @@ fn copy(from: &Path, to: &Path) {
 
 /// Serializes environment creation, because the tests in a process run concurrently and share
 /// environments.
-static MAKING: Mutex<()> = Mutex::new(());
+static CREATION: Mutex<()> = Mutex::new(());
 
 /// Returns the `bin` directory of an environment with these requirements. The environment is
 /// cached, and rebuilt when they change.
 pub(crate) fn environment(requirements: &str) -> PathBuf {
-    let _making = MAKING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = CREATION.lock().unwrap_or_else(PoisonError::into_inner);
     let wanted = Path::new(PACKAGE).join("tests").join(requirements);
     let wanted = fs::read_to_string(wanted).unwrap() + &INTERPRETER;
-    let place = FOLDER.0.join(requirements.trim_end_matches(".txt"));
-    let made = place.join("made-of.txt");
-    let bin = place.join("bin");
-    if fs::read_to_string(&made).is_ok_and(|made| made == wanted) {
+    let directory = FOLDER.0.join(requirements.trim_end_matches(".txt"));
+    let stamp = directory.join("made-of.txt");
+    let bin = directory.join("bin");
+    if fs::read_to_string(&stamp).is_ok_and(|stamp| stamp == wanted) {
         return bin;
     }
     run(Command::new(&*INTERPRETER)
         .args(["-m", "venv", "--clear"])
-        .arg(&place));
+        .arg(&directory));
     run(Command::new(bin.join("python"))
         .args([
             "-m",
@@ -104,7 +104,7 @@ pub(crate) fn environment(requirements: &str) -> PathBuf {
         ])
         .arg("--requirement")
         .arg(Path::new(PACKAGE).join("tests").join(requirements)));
-    fs::write(made, wanted).unwrap();
+    fs::write(stamp, wanted).unwrap();
     bin
 }
 

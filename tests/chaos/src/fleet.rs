@@ -15,10 +15,10 @@ use crate::plan::{Blow, CONTROLLERS};
 use crate::proxy::{Line, Proxy};
 use crate::tally::{Deed, Tally};
 
-/// The time between two checks whether a controller has ended by itself.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The interval between checks for controllers that have exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A controller that runs, or will be started again.
+/// A controller that is running or waiting to be restarted.
 struct Member {
     name: String,
     proxy: Proxy,
@@ -29,7 +29,7 @@ struct Member {
 /// All controllers.
 pub(crate) struct Fleet {
     members: Vec<Mutex<Member>>,
-    /// The program and arguments of every controller.
+    /// The binary and arguments of every controller.
     program: PathBuf,
     arguments: Vec<String>,
     election: Election,
@@ -70,15 +70,15 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Starts the controllers that do not run.
+    /// Starts the controllers that are not running.
     pub(crate) async fn start_all(&self) -> Result<()> {
         for member in &self.members {
-            self.begin(&mut *member.lock().await)?;
+            self.start_member(&mut *member.lock().await)?;
         }
         Ok(())
     }
 
-    fn begin(&self, member: &mut Member) -> Result<()> {
+    fn start_member(&self, member: &mut Member) -> Result<()> {
         if member.process.is_none() {
             member.proxy.new_client();
             let mut command = Command::new(&self.program);
@@ -92,10 +92,10 @@ impl Fleet {
         Ok(())
     }
 
-    /// Carries out the planned faults. Each comes at its time, or when the fault before it is over for the same controller.
+    /// Injects the planned faults. Each starts at its scheduled time, or once the same controller's previous fault is over.
     pub(crate) async fn suffer(
         self: Arc<Self>,
-        begun: Instant,
+        started: Instant,
         blows: Vec<(Duration, usize, Blow)>,
     ) -> Result<()> {
         let mut lanes: Vec<Vec<(Duration, Blow)>> = vec![Vec::new(); CONTROLLERS];
@@ -106,27 +106,27 @@ impl Fleet {
         }
         let lanes = self.members.iter().zip(lanes).map(async |(member, lane)| {
             for (at, blow) in lane {
-                sleep_until(begun + at).await;
-                self.strike(&mut *member.lock().await, blow).await?;
+                sleep_until(started + at).await;
+                self.inject(&mut *member.lock().await, blow).await?;
             }
             Ok(())
         });
         futures::future::try_join_all(lanes).await.map(drop)
     }
 
-    async fn strike(&self, member: &mut Member, blow: Blow) -> Result<()> {
+    async fn inject(&self, member: &mut Member, blow: Blow) -> Result<()> {
         let did = |deed, detail: &str| self.tally.did(deed, &member.name, detail);
         match blow {
             Blow::Kill { away } => {
                 did(Deed::Kill, &format!("for {away:?}"));
                 member.process = None;
                 sleep(away).await;
-                self.begin(member)?;
+                self.start_member(member)?;
             }
             Blow::Stop { time } => {
                 if let Some(process) = &mut member.process {
                     did(Deed::Stop, &format!("for {time:?}"));
-                    // If the process has ended by itself, `supervise` finds that later.
+                    // If the process has already exited, `supervise` detects that later.
                     let _ = process.pause();
                     sleep(time).await;
                     let _ = process.resume();
@@ -143,20 +143,20 @@ impl Fleet {
         Ok(())
     }
 
-    /// Starts controllers again that ended by themselves. That is an error, unless a leader may have lost its lease.
+    /// Restarts controllers that exited unexpectedly. An exit is a finding, unless a leader may have lost its lease.
     pub(crate) async fn supervise(&self) -> Result<()> {
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             for member in &self.members {
-                // A fault is being carried out on this controller. It is checked later.
+                // A fault is being injected into this controller. It is checked later.
                 let Ok(mut member) = member.try_lock() else {
                     continue;
                 };
                 let Some(status) = member.process.as_mut().and_then(Running::exit_status) else {
                     continue;
                 };
-                let told = format!("{} ended by itself ({status})", member.name);
-                self.tally.note(&told);
+                let message = format!("{} exited unexpectedly ({status})", member.name);
+                self.tally.note(&message);
                 if self.election == Election::Off
                     || status.code() != Some(0) && status.code() != Some(1)
                 {
@@ -164,20 +164,20 @@ impl Fleet {
                     self.findings
                         .lock()
                         .await
-                        .push(format!("{told}, its log ends with:\n{tail}"));
+                        .push(format!("{message}, its log ends with:\n{tail}"));
                 }
                 member.process = None;
-                self.begin(&mut member)?;
+                self.start_member(&mut member)?;
             }
         }
     }
 
-    /// Errors of the controllers' processes themselves.
+    /// Returns the failures of the controller processes themselves.
     pub(crate) async fn findings(&self) -> Vec<String> {
         self.findings.lock().await.clone()
     }
 
-    /// Kills all controllers, and starts none until the result is dropped. Requests that they have sent never arrive.
+    /// Kills all controllers, and starts none until the result is dropped. Their in-flight requests are discarded.
     pub(crate) async fn away(&self) -> Away<'_> {
         let mut members = Vec::new();
         for member in &self.members {
@@ -201,17 +201,17 @@ impl Fleet {
     }
 }
 
-/// All controllers are dead, and none is started while this exists.
+/// A guard that keeps all controllers down.
 pub(crate) struct Away<'a> {
     fleet: &'a Fleet,
     members: Vec<MutexGuard<'a, Member>>,
 }
 
 impl Away<'_> {
-    /// Starts all controllers again.
+    /// Restarts all controllers.
     pub(crate) fn over(mut self) -> Result<()> {
         for member in &mut self.members {
-            self.fleet.begin(member)?;
+            self.fleet.start_member(member)?;
         }
         Ok(())
     }

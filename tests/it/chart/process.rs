@@ -21,16 +21,16 @@ use super::helm::{NAMESPACE, eventually};
 use crate::support::tools::get;
 use crate::support::{Registered, SLUICE};
 
-/// How long a program that was asked to stop may take, in seconds: less than its pod's grace period.
+/// The timeout for a process to exit after SIGTERM, in seconds. It is shorter than the pod's grace period.
 const STOP_SECONDS: u64 = 20;
 
-/// How long a program may take until it complains, in seconds.
-const COMPLAINT_SECONDS: u64 = 30;
+/// The timeout for an expected error message, in seconds.
+const ERROR_MESSAGE_SECONDS: u64 = 30;
 
-/// Counts programs, for the names of their logs.
+/// The number of processes started so far, used in log file names.
 static STARTED: AtomicU32 = AtomicU32::new(0);
 
-/// What a container runs, and as whom.
+/// A container's command line, environment and credentials.
 #[derive(Clone)]
 pub(crate) struct Program {
     binary: PathBuf,
@@ -50,7 +50,7 @@ pub(crate) struct Process {
 }
 
 impl Program {
-    /// What the container of this pod runs.
+    /// Returns the command of this pod's container.
     pub(crate) async fn of(plane: &ControlPlane, pod: &Pod) -> Self {
         let spec = pod.spec.as_ref().unwrap();
         let container = &spec.containers[0];
@@ -71,13 +71,13 @@ impl Program {
         }
     }
 
-    /// The same with the binary of another version.
+    /// Uses the binary of another version.
     pub(super) fn by(self, binary: &Path) -> Self {
         let binary = binary.to_owned();
         Self { binary, ..self }
     }
 
-    /// What a person runs.
+    /// Returns a command as a user would run it manually.
     pub(super) fn by_hand(kubeconfig: PathBuf, arguments: &[&str]) -> Self {
         Self {
             binary: SLUICE.clone(),
@@ -87,7 +87,7 @@ impl Program {
         }
     }
 
-    /// Runs it to its end: its exit code, what it printed, and what it complained of.
+    /// Runs the command to completion, and returns its exit code, stdout and stderr.
     pub(super) async fn run(&self) -> (i32, String, String) {
         let output = self.command().output().await.unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -95,28 +95,28 @@ impl Program {
         (code, text(output.stdout), text(output.stderr))
     }
 
-    /// Runs it to a good end, and gives what it printed.
+    /// Runs the command, asserts that it succeeded, and returns its stdout.
     pub(super) async fn succeed(&self) -> String {
-        let (code, printed, complaint) = self.run().await;
-        assert_eq!(code, 0, "{complaint}");
-        printed
+        let (code, stdout, stderr) = self.run().await;
+        assert_eq!(code, 0, "{stderr}");
+        stdout
     }
 
-    /// Runs it until it complains of this, and ends it there; gives the line.
+    /// Runs the command until a line on stderr contains `of`, then kills it and returns that line.
     pub(super) async fn complains(&self, of: &str) -> String {
         let mut child = self.command().spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let patience = Duration::from_secs(COMPLAINT_SECONDS);
-        let told = tokio::time::timeout(patience, async {
+        let timeout = Duration::from_secs(ERROR_MESSAGE_SECONDS);
+        let search = tokio::time::timeout(timeout, async {
             loop {
                 match lines.next_line().await.unwrap() {
                     Some(line) if line.contains(of) => return line,
                     Some(_) => {}
-                    None => panic!("{:?} ended and never said {of:?}", self.arguments),
+                    None => panic!("{:?} exited without printing {of:?}", self.arguments),
                 }
             }
         });
-        let line = told.await.unwrap();
+        let line = search.await.unwrap();
         child.kill().await.unwrap();
         line
     }
@@ -127,9 +127,9 @@ impl Program {
         let log = directory.join(format!("release-{number}.log"));
         let mut ports = Ports::new().unwrap();
         let [health, metrics, webhook] = [(); 3].map(|()| ports.take_address().unwrap());
-        self.listens_at("--health-addr", health);
-        self.listens_at("--metrics-addr", metrics);
-        self.listens_at("--webhook-addr", webhook);
+        self.override_address("--health-addr", health);
+        self.override_address("--metrics-addr", metrics);
+        self.override_address("--webhook-addr", webhook);
         let mut command = self.command();
         command.stderr(File::create(&log).unwrap());
         let child = command.spawn().unwrap();
@@ -143,8 +143,8 @@ impl Program {
         }
     }
 
-    /// Takes this address in place of the one after a flag, where there is that flag.
-    fn listens_at(&mut self, flag: &str, address: SocketAddr) {
+    /// Replaces the value of `flag` with this address, if the flag is present.
+    fn override_address(&mut self, flag: &str, address: SocketAddr) {
         if let Some(at) = self.arguments.iter().position(|it| it == flag) {
             self.arguments[at + 1] = address.to_string();
         }

@@ -18,7 +18,7 @@ use super::pod::PodBuilder;
 use super::tools::{run_to_exit, words};
 use crate::support::SLUICE;
 
-/// Kinds of manifests in tests that belong to no namespace.
+/// The cluster-scoped kinds in test manifests.
 const CLUSTER_KINDS: [&str; 7] = [
     "CustomResourceDefinition",
     "MutatingAdmissionPolicy",
@@ -30,30 +30,30 @@ const CLUSTER_KINDS: [&str; 7] = [
 ];
 
 impl TestNamespace {
-    /// Begins a pod that waits with our gate.
+    /// Returns a builder for a gated pod.
     pub(crate) fn pod(&self, name: &str) -> PodBuilder<'_> {
         PodBuilder::new(self, name)
     }
 
-    /// A pod that asks for nothing and runs, as a program in its container `main` knows it.
+    /// Creates a running pod that requests nothing, and returns its identity for an SDK client in container `main`.
     pub(crate) async fn client_pod(&self, name: &str) -> sluice::client::Pod {
         self.pod(name).ungated().create().await;
         let uid = self.running(name).await.uid().unwrap();
         sluice::client::Pod::new(name, uid, "main")
     }
 
-    /// Creates a limit with this many slots, and waits until it grants.
+    /// Creates a limit with this many slots, and waits until it can grant.
     pub(crate) async fn limit(&self, name: &str, slots: i32) {
         self.granting(name, json!({"slots": slots})).await;
     }
 
-    /// Creates a pod that asks for these slots, and waits until it has them.
+    /// Creates a pod that requests these slots, and waits until it is granted.
     pub(crate) async fn holder(&self, name: &str, slots: &str) -> Pod {
         self.pod(name).slots(slots).create().await;
         self.granted(name).await
     }
 
-    /// Creates a limit, and waits until it grants.
+    /// Creates a limit, and waits until it can grant.
     pub(crate) async fn granting(&self, name: &str, spec: Value) {
         self.limit_with(name, spec).await;
         self.fenced(name).await;
@@ -71,7 +71,7 @@ impl TestNamespace {
         self.limit_with(name, spec).await;
     }
 
-    /// Creates a lock, and waits until it grants.
+    /// Creates a lock, and waits until it can grant.
     pub(crate) async fn lock(&self, name: &str) {
         self.lock_with(name, json!({})).await;
         self.lock_is(name, "fenced", super::limit::Limit::is_fenced)
@@ -91,7 +91,7 @@ impl TestNamespace {
         created.unwrap();
     }
 
-    /// A limit `gpu` of one slot, which pod `a` runs with and pod `b` waits for.
+    /// Creates a limit `gpu` with one slot, a running pod `a` that holds it, and a waiting pod `b`.
     pub(crate) async fn one_runs_one_waits(&self) {
         self.limit("gpu", 1).await;
         self.pod("a").slots("gpu").create().await;
@@ -105,24 +105,24 @@ impl TestNamespace {
         self.patch_limit(name, json!({"spec": spec})).await;
     }
 
-    /// Changes a limit by a merge patch; gives the new resourceVersion.
+    /// Applies a merge patch to a limit, and returns the new resourceVersion.
     pub(crate) async fn patch_limit(&self, name: &str, patch: Value) -> i64 {
         self.try_patch_limit(name, patch).await.unwrap()
     }
 
-    /// Tries to change a limit by a merge patch.
+    /// Like [`TestNamespace::patch_limit`], but returns any error.
     pub(crate) async fn try_patch_limit(&self, name: &str, patch: Value) -> kube::Result<i64> {
         let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
         let patched = self.limits().patch(name, &params, &patch).await?;
         Ok(revision(&patched))
     }
 
-    /// Changes the status of a limit by a merge patch, as only the controller should; gives the resourceVersion.
+    /// Applies a merge patch to a limit's status, as only the controller should, and returns the new resourceVersion.
     pub(crate) async fn patch_limit_status(&self, name: &str, status: Value) -> i64 {
         self.try_patch_limit_status(name, status).await.unwrap()
     }
 
-    /// Tries to change the status of a limit.
+    /// Like [`TestNamespace::patch_limit_status`], but returns any error.
     pub(crate) async fn try_patch_limit_status(
         &self,
         name: &str,
@@ -134,7 +134,7 @@ impl TestNamespace {
         Ok(revision(&patched))
     }
 
-    /// Changes the leases of a limit as only a controller may: in a batch of its own. Gives the resourceVersion.
+    /// Overwrites a limit's leases in a new batch, as only a controller should, and returns the new resourceVersion.
     pub(crate) async fn forge_leases(&self, name: &str, leases: Value) -> i64 {
         let last = self.limit_now(name).await.status()["batch"].clone();
         let status = json!({"leases": leases, "previousBatch": last, "batch": "by-hand"});
@@ -151,7 +151,7 @@ impl TestNamespace {
         patched.unwrap();
     }
 
-    /// Removes a part of the schema of limits' specs from their CRD, as an older version has it.
+    /// Removes part of the spec schema from the limit CRD, to simulate an older version.
     pub(crate) fn remove_from_crd(&self, part: &str) {
         let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
         let older = json!([{"op": "remove", "path": format!("{spec}/{part}")}]);
@@ -190,11 +190,11 @@ impl TestNamespace {
         let manager = PatchParams::apply("sluice-tests").force();
         let name = object.name_any();
         if let Err(error) = api.patch(&name, &manager, &Patch::Apply(&object)).await {
-            self.fail(&format!("{} {name} was refused: {error}", types.kind));
+            self.fail(&format!("{} {name} was rejected: {error}", types.kind));
         }
     }
 
-    /// A user who has these rights in this namespace, and no other; gives the kubeconfig.
+    /// Creates a user with only these RBAC rules in this namespace, and returns its kubeconfig.
     pub(crate) async fn user_with_rules(&self, rules: Value) -> PathBuf {
         const GROUP: &str = "rbac.authorization.k8s.io";
         let (version, user) = (format!("{GROUP}/v1"), format!("{}-user", self.namespace()));
@@ -212,7 +212,7 @@ impl TestNamespace {
         self.plane().kubeconfig_as(&user, &[]).unwrap()
     }
 
-    /// Whether the server would take an object of our kinds if it were created now.
+    /// Returns whether the server accepts a dry-run creation of this Sluice object.
     pub(crate) async fn may_create(&self, object: Value) -> bool {
         let object: DynamicObject = serde_json::from_value(object).unwrap();
         let kind = GroupVersionKind::try_from(object.types.as_ref().unwrap()).unwrap();
@@ -229,7 +229,7 @@ impl TestNamespace {
         self.apply_json(job).await;
     }
 
-    /// Creates a Deployment whose pods are made of this and have the label `app`.
+    /// Creates a Deployment from this pod template, with the label `app`.
     pub(crate) async fn deployment(&self, name: &str, replicas: u32, pod: PodBuilder<'_>) {
         let mut template = pod.label("app", name).template();
         template["spec"]["restartPolicy"] = "Always".into();
@@ -240,7 +240,7 @@ impl TestNamespace {
         .await;
     }
 
-    /// Creates a priority class, and gives its name; such classes belong to no namespace.
+    /// Creates a priority class and returns its name, which is prefixed with the namespace because the kind is cluster-scoped.
     pub(crate) async fn priority_class(&self, name: &str, value: i32) -> String {
         let name = format!("{}-{name}", self.namespace());
         let class = json!({
@@ -251,7 +251,7 @@ impl TestNamespace {
         name
     }
 
-    /// Changes a pod by a merge patch; gives the new resourceVersion.
+    /// Applies a merge patch to a pod, and returns the new resourceVersion.
     pub(crate) async fn edit(&self, pod: &str, patch: Value) -> i64 {
         let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
         revision(&self.pods().patch(pod, &params, &patch).await.unwrap())
@@ -263,14 +263,14 @@ impl TestNamespace {
             .await
     }
 
-    /// Removes all gates of a pod but these.
+    /// Removes all of a pod's gates except these.
     pub(crate) async fn keep_gates(&self, pod: &str, gates: &[&str]) -> i64 {
         let gates: Vec<Value> = gates.iter().map(|gate| json!({"name": gate})).collect();
         self.edit(pod, json!({"spec": {"schedulingGates": gates}}))
             .await
     }
 
-    /// Lets a pod end by itself: as Succeeded, or as Failed if it was created with [`PodBuilder::fails`].
+    /// Makes a pod exit: as Succeeded, or as Failed if it was created with [`PodBuilder::fails`].
     pub(crate) async fn end(&self, pod: &str) {
         self.annotate(pod, RUN_FOR, Some("0s")).await;
     }
@@ -281,7 +281,7 @@ impl TestNamespace {
         deleted.unwrap();
     }
 
-    /// Waits until pods that are created now are younger than this one by their timestamps, which are whole seconds.
+    /// Waits until new pods get a later creation timestamp than this one. Timestamps have one-second resolution.
     pub(crate) async fn a_second_after(&self, pod: &Pod) {
         let created = pod.creation_timestamp().unwrap().0;
         self.eventually(
@@ -291,38 +291,38 @@ impl TestNamespace {
         .await;
     }
 
-    /// Runs kubectl in this namespace with such a [line](words), and gives what it prints.
+    /// Runs kubectl in this namespace with this [command line](words), and returns its stdout.
     pub(crate) fn kubectl(&self, line: &str) -> String {
         // A discovery cache from before our CRDs were installed does not know our kinds.
         let cache = self.plane().directory().join("kubectl");
         let cache = format!("--cache-dir={}", cache.display());
         let all = [&["-n", self.namespace(), &cache], &*words(line)].concat();
-        let (code, printed, complaint) = run_to_exit(&mut self.plane().kubectl(&all).unwrap());
+        let (code, stdout, stderr) = run_to_exit(&mut self.plane().kubectl(&all).unwrap());
         if code != Some(0) {
-            self.fail(&format!("kubectl {line}: {complaint}"));
+            self.fail(&format!("kubectl {line}: {stderr}"));
         }
-        printed
+        stdout
     }
 
-    /// Runs `sluice` as an admin who has only a kubeconfig, and gives what it prints.
+    /// Runs `sluice` with only the admin's kubeconfig, and returns its stdout.
     pub(crate) fn sluice(&self, line: &str) -> String {
-        let (code, printed, complaint) = run_to_exit(&mut self.sluice_here(line));
+        let (code, stdout, stderr) = run_to_exit(&mut self.sluice_here(line));
         if code != Some(0) {
-            self.fail(&format!("sluice {line}: {complaint}"));
+            self.fail(&format!("sluice {line}: {stderr}"));
         }
-        printed
+        stdout
     }
 
-    /// Runs `sluice`, which has to fail, and gives what it complains of.
+    /// Runs `sluice`, asserts that it fails, and returns its stderr.
     pub(crate) fn sluice_fails(&self, line: &str) -> String {
-        let (code, _, complaint) = run_to_exit(&mut self.sluice_here(line));
+        let (code, _, stderr) = run_to_exit(&mut self.sluice_here(line));
         if code == Some(0) {
             self.fail(&format!("sluice {line} did not fail"));
         }
-        complaint
+        stderr
     }
 
-    /// `sluice` in this namespace, unless it is for all of them.
+    /// Returns a `sluice` command for this namespace, unless the line contains `--all`.
     pub(crate) fn sluice_here(&self, line: &str) -> Command {
         let mut command = self.sluice_command(line);
         if !words(line).contains(&"--all") {
@@ -331,7 +331,7 @@ impl TestNamespace {
         command
     }
 
-    /// `sluice` with these arguments and nothing else than the admin's kubeconfig.
+    /// Returns a `sluice` command with only these arguments and the admin's kubeconfig.
     pub(crate) fn sluice_command(&self, line: &str) -> Command {
         let mut command = Command::new(&*SLUICE);
         command
@@ -340,13 +340,13 @@ impl TestNamespace {
         command
     }
 
-    /// Names a pod of this namespace to the checker.
+    /// Returns the checker's reference to a pod in this namespace.
     pub(crate) fn pod_ref(&self, name: &str) -> ObjectRef {
         ObjectRef::new(Kind::Pod, self.namespace(), name)
     }
 }
 
-/// The parameters of a dry run, in which the server only answers how it would create the object.
+/// Returns the parameters for a dry-run creation.
 pub(crate) fn dry_run() -> PostParams {
     PostParams {
         dry_run: true,
@@ -354,7 +354,7 @@ pub(crate) fn dry_run() -> PostParams {
     }
 }
 
-/// The revision in etcd of the write that gave this object.
+/// Returns the etcd revision of the write that produced this object.
 pub(crate) fn revision(object: &impl kube::ResourceExt) -> i64 {
     object.resource_version().unwrap().parse().unwrap()
 }

@@ -14,10 +14,10 @@ use sluice_testenv::Ports;
 use super::tools::{Process, find_program, http_request, installed, tool};
 use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 
-/// How WebDriver names the id of an element.
+/// The key under which WebDriver returns an element's ID.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// A browser with one window. It ends when this is dropped.
+/// A browser with one window, which is closed on drop.
 pub(crate) struct Browser {
     driver: SocketAddr,
     session: String,
@@ -62,11 +62,11 @@ impl Browser {
 
     fn send(&self, line: &str, body: &Value) -> Value {
         let headers = [("Host", "localhost"), ("Content-Type", "application/json")];
-        let (status, _, answer) =
+        let (status, _, response) =
             http_request(self.driver, line, &headers, &body.to_string()).unwrap();
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        assert_eq!(status, 200, "{line}: {answer}");
-        answer["value"].clone()
+        let response: Value = serde_json::from_str(&response).unwrap();
+        assert_eq!(status, 200, "{line}: {response}");
+        response["value"].clone()
     }
 
     fn command(&self, what: &str, body: &Value) -> Value {
@@ -84,18 +84,18 @@ impl Browser {
         self.command("goog/cdp/execute", &command);
     }
 
-    /// What a script returns.
+    /// Runs a script and returns its result.
     pub(crate) fn run(&self, script: &str) -> Value {
         self.command("execute/sync", &json!({"script": script, "args": []}))
     }
 
-    /// What a script gives to its callback, `done`.
+    /// Runs a script and returns the value that it passes to its callback, `done`.
     pub(crate) fn wait_for(&self, script: &str) -> Value {
         let script = format!("const done = arguments[arguments.length - 1]; {script}");
         self.command("execute/async", &json!({"script": script, "args": []}))
     }
 
-    /// Presses keys, one after the other, wherever the focus is.
+    /// Sends key presses, in order, to the focused element.
     pub(crate) fn press(&self, keys: &str) {
         let press = |key: char| {
             let key = key.to_string();
@@ -109,7 +109,7 @@ impl Browser {
         self.command("actions", &json!({"actions": [keyboard]}));
     }
 
-    /// Sets the size of the page, and whether it is dark.
+    /// Sets the viewport size and the colour scheme.
     pub(crate) fn set_viewport(&self, width: u32, height: u32, dark: bool) {
         let scheme = if dark { "dark" } else { "light" };
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
@@ -126,7 +126,7 @@ impl Browser {
         }
     }
 
-    /// Writes a picture of the page into a file.
+    /// Writes a screenshot of the page to a file.
     pub(crate) fn screenshot(&self, file: &Path) {
         let shot = self.send(&format!("GET {}/screenshot", self.session), &json!({}));
         let text = shot.as_str().unwrap().to_owned();
@@ -144,7 +144,7 @@ impl Browser {
         std::fs::write(file, output.stdout).unwrap();
     }
 
-    /// What the accessibility checker axe finds on the page.
+    /// Returns the violations that the accessibility checker axe finds on the page.
     pub(crate) fn accessibility_violations(&self) -> Vec<String> {
         let axe = installed("axe.min.js");
         self.run(&std::fs::read_to_string(axe).unwrap());
@@ -155,7 +155,7 @@ impl Browser {
         found.map(|it| it.as_str().unwrap().to_owned()).collect()
     }
 
-    /// The element that has the focus; it stays the same object while the page changes.
+    /// Returns the ID of the focused element, which is stable across page updates.
     pub(crate) fn focused(&self) -> String {
         let element = self.send(&format!("GET {}/element/active", self.session), &json!({}));
         element[ELEMENT].as_str().unwrap().to_owned()
@@ -164,7 +164,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // Ends Chromium, which its driver would leave behind.
+        // Close Chromium, which would outlive its driver.
         let line = format!("DELETE {}", self.session);
         let _ = http_request(self.driver, &line, &[("Host", "localhost")], "");
     }

@@ -6,26 +6,26 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, SlotClaim};
 
-use super::finish::ENDED_AT_ONCE;
+use super::finish::TEARDOWN_CONCURRENCY;
 use super::fixture::TestNamespace;
 
-/// Shortest lease of a claim, in seconds.
+/// The minimum lease duration of a claim, in seconds.
 pub(crate) const SHORT_LEASE_SECONDS: i32 = 15;
 
-/// A claim that is about to be created.
+/// A builder for a claim.
 pub(crate) struct ClaimBuilder<'a> {
-    space: &'a TestNamespace,
+    namespace: &'a TestNamespace,
     name: String,
     spec: Value,
 }
 
 impl ClaimBuilder<'_> {
-    /// Asks for slots of a limit.
+    /// Requests slots of a limit.
     pub(crate) fn slots(self, limit: &str, slots: i32) -> Self {
         self.entry("slots", json!({"limit": limit, "slots": slots}))
     }
 
-    /// Asks for slots of a worker of a family.
+    /// Requests slots of one worker in a family.
     pub(crate) fn worker_slots(self, limit: &str, worker: &str, slots: i32) -> Self {
         self.entry(
             "slots",
@@ -33,7 +33,7 @@ impl ClaimBuilder<'_> {
         )
     }
 
-    /// Asks for a lock.
+    /// Requests a lock.
     pub(crate) fn lock(self, lock: &str, mode: &str) -> Self {
         self.entry("locks", json!({"lock": lock, "mode": mode}))
     }
@@ -43,56 +43,56 @@ impl ClaimBuilder<'_> {
         self
     }
 
-    /// With any field of its spec.
+    /// Sets any spec field.
     pub(crate) fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
         self.spec[field] = value.into();
         self
     }
 
-    /// With the shortest lease there may be.
+    /// Uses the minimum lease duration.
     pub(crate) fn short_lease(self) -> Self {
         self.with("leaseDurationSeconds", SHORT_LEASE_SECONDS)
     }
 
-    /// Creates it.
+    /// Creates the claim.
     pub(crate) async fn create(self) -> SlotClaim {
         let manifest = json!({
             "apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim",
             "metadata": {"name": self.name}, "spec": self.spec,
         });
         let claim: SlotClaim = serde_json::from_value(manifest).unwrap();
-        let (name, claims) = (self.name, self.space.claims());
+        let (name, claims) = (self.name, self.namespace.claims());
         match claims.create(&PostParams::default(), &claim).await {
             Ok(claim) => claim,
             Err(error) => self
-                .space
-                .fail(&format!("claim {name} was refused: {error}")),
+                .namespace
+                .fail(&format!("claim {name} was rejected: {error}")),
         }
     }
 }
 
 impl TestNamespace {
-    /// Begins a claim.
+    /// Returns a builder for a claim.
     pub(crate) fn claim(&self, name: &str) -> ClaimBuilder<'_> {
         ClaimBuilder {
-            space: self,
+            namespace: self,
             name: name.to_owned(),
             spec: json!({"holder": "a test", "user": "tester", "session": "one", "slots": [], "locks": []}),
         }
     }
 
-    /// All claims.
+    /// Returns the claim API for this namespace.
     pub(crate) fn claims(&self) -> Api<SlotClaim> {
         self.api()
     }
 
-    /// All claims there are.
+    /// Lists all claims.
     pub(crate) async fn all_claims(&self) -> Vec<SlotClaim> {
         let all = self.claims().list(&ListParams::default()).await;
         all.unwrap().items
     }
 
-    /// A claim that exists.
+    /// Reads a claim, which must exist.
     pub(crate) async fn claim_now(&self, name: &str) -> SlotClaim {
         match self.claims().get(name).await {
             Ok(claim) => claim,
@@ -110,7 +110,7 @@ impl TestNamespace {
         self.claim_now(name).await
     }
 
-    /// Waits until a claim holds.
+    /// Waits until a claim is granted.
     pub(crate) async fn claim_granted(&self, name: &str) -> SlotClaim {
         self.claim_is(name, ClaimPhase::Granted).await
     }
@@ -123,11 +123,13 @@ impl TestNamespace {
         .await;
     }
 
-    /// Fails unless a claim waits.
+    /// Asserts that a claim is pending.
     pub(crate) async fn claim_waits(&self, name: &str) {
         let phase = phase_of(&self.claim_now(name).await);
         if phase != ClaimPhase::Pending {
-            self.fail(&format!("claim {name} was to be waiting, and is {phase:?}"));
+            self.fail(&format!(
+                "expected claim {name} to be pending, but it is {phase:?}"
+            ));
         }
     }
 
@@ -154,13 +156,13 @@ impl TestNamespace {
         deleted.unwrap();
     }
 
-    /// Releases all claims that have not ended; returns whether there were any.
+    /// Releases all claims that are not in a final phase, and returns whether there were any.
     pub(super) async fn end_claims(&self) -> bool {
         let mut live = self.all_claims().await;
         live.retain(|claim| !phase_of(claim).is_final());
         let held = live.iter().filter(|claim| !claim.spec.release);
-        let ends = stream::iter(held).for_each_concurrent(ENDED_AT_ONCE, async |claim| {
-            // A refused release is tried again in the next round.
+        let ends = stream::iter(held).for_each_concurrent(TEARDOWN_CONCURRENCY, async |claim| {
+            // A rejected release is retried in the next round.
             let release = json!({"release": true});
             self.patch_claim(&claim.name_any(), release).await;
         });
@@ -169,17 +171,17 @@ impl TestNamespace {
     }
 }
 
-/// The phase of a claim.
+/// Returns a claim's phase.
 pub(crate) fn phase_of(claim: &SlotClaim) -> ClaimPhase {
     claim.status.as_ref().map(|it| it.phase).unwrap_or_default()
 }
 
-/// The reason of a claim's phase.
+/// Returns the reason for a claim's phase.
 pub(crate) fn reason_of(claim: &SlotClaim) -> &str {
     claim.status.as_ref().map_or("", |it| it.reason.as_str())
 }
 
-/// The tokens that a claim was told, by key.
+/// Returns a claim's fencing tokens, by key.
 pub(crate) fn tokens_of(claim: &SlotClaim) -> Vec<(String, i64)> {
     let grants = claim.status.iter().flat_map(|it| &it.grants);
     grants.map(|it| (it.key.clone(), it.token)).collect()

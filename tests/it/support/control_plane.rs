@@ -15,11 +15,11 @@ use tokio::sync::OnceCell;
 use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 use crate::support::repository;
 
-/// The nodes of the shared control plane, which serves our kinds when they are known.
+/// The recorded node history of the shared control plane. It is set once the CRDs are served.
 static SHARED_NODES: OnceCell<Recording> = OnceCell::const_new();
 
 /// Our kinds.
-fn ours() -> [ApiResource; 3] {
+fn resources() -> [ApiResource; 3] {
     [
         ApiResource::erase::<ConcurrencyLimit>(&()),
         ApiResource::erase::<Lock>(&()),
@@ -30,9 +30,9 @@ fn ours() -> [ApiResource; 3] {
 /// A control plane with our CRDs.
 #[derive(Clone)]
 pub(crate) enum TestCluster {
-    /// That of this process, with nodes.
+    /// The process's shared control plane, with nodes.
     Shared(&'static ControlPlane, &'static FakeNodes),
-    /// One that ends with the last fixture on it; nodes where pods are to run.
+    /// A dedicated control plane that stops with its last fixture. It has nodes if pods need to run.
     Own(Rc<(ControlPlane, Option<FakeNodes>)>),
 }
 
@@ -50,7 +50,7 @@ impl TestCluster {
         Self::Shared(plane, nodes)
     }
 
-    /// A history of new namespaces that need not be read from the beginning, if this is the control plane of all tests.
+    /// On the shared control plane, returns a recording for new namespaces that skips the earlier revisions.
     pub(super) async fn recording(&self, namespaces: Scope) -> Option<Recording> {
         let Self::Shared(plane, _) = self else {
             return None;
@@ -78,7 +78,7 @@ impl TestCluster {
 pub(crate) async fn install_crds(client: &Client) {
     let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
     let manager = PatchParams::apply("sluice-tests").force();
-    for resource in ours() {
+    for resource in resources() {
         let file = repository()
             .join("crds")
             .join(format!("{}.yaml", resource.plural));
@@ -92,9 +92,9 @@ pub(crate) async fn install_crds(client: &Client) {
     crds_are_served(client).await;
 }
 
-/// Waits until the server serves our kinds: what is new to it, or to its new process, it does not for a moment.
+/// Waits until the server serves Sluice's kinds, which takes a moment after a CRD is installed or the server restarts.
 pub(crate) async fn crds_are_served(client: &Client) {
-    for resource in ours() {
+    for resource in resources() {
         let objects: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
         let served = async {
             while objects.list(&ListParams::default().limit(1)).await.is_err() {

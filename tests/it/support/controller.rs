@@ -12,21 +12,21 @@ use super::orphans::Registered;
 use super::tools::get;
 use crate::support::SLUICE;
 
-/// Counts controllers, for the names of their logs.
+/// The number of controllers started so far, used in log file names.
 static STARTED: AtomicU32 = AtomicU32::new(0);
 
-/// What a controller of a debug build does wrong on purpose.
+/// A fault that can be injected into a debug build of the controller.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// It aborts as soon as this many of its writes have been applied.
+    /// The controller aborts as soon as this many of its writes have been applied.
     CrashAfterWrites(u32),
-    /// The answer of every n-th write is lost: the write was applied, but the controller does not know.
+    /// The response to every n-th write is lost: the write was applied, but the controller does not know.
     LoseResponses(u32),
-    /// Every n-th status write is not sent, and answered with a conflict.
+    /// Every n-th status write fails with a conflict instead of being sent.
     Conflicts(u32),
-    /// Its driver blocks its thread without an end when a watch shows it a pod of this name.
+    /// The driver blocks its thread indefinitely when a watch delivers a pod with this name.
     HangAt(&'static str),
-    /// The server's clock seems to be this many seconds ahead.
+    /// The server's clock appears to be this many seconds ahead.
     ClockAheadSeconds(u32),
 }
 
@@ -44,20 +44,21 @@ impl Fault {
     }
 }
 
-/// How a controller is run.
+/// The options for a controller.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Run {
-    /// Namespaces it serves; all if there are none.
+pub(crate) struct ControllerOptions {
+    /// The namespaces to serve, or all if empty.
     pub(crate) namespaces: Vec<String>,
-    /// Further flags.
+    /// Additional flags.
     pub(crate) flags: Vec<String>,
-    /// What it does wrong.
+    /// The faults to inject.
     pub(crate) faults: Vec<Fault>,
-    /// It looks for the admission policies, as it does by default. The shared control plane has none.
+    /// Whether it checks for the admission policies, as it does by default. The shared control plane has none.
     pub(crate) guarded: bool,
-    /// It stands for election, for a Lease in its first namespace. Otherwise it leads immediately, even beside others.
-    pub(crate) elects: bool,
-    /// How it reaches the API server, if not directly.
+    /// Whether it joins the election for a Lease in its first namespace. Otherwise it acts as leader immediately, even alongside
+    /// other controllers.
+    pub(crate) leader_election: bool,
+    /// The kubeconfig to use instead of a direct connection to the API server.
     pub(crate) kubeconfig: Option<PathBuf>,
 }
 
@@ -73,9 +74,9 @@ pub(crate) struct Controller {
 
 impl Controller {
     /// Starts one with this kubeconfig; it need not be ready when this returns.
-    pub(crate) fn start(kubeconfig: &Path, directory: &Path, run: &Run) -> Self {
+    pub(crate) fn start(kubeconfig: &Path, directory: &Path, options: &ControllerOptions) -> Self {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let scope = run.namespaces.first().map_or("all", String::as_str);
+        let scope = options.namespaces.first().map_or("all", String::as_str);
         let log = directory.join(format!("controller-{number}-{scope}.log"));
         let mut ports = Ports::new().unwrap();
         let [health, metrics] = [(); 2].map(|()| ports.take_address().unwrap());
@@ -85,28 +86,28 @@ impl Controller {
             .args(["--health-addr", &health.to_string()])
             .args(["--metrics-addr", &metrics.to_string()])
             .args(["--log-format", "text"])
-            .args(&run.flags)
+            .args(&options.flags)
             .env(
                 "KUBECONFIG",
-                run.kubeconfig.as_deref().unwrap_or(kubeconfig),
+                options.kubeconfig.as_deref().unwrap_or(kubeconfig),
             )
             .env("SLUICE_LOG", "info,sluice=debug")
             .env("RUST_BACKTRACE", "1")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(File::create(&log).unwrap());
-        if !run.namespaces.is_empty() {
-            command.args(["--namespaces", &run.namespaces.join(",")]);
+        if !options.namespaces.is_empty() {
+            command.args(["--namespaces", &options.namespaces.join(",")]);
         }
-        if !run.guarded {
+        if !options.guarded {
             command.env("SLUICE_ADMISSION_POLICIES", "");
         }
-        if run.elects {
+        if options.leader_election {
             command.args(["--lease-namespace", scope]);
         } else {
             command.arg("--leader-elect=false");
         }
-        command.envs(run.faults.iter().map(|fault| fault.variable()));
+        command.envs(options.faults.iter().map(|fault| fault.variable()));
         let child = command.spawn().unwrap();
         Self {
             _registered: Registered::new(child.id()),

@@ -20,31 +20,31 @@ use sluice_testenv::history::Recording;
 use super::fixture::{Fixture, TestNamespace};
 use super::pod::PodFacts as _;
 
-/// Pods or claims that are ended at the same time.
-pub(super) const ENDED_AT_ONCE: usize = 16;
-/// Most violations that a failed test tells.
-const VIOLATIONS_TOLD: usize = 12;
-/// Most objects whose story a failed test tells.
-const STORIES_TOLD: usize = 3;
+/// The number of pods or claims that are terminated concurrently.
+pub(super) const TEARDOWN_CONCURRENCY: usize = 16;
+/// The maximum number of violations in a failure message.
+const MAX_VIOLATIONS: usize = 12;
+/// The maximum number of object transcripts in a failure message.
+const MAX_TRANSCRIPTS: usize = 3;
 
 impl Fixture {
-    /// Waits until no request waits for free slots, ends everything, waits until nothing is held, and proves from the
-    /// history that no invariant was ever broken.
+    /// Waits until no request is waiting for free slots, terminates everything, waits until nothing is held, and verifies from
+    /// the history that no invariant was ever violated.
     pub(crate) async fn finish(self) {
         self.finish_with(&[]).await;
     }
 
-    /// The same, and proves that the beliefs of holders fit into that history.
-    pub(crate) async fn finish_with(self, beliefs: &[HolderInterval]) {
+    /// Like [`Fixture::finish`], but also verifies that these holder intervals are consistent with the history.
+    pub(crate) async fn finish_with(self, intervals: &[HolderInterval]) {
         self.quiescent().await;
-        for space in self.namespaces() {
-            space.end_workloads().await;
+        for namespace in self.namespaces() {
+            namespace.end_workloads().await;
         }
-        self.eventually("the end of all pods, claims and leases", async || {
+        self.eventually("all pods, claims and leases to finish", async || {
             let mut left = false;
-            for space in self.namespaces() {
-                left |= space.end_claims().await;
-                left |= space.end_pods().await || space.is_held().await;
+            for namespace in self.namespaces() {
+                left |= namespace.end_claims().await;
+                left |= namespace.end_pods().await || namespace.is_held().await;
             }
             !left
         })
@@ -52,42 +52,45 @@ impl Fixture {
         self.quiescent().await;
         let history = self.history().await;
         let mut violations = check(&history, &self.shared.assumptions.borrow());
-        if !beliefs.is_empty() {
+        if !intervals.is_empty() {
             let assumptions = self.shared.assumptions.borrow();
-            violations.extend(check_holder_intervals(&history, beliefs, &assumptions));
+            violations.extend(check_holder_intervals(&history, intervals, &assumptions));
         }
         if !violations.is_empty() {
             self.fail(&report(&violations, &history));
         }
     }
 
-    /// The history of all its namespaces, from etcd.
+    /// Reads the history of the fixture's namespaces from etcd.
     pub(crate) async fn history(&self) -> History {
-        let begun = self.shared.recording.borrow().clone();
-        let goes_on = begun.is_some();
+        let cached = self.shared.recording.borrow().clone();
+        let is_incremental = cached.is_some();
         let whole = || Recording::new(&self.plane().etcd_url(), self.scope());
-        let mut recording = begun.unwrap_or_else(whole);
+        let mut recording = cached.unwrap_or_else(whole);
         recording.catch_up().await.unwrap();
-        if goes_on {
+        if is_incremental {
             self.shared.recording.replace(Some(recording.clone()));
         }
         recording.into_history()
     }
 
-    /// Waits until no ended holder is counted, every live holder is counted, and no request waits for free slots.
+    /// Waits until no terminated holder is counted, every live holder is counted, and no request is waiting for free slots.
     pub(crate) async fn quiescent(&self) {
         let last = std::cell::RefCell::new(String::new());
-        let quiet = async || {
+        let is_quiescent = async || {
             let history = self.history().await;
             let violations = check_quiescent(&history, &self.shared.assumptions.borrow());
             last.replace(report(&violations, &history));
             violations.is_empty()
         };
-        let patience = std::time::Duration::from_secs(super::TIMEOUT_SECONDS);
-        let deadline = std::time::Instant::now() + patience;
-        while !quiet().await {
+        let timeout = std::time::Duration::from_secs(super::TIMEOUT_SECONDS);
+        let deadline = std::time::Instant::now() + timeout;
+        while !is_quiescent().await {
             if std::time::Instant::now() > deadline {
-                self.fail(&format!("it does not come to rest:\n{}", last.borrow()));
+                self.fail(&format!(
+                    "timed out waiting for quiescence:\n{}",
+                    last.borrow()
+                ));
             }
             tokio::time::sleep(std::time::Duration::from_millis(super::POLL_MILLIS)).await;
         }
@@ -103,11 +106,11 @@ impl TestNamespace {
         deleted.unwrap();
     }
 
-    /// Ends running pods and deletes waiting ones; returns whether there were any.
+    /// Terminates running pods and deletes waiting ones. Returns whether there were any.
     async fn end_pods(&self) -> bool {
         let mut live = self.all_pods().await;
         live.retain(|pod| !pod.is_terminal());
-        let ends = stream::iter(&live).for_each_concurrent(ENDED_AT_ONCE, async |pod| {
+        let ends = stream::iter(&live).for_each_concurrent(TEARDOWN_CONCURRENCY, async |pod| {
             self.end_pod(pod).await;
         });
         ends.await;
@@ -116,7 +119,7 @@ impl TestNamespace {
 
     async fn end_pod(&self, pod: &Pod) {
         let name = pod.name_any();
-        // A refused change is tried again in the next round.
+        // A rejected write is retried in the next round.
         if pod.metadata.deletion_timestamp.is_some() || pod.annotation(RUN_FOR) == Some("0s") {
         } else if pod.is_bound() {
             let end = json!({"metadata": {"annotations": {(RUN_FOR): "0s"}}});
@@ -135,19 +138,15 @@ impl TestNamespace {
 
 fn report(violations: &[Violation], history: &History) -> String {
     let mut text = format!("{} violations\n", violations.len());
-    for violation in violations.iter().take(VIOLATIONS_TOLD) {
+    for violation in violations.iter().take(MAX_VIOLATIONS) {
         let _ = writeln!(text, "{violation}");
     }
     let about: BTreeSet<&str> = violations
         .iter()
         .map(|it| it.object.name.as_str())
         .collect();
-    for name in about.into_iter().take(STORIES_TOLD) {
-        let _ = writeln!(
-            text,
-            "--- what happened to {name}:\n{}",
-            history.transcript(name)
-        );
+    for name in about.into_iter().take(MAX_TRANSCRIPTS) {
+        let _ = writeln!(text, "--- history of {name}:\n{}", history.transcript(name));
     }
     text
 }

@@ -1,4 +1,4 @@
-//! The `Fixture` fixture: a test's namespaces and the controllers that serve them.
+//! The test fixture: a test's namespaces and the controllers that serve them.
 
 use std::cell::{Ref, RefCell};
 use std::ops::Deref;
@@ -11,12 +11,12 @@ use sluice_testenv::history::Recording;
 use sluice_testenv::{ControlPlane, FakeNodes, Options};
 
 use super::control_plane::{TestCluster, install_crds};
-use super::controller::{Controller, Fault, Run};
+use super::controller::{Controller, ControllerOptions, Fault};
 use super::proxy::Proxy;
 use super::watchdog::Watchdog;
 use super::{LONG_POLL_MILLIS, POLL_MILLIS, TIMEOUT_SECONDS};
 
-/// What all namespaces of a fixture share.
+/// The state shared by all namespaces of a fixture.
 pub(super) struct Shared {
     pub(super) cluster: TestCluster,
     pub(super) client: Client,
@@ -24,100 +24,100 @@ pub(super) struct Shared {
     pub(super) controllers: RefCell<Vec<Controller>>,
     pub(super) assumptions: RefCell<Assumptions>,
     pub(super) recording: RefCell<Option<Recording>>,
-    run: RefCell<Run>,
+    run: RefCell<ControllerOptions>,
     _watchdog: Watchdog,
 }
 
-/// One namespace of a fixture, and what users do and see in it.
+/// One namespace of a fixture, with helpers for user actions and observations.
 pub(crate) struct TestNamespace {
     pub(super) shared: Rc<Shared>,
     pub(super) namespace: String,
 }
 
-/// Namespaces on a control plane, and their controllers. It is its own first namespace.
+/// Namespaces on a control plane, and their controllers. Dereferences to the first namespace.
 pub(crate) struct Fixture {
     namespaces: Vec<TestNamespace>,
 }
 
-/// A fixture that is about to be.
+/// A builder for a [`Fixture`].
 pub(crate) struct FixtureBuilder {
     prefix: String,
     namespaces: usize,
-    run: Run,
+    run: ControllerOptions,
     everywhere: bool,
     controllers: usize,
     cluster: Option<TestCluster>,
 }
 
 impl FixtureBuilder {
-    /// With so many namespaces.
+    /// Sets the number of namespaces.
     pub(crate) fn namespaces(mut self, count: usize) -> Self {
         self.namespaces = count;
         self
     }
 
-    /// With so many controllers at once; none are started later.
+    /// Sets the number of concurrent controllers. None are started automatically later.
     pub(crate) fn controllers(mut self, count: usize) -> Self {
         self.controllers = count;
         self
     }
 
-    /// With one more flag for the controllers.
+    /// Adds a controller flag.
     pub(crate) fn flag(mut self, flag: &str) -> Self {
         self.run.flags.push(flag.to_owned());
         self
     }
 
-    /// With controllers that look for the admission policies.
+    /// Makes the controllers check for the admission policies.
     pub(crate) fn guarded(mut self) -> Self {
         self.run.guarded = true;
         self
     }
 
-    /// With controllers that stand for election.
+    /// Enables leader election.
     pub(crate) fn leader_election(mut self) -> Self {
-        self.run.elects = true;
+        self.run.leader_election = true;
         self
     }
 
-    /// With controllers that do something wrong.
+    /// Injects a fault into the controllers.
     pub(crate) fn fault(mut self, fault: Fault) -> Self {
         self.run.faults.push(fault);
         self
     }
 
-    /// With controllers that serve all namespaces; on a control plane of its own.
+    /// Makes the controllers serve all namespaces. Requires a dedicated control plane.
     pub(crate) fn everywhere(mut self) -> Self {
         self.everywhere = true;
         self
     }
 
-    /// On this control plane in place of the shared one.
+    /// Uses this control plane instead of the shared one.
     pub(crate) fn on(mut self, plane: ControlPlane, nodes: Option<FakeNodes>) -> Self {
         self.cluster = Some(TestCluster::Own(Rc::new((plane, nodes))));
         self
     }
 
-    /// On the control plane of another fixture, which may end before this one begins.
+    /// Uses the control plane of another fixture, which may be dropped before this one starts.
     pub(crate) fn beside(mut self, fixture: &Fixture) -> Self {
         self.cluster = Some(fixture.shared.cluster.clone());
         self
     }
 
-    /// On a control plane of its own, of which only the API server runs: pods wait, and are never scheduled.
+    /// Uses a dedicated control plane with only an API server, so pods are never scheduled.
     pub(crate) async fn on_api_server(self) -> Self {
         let options = Options::default().without_scheduler();
         let plane = ControlPlane::start(options.without_controller_manager()).await;
         self.on(plane.unwrap(), None)
     }
 
-    /// Makes it, and waits until its controllers are ready.
+    /// Creates the fixture, and waits until its controllers are ready.
     pub(crate) async fn start(self) -> Fixture {
         assert!(
             !self.everywhere || self.cluster.is_some(),
             "other tests have namespaces on the shared control plane"
         );
-        let watchdog = Watchdog::set();
+        let watchdog = Watchdog::start();
         let cluster = match self.cluster {
             Some(own) => {
                 install_crds(&own.plane().client()).await;
@@ -145,12 +145,12 @@ impl FixtureBuilder {
             run: RefCell::new(run),
             _watchdog: watchdog,
         });
-        let space = |namespace| TestNamespace {
+        let test_namespace = |namespace| TestNamespace {
             shared: Rc::clone(&shared),
             namespace,
         };
         let fixture = Fixture {
-            namespaces: namespaces.into_iter().map(space).collect(),
+            namespaces: namespaces.into_iter().map(test_namespace).collect(),
         };
         for _ in 0..self.controllers {
             fixture.start_controller();
@@ -161,36 +161,36 @@ impl FixtureBuilder {
 }
 
 impl Fixture {
-    /// One namespace on the shared control plane, with one controller that is ready.
+    /// Creates one namespace on the shared control plane, with one ready controller.
     pub(crate) async fn new(prefix: &str) -> Self {
         Self::builder(prefix).start().await
     }
 
-    /// The same, with a limit that grants.
+    /// Like [`Fixture::new`], but also creates a limit and waits until it can grant.
     pub(crate) async fn with_limit(prefix: &str, name: &str, slots: i32) -> Self {
         let fixture = Self::new(prefix).await;
         fixture.limit(name, slots).await;
         fixture
     }
 
-    /// Says what else than [`Fixture::new`] gives is wanted.
+    /// Returns a builder with the defaults of [`Fixture::new`].
     pub(crate) fn builder(prefix: &str) -> FixtureBuilder {
         FixtureBuilder {
             prefix: prefix.to_owned(),
             namespaces: 1,
-            run: Run::default(),
+            run: ControllerOptions::default(),
             everywhere: false,
             controllers: 1,
             cluster: None,
         }
     }
 
-    /// One of its namespaces, from 0.
+    /// Returns the namespace with this zero-based index.
     pub(crate) fn nth_namespace(&self, index: usize) -> &TestNamespace {
         &self.namespaces[index]
     }
 
-    /// All of its namespaces.
+    /// Returns all namespaces.
     pub(super) fn namespaces(&self) -> &[TestNamespace] {
         &self.namespaces
     }
@@ -203,24 +203,24 @@ impl Fixture {
         self.shared.controllers.borrow_mut().push(controller);
     }
 
-    /// From now on controllers are started without faults.
+    /// Starts future controllers without faults.
     pub(crate) fn clear_controller_faults(&self) {
         self.shared.run.borrow_mut().faults.clear();
     }
 
-    /// From now on controllers are started with this fault alone.
+    /// Starts future controllers with only this fault.
     pub(crate) fn set_controller_fault(&self, fault: Fault) {
         self.shared.run.borrow_mut().faults = vec![fault];
     }
 
-    /// From now on controllers are started at the other end of this wire.
+    /// Connects future controllers through this proxy.
     pub(crate) fn connect_through(&self, proxy: &Proxy) {
         self.shared.run.borrow_mut().kubeconfig = Some(proxy.kubeconfig(self));
     }
 
     /// Waits until all controllers are ready.
     pub(crate) async fn ready(&self) {
-        self.eventually("controllers that are ready", async || {
+        self.eventually("the controllers to be ready", async || {
             self.shared
                 .controllers
                 .borrow()
@@ -244,12 +244,12 @@ impl Fixture {
         self.shared.controllers.borrow_mut().remove(0).kill();
     }
 
-    /// Kills one of the controllers, from 0.
+    /// Kills the controller with this zero-based index.
     pub(crate) fn kill_nth(&self, index: usize) {
         self.shared.controllers.borrow_mut().remove(index).kill();
     }
 
-    /// Waits until one of the controllers leads; which.
+    /// Waits until a controller is the leader, and returns its index.
     pub(crate) async fn leader(&self) -> usize {
         let leader = || {
             let controllers = self.shared.controllers.borrow();
@@ -260,7 +260,7 @@ impl Fixture {
         leader().unwrap()
     }
 
-    /// With which codes controllers ended; none for one that a signal ended or that still runs.
+    /// Returns each controller's exit code, or `None` if it is still running or was killed by a signal.
     pub(crate) fn exit_codes(&self) -> Vec<Option<i32>> {
         let mut controllers = self.shared.controllers.borrow_mut();
         controllers
@@ -269,14 +269,14 @@ impl Fixture {
             .collect()
     }
 
-    /// Kills all controllers, and starts one that is ready.
+    /// Kills all controllers, starts a new one, and waits until it is ready.
     pub(crate) async fn restart_controller(&self) {
         self.kill_controllers();
         self.start_controller();
         self.ready().await;
     }
 
-    /// What this fixture's history covers.
+    /// Returns the scope of this fixture's history.
     pub(super) fn scope(&self) -> Scope {
         Scope::namespaces(self.shared.namespaces.iter().cloned())
     }
@@ -291,71 +291,71 @@ impl Deref for Fixture {
 }
 
 impl TestNamespace {
-    /// The control plane.
+    /// Returns the control plane.
     pub(crate) fn plane(&self) -> &ControlPlane {
         self.shared.cluster.plane()
     }
 
-    /// Its nodes.
+    /// Returns the fake nodes.
     pub(crate) fn nodes(&self) -> &FakeNodes {
         self.shared.cluster.nodes()
     }
 
-    /// Name of the namespace.
+    /// Returns the namespace's name.
     pub(crate) fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// The admin's client.
+    /// Returns the admin client.
     pub(crate) fn client(&self) -> Client {
         self.shared.client.clone()
     }
 
-    /// The controllers that were started and not killed.
+    /// Returns the controllers that were started and not killed.
     pub(crate) fn controllers(&self) -> Ref<'_, Vec<Controller>> {
         self.shared.controllers.borrow()
     }
 
-    /// Whether a controller has ended by itself.
+    /// Returns whether a controller has exited without being killed.
     pub(crate) fn crashed(&self) -> bool {
         self.exited_controllers() > 0
     }
 
-    /// How many controllers have ended by themselves.
+    /// Counts the controllers that have exited without being killed.
     pub(crate) fn exited_controllers(&self) -> usize {
         let mut controllers = self.shared.controllers.borrow_mut();
-        let ended = controllers.iter_mut().filter_map(|it| it.exit_status());
-        ended.count()
+        let exited = controllers.iter_mut().filter_map(|it| it.exit_status());
+        exited.count()
     }
 
-    /// Tells the checker what the test did by hand.
+    /// Updates the checker's assumptions, to account for the test's manual changes.
     pub(crate) fn assume(&self, change: impl FnOnce(Assumptions) -> Assumptions) {
         let mut assumptions = self.shared.assumptions.borrow_mut();
         *assumptions = change(assumptions.clone());
     }
 
-    /// Waits until something is so; fails with the state of the cluster if it does not become so in time.
+    /// Waits until a condition holds. On timeout, fails with a dump of the cluster state.
     pub(crate) async fn eventually(&self, what: &str, condition: impl AsyncFn() -> bool) {
         self.within(TIMEOUT_SECONDS, what, condition).await;
     }
 
-    /// Like [`TestNamespace::eventually`], for what takes longer by its nature.
+    /// Like [`TestNamespace::eventually`], but with a custom timeout for inherently slow operations.
     pub(crate) async fn within(&self, seconds: u64, what: &str, condition: impl AsyncFn() -> bool) {
-        let begun = Instant::now();
-        let deadline = begun + Duration::from_secs(seconds);
+        let started = Instant::now();
+        let deadline = started + Duration::from_secs(seconds);
         let [short, long] = [POLL_MILLIS, LONG_POLL_MILLIS].map(Duration::from_millis);
         loop {
             match tokio::time::timeout_at(deadline.into(), condition()).await {
                 Ok(true) => return,
                 Ok(false) if Instant::now() < deadline => {
-                    tokio::time::sleep((begun.elapsed() / 10).clamp(short, long)).await;
+                    tokio::time::sleep((started.elapsed() / 10).clamp(short, long)).await;
                 }
-                _ => self.fail(&format!("waited {seconds} s in vain for {what}")),
+                _ => self.fail(&format!("timed out after {seconds} s waiting for {what}")),
             }
         }
     }
 
-    /// Fails with the state of the cluster.
+    /// Fails the test with a dump of the cluster state.
     pub(crate) fn fail(&self, why: &str) -> ! {
         panic!("{why}\n{}", super::state::state(&self.shared));
     }

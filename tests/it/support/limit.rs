@@ -6,31 +6,31 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-/// A limit or lock, as it was read.
+/// A snapshot of a limit or lock.
 pub(crate) struct Limit(pub(super) DynamicObject);
 
 impl Limit {
-    /// Its status; null before the first write.
+    /// Returns the status, which is null before the first write.
     pub(crate) fn status(&self) -> &Value {
         &self.0.data["status"]
     }
 
-    /// Its spec.
+    /// Returns the spec.
     pub(crate) fn spec(&self) -> &Value {
         &self.0.data["spec"]
     }
 
-    /// Its uid.
+    /// Returns the uid.
     pub(crate) fn id(&self) -> String {
         self.0.uid().unwrap()
     }
 
-    /// The whole object.
+    /// Returns the whole object.
     pub(crate) fn object(&self) -> &DynamicObject {
         &self.0
     }
 
-    /// Names of all holders, including those that are listed as `adopted`.
+    /// Returns the names of all holders, including those listed in `adopted`.
     pub(crate) fn holders(&self) -> BTreeSet<String> {
         ["leases", "adopted"]
             .iter()
@@ -38,7 +38,7 @@ impl Limit {
             .collect()
     }
 
-    /// Names in `leases` or `adopted`.
+    /// Returns the names in `leases` or `adopted`.
     pub(crate) fn names(&self, list: &str) -> BTreeSet<String> {
         let entries = self.status()[list].as_array().into_iter().flatten();
         entries
@@ -46,23 +46,23 @@ impl Limit {
             .collect()
     }
 
-    /// The lease of a pod.
+    /// Returns a pod's lease.
     pub(crate) fn lease(&self, pod: &str) -> Option<&Value> {
         let entries = self.status()["leases"].as_array().into_iter().flatten();
         entries.into_iter().find(|entry| entry["name"] == pod)
     }
 
-    /// A number of its status; 0 if it is not there.
+    /// Returns a numeric status field, or 0 if it is absent.
     pub(crate) fn number(&self, field: &str) -> i64 {
         self.status()[field].as_i64().unwrap_or_default()
     }
 
-    /// Whether the running pods have been counted. The controller grants nothing before.
+    /// Returns whether the running pods have been counted. The controller grants nothing before that.
     pub(crate) fn is_fenced(&self) -> bool {
         self.status()["fenced"] == true
     }
 
-    /// Status, reason and message of a condition.
+    /// Returns the status, reason and message of a condition.
     pub(crate) fn condition(&self, kind: &str) -> Option<[&str; 3]> {
         let conditions = self.status()["conditions"].as_array()?;
         let found = conditions
@@ -71,7 +71,7 @@ impl Limit {
         Some(["status", "reason", "message"].map(|field| found[field].as_str().unwrap_or_default()))
     }
 
-    /// Whether a condition has this status and reason, and this in its message.
+    /// Returns whether a condition has this status and reason, and its message contains `message`.
     pub(crate) fn has_condition(&self, kind: &str, expected: [&str; 2], message: &str) -> bool {
         let found = self.condition(kind);
         found.is_some_and(|[status, reason, text]| {
@@ -79,7 +79,7 @@ impl Limit {
         })
     }
 
-    /// The reason of a condition that holds.
+    /// Returns the reason of a condition, if its status is `True`.
     pub(crate) fn holds(&self, kind: &str) -> Option<&str> {
         let [status, reason, _] = self.condition(kind)?;
         (status == "True").then_some(reason)

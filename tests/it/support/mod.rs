@@ -48,10 +48,10 @@ pub(crate) use self::random_load::RandomLoad;
 pub(crate) use self::shell::{Shell, commands};
 pub(crate) use self::slot_names::{name_annotations, rule_message, three_names};
 
-/// How long anything may take before a test fails, in seconds. It is far more than needed, also on a busy machine. Tests of
-/// speed have shorter bounds of their own.
+/// The default timeout for waits, in seconds. It is generous even on a busy machine. Performance tests set their own, shorter
+/// bounds.
 pub(crate) const TIMEOUT_SECONDS: u64 = 60;
-/// The pause between two looks, in milliseconds.
+/// The polling interval, in milliseconds.
 const POLL_MILLIS: u64 = 50;
-/// The same when a test has waited long already, because looks by `sluice` or kubectl keep the machine busy.
+/// The polling interval late in a long wait, because polling with `sluice` or kubectl is CPU-intensive.
 const LONG_POLL_MILLIS: u64 = 500;

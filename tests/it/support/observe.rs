@@ -14,7 +14,7 @@ use super::limit::Limit;
 use super::pod::PodFacts as _;
 
 impl TestNamespace {
-    /// All objects of a type.
+    /// Returns the API for a type in this namespace.
     pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -22,27 +22,27 @@ impl TestNamespace {
         Api::namespaced(self.client(), self.namespace())
     }
 
-    /// All objects of any kind.
+    /// Returns the dynamic API for any kind in this namespace.
     pub(super) fn objects(&self, resource: &ApiResource) -> Api<DynamicObject> {
         Api::namespaced_with(self.client(), self.namespace(), resource)
     }
 
-    /// All limits.
+    /// Returns the limit API.
     pub(crate) fn limits(&self) -> Api<DynamicObject> {
         self.objects(&ApiResource::erase::<ConcurrencyLimit>(&()))
     }
 
-    /// All locks.
+    /// Returns the lock API.
     pub(crate) fn locks(&self) -> Api<DynamicObject> {
         self.objects(&ApiResource::erase::<Lock>(&()))
     }
 
-    /// All pods.
+    /// Returns the pod API.
     pub(crate) fn pods(&self) -> Api<Pod> {
         self.api()
     }
 
-    /// A pod that exists.
+    /// Reads a pod, which must exist.
     pub(crate) async fn get(&self, pod: &str) -> Pod {
         match self.pods().get(pod).await {
             Ok(pod) => pod,
@@ -50,28 +50,28 @@ impl TestNamespace {
         }
     }
 
-    /// All pods there are.
+    /// Lists all pods.
     pub(crate) async fn all_pods(&self) -> Vec<Pod> {
         let all = self.pods().list(&ListParams::default()).await;
         all.unwrap().items
     }
 
-    /// A limit that exists.
+    /// Reads a limit, which must exist.
     pub(crate) async fn limit_now(&self, name: &str) -> Limit {
         Limit(self.limits().get(name).await.unwrap())
     }
 
-    /// A lock that exists.
+    /// Reads a lock, which must exist.
     pub(crate) async fn lock_now(&self, name: &str) -> Limit {
         Limit(self.locks().get(name).await.unwrap())
     }
 
-    /// A limit, if it exists.
+    /// Reads a limit, if it exists.
     pub(crate) async fn limit_if_any(&self, name: &str) -> Option<Limit> {
         self.limits().get_opt(name).await.unwrap().map(Limit)
     }
 
-    /// All limits and locks.
+    /// Lists all limits and locks.
     pub(crate) async fn all_limits(&self) -> Vec<Limit> {
         let mut all = Vec::new();
         for objects in [self.limits(), self.locks()] {
@@ -99,13 +99,13 @@ impl TestNamespace {
 
     /// Waits until a lock does not exist.
     pub(crate) async fn lock_is_gone(&self, name: &str) {
-        self.eventually(&format!("the end of lock {name}"), async || {
+        self.eventually(&format!("lock {name} to be deleted"), async || {
             self.locks().get_opt(name).await.unwrap().is_none()
         })
         .await;
     }
 
-    /// Waits until exactly these pods hold something of a limit.
+    /// Waits until exactly these pods hold slots of a limit.
     pub(crate) async fn holders<const N: usize>(&self, limit: &str, pods: [&str; N]) {
         let expected = BTreeSet::from(pods.map(str::to_owned));
         self.limit_is(limit, &format!("held by {pods:?}"), |it| {
@@ -123,18 +123,18 @@ impl TestNamespace {
         .await;
     }
 
-    /// Waits until this many slots of a limit are held, and this many requests wait for it.
+    /// Waits until this many slots of a limit are held, and this many requests are waiting for it.
     pub(crate) async fn used(&self, limit: &str, held: i64, waiting: i64) {
-        let what = format!("{held} held, {waiting} wait");
+        let what = format!("{held} held, {waiting} waiting");
         self.limit_is(limit, &what, |it| {
             (it.number("inUse"), it.number("waiting")) == (held, waiting)
         })
         .await;
     }
 
-    /// Waits until this many requests wait for a limit.
+    /// Waits until this many requests are waiting for a limit.
     pub(crate) async fn waiting(&self, limit: &str, count: i64) {
-        self.limit_is(limit, &format!("{count} wait"), |it| {
+        self.limit_is(limit, &format!("{count} waiting"), |it| {
             it.number("waiting") == count
         })
         .await;
@@ -166,7 +166,7 @@ impl TestNamespace {
         .await
     }
 
-    /// Waits until a pod runs.
+    /// Waits until a pod is running.
     pub(crate) async fn running(&self, pod: &str) -> Pod {
         self.pod_is(pod, "running", |it| it.phase() == "Running")
             .await
@@ -184,7 +184,7 @@ impl TestNamespace {
             .await
     }
 
-    /// How many pods of a Job have Succeeded.
+    /// Counts the pods of a Job that have Succeeded.
     pub(crate) async fn succeeded_of(&self, job: &str) -> i32 {
         let status = self.api::<Job>().get(job).await.unwrap().status;
         status.and_then(|it| it.succeeded).unwrap_or_default()
@@ -192,7 +192,7 @@ impl TestNamespace {
 
     /// Waits until every pod has Succeeded.
     pub(crate) async fn all_succeeded(&self) {
-        self.eventually("every pod has had its turn", async || {
+        self.eventually("every pod to succeed", async || {
             let pods = self.all_pods().await;
             !pods.is_empty() && pods.iter().all(|pod| pod.phase() == "Succeeded")
         })
@@ -207,22 +207,22 @@ impl TestNamespace {
         .await;
     }
 
-    /// Fails unless a pod still has its gate.
+    /// Asserts that a pod still has its gate.
     pub(crate) async fn is_gated(&self, pod: &str) {
         if !self.get(pod).await.is_gated() {
-            self.fail(&format!("pod {pod} was to be waiting"));
+            self.fail(&format!("expected pod {pod} to be gated"));
         }
     }
 
-    /// Waits until a line of a controller's metrics begins like this and shows at least one.
+    /// Waits until a controller reports a nonzero value for the metric with this prefix.
     pub(crate) async fn counted(&self, metric: &str) {
-        self.eventually(&format!("metric {metric} to count"), async || {
+        self.eventually(&format!("metric {metric} to be nonzero"), async || {
             self.controllers().iter().any(|it| it.metric(metric) > 0)
         })
         .await;
     }
 
-    /// Names of the pods that have no gate and have not ended.
+    /// Returns the names of the pods that are ungated and have not terminated.
     pub(crate) async fn in_progress(&self) -> BTreeSet<String> {
         let pods = self.all_pods().await.into_iter();
         pods.filter(|pod| !pod.is_gated() && !pod.is_terminal())
@@ -230,7 +230,7 @@ impl TestNamespace {
             .collect()
     }
 
-    /// All events about an object of this name, with this reason: their messages.
+    /// Returns the messages of all events with this reason about an object of this name.
     pub(crate) async fn events(&self, name: &str, reason: &str) -> Vec<String> {
         let of = format!("involvedObject.name={name},reason={reason}");
         let of = ListParams::default().fields(&of);
@@ -241,7 +241,7 @@ impl TestNamespace {
             .collect()
     }
 
-    /// Waits for an event about an object of this name, with this reason; gives its message.
+    /// Waits for an event with this reason about an object of this name, and returns its message.
     pub(crate) async fn event(&self, name: &str, reason: &str) -> String {
         self.eventually(&format!("an event {reason} about {name}"), async || {
             !self.events(name, reason).await.is_empty()

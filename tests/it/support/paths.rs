@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// Path of the repository.
+/// Returns the repository's root directory.
 pub(crate) fn repository() -> &'static Path {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -12,13 +12,13 @@ pub(crate) fn repository() -> &'static Path {
     &PATH
 }
 
-/// A file of the repository.
+/// Reads a file in the repository.
 pub(crate) fn read_repository_file(path: &str) -> String {
     let text = std::fs::read_to_string(repository().join(path));
     text.unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// The command under the name that its users know. Two packages cannot have a program of the same name, so this is a link.
+/// The binary under the name `sluice`. This is a symlink, because two packages cannot have binaries with the same name.
 pub(crate) static SLUICE: LazyLock<PathBuf> = LazyLock::new(|| {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("bin");
     std::fs::create_dir_all(&folder).unwrap();

@@ -8,14 +8,14 @@ use sluice_testenv::{EXIT_CODE, RUN_FOR};
 
 use super::fixture::TestNamespace;
 
-/// A manifest of a pod that waits with our gate, as it stands in a file or in a workload's template.
+/// A builder for the manifest of a gated pod, either standalone or as a workload's template.
 pub(crate) struct PodBuilder<'a> {
-    space: &'a TestNamespace,
+    namespace: &'a TestNamespace,
     manifest: Value,
 }
 
 impl<'a> PodBuilder<'a> {
-    pub(super) fn new(space: &'a TestNamespace, name: &str) -> Self {
+    pub(super) fn new(namespace: &'a TestNamespace, name: &str) -> Self {
         let manifest = json!({
             "metadata": {
                 "name": name,
@@ -29,141 +29,149 @@ impl<'a> PodBuilder<'a> {
                 "containers": [{"name": "main", "image": "none"}],
             },
         });
-        Self { space, manifest }
+        Self {
+            namespace,
+            manifest,
+        }
     }
 
-    /// Asks for slots.
+    /// Requests slots.
     pub(crate) fn slots(self, value: &str) -> Self {
         self.annotation(names::SLOTS, value)
     }
 
-    /// Asks for locks.
+    /// Requests locks.
     pub(crate) fn locks(self, value: &str) -> Self {
         self.annotation(names::LOCKS, value)
     }
 
-    /// Ends by itself this long after it began to run. Without this, it runs until a test ends it.
+    /// Makes the pod exit after running for this long. Otherwise it runs until the test terminates it.
     pub(crate) fn run_for(self, time: &str) -> Self {
         self.annotation(RUN_FOR, time)
     }
 
-    /// Fails when it has waited for this long.
+    /// Makes the pod fail after waiting for this long.
     pub(crate) fn waits_at_most(self, time: &str) -> Self {
         self.annotation(names::TIMEOUT, time)
             .annotation(names::ON_TIMEOUT, "Fail")
     }
 
-    /// Ends Failed.
+    /// Makes the pod terminate as Failed.
     pub(crate) fn fails(self) -> Self {
         self.annotation(EXIT_CODE, "1")
     }
 
-    /// With an init container; annotations of the test environment say what it does.
+    /// Adds an init container, whose behaviour is controlled by the test environment's annotations.
     pub(crate) fn initializes(mut self) -> Self {
         self.manifest["spec"]["initContainers"] = json!([{"name": "first", "image": "none"}]);
         self
     }
 
-    /// With `restartPolicy: Always`, like the pods of a Deployment.
+    /// Sets `restartPolicy: Always`, like the pods of a Deployment.
     pub(crate) fn restarts(mut self) -> Self {
         self.manifest["spec"]["restartPolicy"] = "Always".into();
         self
     }
 
-    /// With `activeDeadlineSeconds`.
+    /// Sets `activeDeadlineSeconds`.
     pub(crate) fn active_for(mut self, seconds: u32) -> Self {
         self.manifest["spec"]["activeDeadlineSeconds"] = seconds.into();
         self
     }
 
-    /// With any annotation.
+    /// Sets an annotation.
     pub(crate) fn annotation(mut self, name: &str, value: &str) -> Self {
         self.manifest["metadata"]["annotations"][name] = value.into();
         self
     }
 
-    /// With any label.
+    /// Sets a label.
     pub(crate) fn label(mut self, name: &str, value: &str) -> Self {
         self.manifest["metadata"]["labels"][name] = value.into();
         self
     }
 
-    /// Belongs to a worker of a family.
+    /// Assigns the pod to a worker in a family.
     pub(crate) fn worker(self, name: &str) -> Self {
         self.label(names::WORKER, name)
     }
 
-    /// With a priority class.
+    /// Sets the priority class.
     pub(crate) fn priority_class(mut self, name: &str) -> Self {
         self.manifest["spec"]["priorityClassName"] = name.into();
         self
     }
 
-    /// With one more gate beside ours.
+    /// Adds a third-party scheduling gate.
     pub(crate) fn foreign_gate(mut self, name: &str) -> Self {
         let gates = self.manifest["spec"]["schedulingGates"].as_array_mut();
         gates.unwrap().push(json!({"name": name}));
         self
     }
 
-    /// Without our gate and label: it came past admission.
+    /// Removes Sluice's gate and label, as if the pod had bypassed admission.
     pub(crate) fn ungated(mut self) -> Self {
         self.manifest["spec"]["schedulingGates"] = json!([]);
         self.manifest["metadata"]["labels"] = json!({});
         self
     }
 
-    /// Fits no node.
+    /// Makes the pod unschedulable.
     pub(crate) fn fits_no_node(self) -> Self {
         self.on_node("nowhere")
     }
 
-    /// Fits this node only.
+    /// Restricts the pod to this node.
     pub(crate) fn on_node(mut self, name: &str) -> Self {
         self.manifest["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": name});
         self
     }
 
-    /// With a finalizer of another tool.
+    /// Sets a third-party finalizer.
     pub(crate) fn finalizer(mut self, name: &str) -> Self {
         self.manifest["metadata"]["finalizers"] = json!([name]);
         self
     }
 
-    /// The pod template with the same content, for a workload.
+    /// Converts the manifest into a workload's pod template.
     pub(crate) fn template(mut self) -> Value {
         let metadata = self.manifest["metadata"].as_object_mut();
         metadata.unwrap().remove("name");
         self.manifest
     }
 
-    /// Creates it.
+    /// Creates the pod.
     pub(crate) async fn create(self) -> Pod {
         let pod: Pod = serde_json::from_value(self.manifest).unwrap();
-        match self.space.pods().create(&PostParams::default(), &pod).await {
+        match self
+            .namespace
+            .pods()
+            .create(&PostParams::default(), &pod)
+            .await
+        {
             Ok(pod) => pod,
-            Err(error) => self.space.fail(&format!("a pod was refused: {error}")),
+            Err(error) => self.namespace.fail(&format!("a pod was rejected: {error}")),
         }
     }
 }
 
-/// What a test asks of a pod.
+/// Pod accessors for tests.
 pub(crate) trait PodFacts {
-    /// It has our gate.
+    /// Returns whether the pod has Sluice's gate.
     fn is_gated(&self) -> bool;
-    /// It has ended, by its phase.
+    /// Returns whether the pod is in a terminal phase.
     fn is_terminal(&self) -> bool;
-    /// It is bound to a node.
+    /// Returns whether the pod is bound to a node.
     fn is_bound(&self) -> bool;
-    /// Its phase.
+    /// Returns the phase.
     fn phase(&self) -> &str;
-    /// Value of an annotation.
+    /// Returns the value of an annotation.
     fn annotation(&self, name: &str) -> Option<&str>;
-    /// Its fencing token of a limit, as the downward API shows it.
+    /// Returns the fencing token for a limit, as exposed by the downward API.
     fn token(&self, key: &str) -> Option<i64>;
-    /// The record of what it was granted.
+    /// Returns the grant record.
     fn granted(&self) -> Option<Value>;
-    /// Its uid.
+    /// Returns the uid.
     fn id(&self) -> &str;
 }
 

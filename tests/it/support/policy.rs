@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::fixture::TestNamespace;
 
 impl TestNamespace {
-    /// From now on requests that `rule` matches are refused in this namespace unless a CEL expression is true.
+    /// Installs a policy that denies requests matching `rule` in this namespace unless a CEL expression is true.
     pub(crate) async fn policy(&self, rule: Value, expression: &str, message: &str) {
         let name = self.namespace();
         let here = json!({"matchLabels": {"kubernetes.io/metadata.name": name}});
@@ -28,7 +28,7 @@ impl TestNamespace {
         }
     }
 
-    /// Refuses edits of pods in the same way, and waits until the policy is in force for `pod`.
+    /// Installs such a policy for pod updates, and waits until it is enforced for `pod`.
     pub(crate) async fn policy_of_edits(&self, pod: &str, expression: &str, message: &str) {
         let edits = json!({
             "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["UPDATE"],
@@ -37,7 +37,7 @@ impl TestNamespace {
         self.can_be_edited(pod, false).await;
     }
 
-    /// Removes the policy of edits, and waits until it is no longer in force.
+    /// Removes the pod update policy, and waits until it is no longer enforced.
     pub(crate) async fn no_policy_of_edits(&self, pod: &str) {
         let name = self.namespace();
         self.kubectl(&format!("delete validatingadmissionpolicybinding {name}"));
@@ -45,11 +45,11 @@ impl TestNamespace {
         self.can_be_edited(pod, true).await;
     }
 
-    /// Waits until every edit of a pod is refused, or none.
+    /// Waits until updates of a pod are allowed or denied, as `expected`.
     pub(crate) async fn can_be_edited(&self, pod: &str, expected: bool) {
         let (params, label) = (PatchParams::default().dry_run(), json!({"try": "it"}));
         let label = Patch::Merge(json!({"metadata": {"labels": label}}));
-        self.eventually("the policy to be in force, or out of it", async || {
+        self.eventually("the policy change to take effect", async || {
             self.pods().patch(pod, &params, &label).await.is_ok() == expected
         })
         .await;

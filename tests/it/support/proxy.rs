@@ -19,23 +19,23 @@ use tokio::time::{Instant, sleep_until};
 
 use super::fixture::TestNamespace;
 
-/// Most bytes that are read at a time.
-const PIECE: usize = 16 * 1024;
-/// How late answers are on a slow link.
+/// The maximum number of bytes per read.
+const CHUNK_SIZE: usize = 16 * 1024;
+/// The response delay on a slow link.
 const SLOW: Duration = Duration::from_secs(3);
 
-/// What happens to the bytes.
+/// The state of the network link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// They go through.
+    /// Traffic is forwarded.
     Healthy,
-    /// Connections are reset, the open ones and every new one.
+    /// All open and new connections are reset.
     Reset,
-    /// They are held back, and connections stay open.
+    /// Traffic is held back, and connections stay open.
     Stalled,
-    /// Like `Stalled`, but these connections stay silent when the link is whole again, as if their other end had vanished.
+    /// Like `Stalled`, but affected connections stay silent after the link recovers, as if the peer had vanished.
     Blackholed,
-    /// The server's answers arrive three seconds late.
+    /// The server's responses arrive three seconds late.
     Slow,
 }
 
@@ -47,8 +47,8 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// A proxy to the API server of this fixture, which lets everything through at first.
-    pub(crate) fn to_server(space: &TestNamespace) -> Self {
-        let server = space.plane().config().cluster_url;
+    pub(crate) fn to_server(namespace: &TestNamespace) -> Self {
+        let server = namespace.plane().config().cluster_url;
         let server = format!("{}:{}", server.host().unwrap(), server.port_u16().unwrap());
         let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -64,23 +64,23 @@ impl Proxy {
         Self { address, link }
     }
 
-    /// Changes what happens to the bytes from now on.
+    /// Sets the state of the link.
     pub(crate) fn set(&self, link: Link) {
         self.link.send_replace(link);
     }
 
-    /// The address of the proxy.
+    /// Returns the proxy's URL.
     pub(crate) fn url(&self) -> String {
         format!("https://{}", self.address)
     }
 
-    /// The admin's kubeconfig, with the proxy in place of the server.
-    pub(crate) fn kubeconfig(&self, space: &TestNamespace) -> PathBuf {
-        let text = std::fs::read_to_string(space.plane().kubeconfig()).unwrap();
+    /// Writes a copy of the admin's kubeconfig that points to the proxy.
+    pub(crate) fn kubeconfig(&self, namespace: &TestNamespace) -> PathBuf {
+        let text = std::fs::read_to_string(namespace.plane().kubeconfig()).unwrap();
         let mut config: Value = serde_yaml::from_str(&text).unwrap();
         config["clusters"][0]["cluster"]["server"] = self.url().into();
         let name = format!("through-{}.kubeconfig", self.address.port());
-        let path = space.plane().directory().join(name);
+        let path = namespace.plane().directory().join(name);
         std::fs::write(&path, config.to_string()).unwrap();
         path
     }
@@ -93,7 +93,7 @@ async fn listen(listener: std::net::TcpListener, server: String, mut state: watc
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((client, _)) = accepted else { continue };
-                tokio::spawn(carry(client, server.clone(), state.clone()));
+                tokio::spawn(forward(client, server.clone(), state.clone()));
             }
             changed = state.changed() => if changed.is_err() {
                 return;
@@ -102,7 +102,7 @@ async fn listen(listener: std::net::TcpListener, server: String, mut state: watc
     }
 }
 
-async fn carry(mut client: TcpStream, server: String, mut state: watch::Receiver<Link>) {
+async fn forward(mut client: TcpStream, server: String, mut state: watch::Receiver<Link>) {
     let now = state.wait_for(|link| *link != Link::Stalled).await;
     match now.map_or(Link::Reset, |link| *link) {
         Link::Reset => return reset(&client),
@@ -115,12 +115,12 @@ async fn carry(mut client: TcpStream, server: String, mut state: watch::Receiver
     let end = {
         let (client_reads, client_writes) = client.split();
         let (server_reads, server_writes) = server.split();
-        let there = pump(client_reads, server_writes, state.clone(), Duration::ZERO);
-        let back = pump(server_reads, client_writes, state.clone(), SLOW);
+        let requests = pump(client_reads, server_writes, state.clone(), Duration::ZERO);
+        let responses = pump(server_reads, client_writes, state.clone(), SLOW);
         let broken = |link: &Link| matches!(link, Link::Reset | Link::Blackholed);
         tokio::select! {
             link = state.wait_for(broken) => link.map_or(Link::Reset, |link| *link),
-            _ = futures::future::join(there, back) => Link::Healthy,
+            _ = futures::future::join(requests, responses) => Link::Healthy,
         }
     };
     match end {
@@ -128,43 +128,43 @@ async fn carry(mut client: TcpStream, server: String, mut state: watch::Receiver
             reset(&client);
             reset(&server);
         }
-        // Both ends stay open, and never hear of each other again.
+        // Both ends stay open, and receive nothing more.
         Link::Blackholed => std::future::pending().await,
         Link::Healthy | Link::Stalled | Link::Slow => {}
     }
 }
 
-/// Copies bytes in one direction. They wait while the link is silent, and arrive later by `slow` on a slow one.
+/// Copies bytes in one direction. They are buffered while the link is stalled, and delayed by `slow` on a slow link.
 async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     mut state: watch::Receiver<Link>,
     slow: Duration,
 ) {
-    let (pieces, mut due) = mpsc::unbounded_channel();
+    let (chunks, mut due) = mpsc::unbounded_channel();
     let now = state.clone();
     let read = async move {
-        let mut piece = vec![0; PIECE];
+        let mut chunk = vec![0; CHUNK_SIZE];
         loop {
-            let read = from.read(&mut piece).await.unwrap_or(0);
-            let late = if *now.borrow() == Link::Slow {
+            let read = from.read(&mut chunk).await.unwrap_or(0);
+            let delay = if *now.borrow() == Link::Slow {
                 slow
             } else {
                 Duration::ZERO
             };
-            let arrival = Instant::now() + late;
-            if pieces.send((arrival, piece[..read].to_vec())).is_err() || read == 0 {
+            let arrival = Instant::now() + delay;
+            if chunks.send((arrival, chunk[..read].to_vec())).is_err() || read == 0 {
                 return;
             }
         }
     };
     let write = async move {
-        while let Some((arrival, piece)) = due.recv().await {
+        while let Some((arrival, chunk)) = due.recv().await {
             sleep_until(arrival).await;
             if state.wait_for(|link| *link != Link::Stalled).await.is_err() {
                 return;
             }
-            if piece.is_empty() || to.write_all(&piece).await.is_err() {
+            if chunk.is_empty() || to.write_all(&chunk).await.is_err() {
                 // The receiver sees the end of the stream.
                 let _ = to.shutdown().await;
                 return;
@@ -177,8 +177,8 @@ async fn pump(
     }
 }
 
-/// Makes the connection end with a reset when it is dropped.
+/// Makes the connection close with a TCP reset when it is dropped.
 fn reset(connection: &TcpStream) {
-    // A connection that is broken already needs nothing.
+    // This fails only if the connection is already broken.
     let _ = connection.set_zero_linger();
 }

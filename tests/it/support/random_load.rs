@@ -13,7 +13,7 @@ use sluice_testenv::EXIT_CODE;
 use super::fixture::Fixture;
 use super::pod::PodFacts as _;
 
-/// Slots of every limit at the end, so that every waiting pod still fits; each pod wants less.
+/// The final capacity of every limit. Each pod requests fewer slots, so every waiting pod still fits.
 const SLOTS_MAX: i32 = 8;
 
 /// A random generator, and the number of limits and locks.
@@ -24,7 +24,7 @@ pub(crate) struct RandomLoad {
 }
 
 impl RandomLoad {
-    /// A generator for this many limits and locks.
+    /// Creates a generator for this many limits and locks.
     pub(crate) fn new(limits: usize, locks: usize) -> Self {
         let seed = std::env::var("SLUICE_TEST_SEED")
             .map_or_else(|_| fastrand::u64(..), |text| text.parse().unwrap());
@@ -36,7 +36,7 @@ impl RandomLoad {
         }
     }
 
-    /// True once in `times` calls on average.
+    /// Returns true once in `times` calls on average.
     pub(crate) fn once_in(&mut self, times: u32) -> bool {
         self.rng.u32(..times) == 0
     }
@@ -77,7 +77,7 @@ impl RandomLoad {
     pub(crate) async fn random_edit(&mut self, fixture: &Fixture, pods: usize) {
         let pod = format!("p{}", self.rng.usize(..pods));
         let limit = self.limit();
-        // The pod may be gone or may have ended. The server then refuses the change, which does not matter.
+        // The pod may be gone or terminated. The server then rejects the change, which is harmless.
         match self.rng.u8(..6) {
             0 => drop(fixture.pods().delete(&pod, &DeleteParams::default()).await),
             1 => drop(
@@ -95,8 +95,8 @@ impl RandomLoad {
             _ => {
                 let found = fixture.pods().get_opt(&pod).await.unwrap();
                 if found.is_some_and(|pod| pod.is_gated()) {
-                    let wish = format!("{limit}, {}", self.limit());
-                    let patch = json!({"metadata": {"annotations": {(names::SLOTS): wish}}});
+                    let request = format!("{limit}, {}", self.limit());
+                    let patch = json!({"metadata": {"annotations": {(names::SLOTS): request}}});
                     let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
                     drop(fixture.pods().patch(&pod, &params, &patch).await);
                 }
@@ -104,14 +104,14 @@ impl RandomLoad {
         }
     }
 
-    /// Makes all limits large and active again, so that nothing is in the way, and waits until all pods have ended.
+    /// Enlarges and reactivates all limits so that no pod is blocked, and waits until all pods have terminated.
     pub(crate) async fn drain(&self, fixture: &Fixture, seconds: u64) {
         for index in 0..self.limits {
             let spec = json!({"slots": SLOTS_MAX, "mode": "Active"});
             fixture.edit_limit(&format!("limit-{index}"), spec).await;
         }
         fixture
-            .within(seconds, "all pods to have ended", async || {
+            .within(seconds, "all pods to terminate", async || {
                 fixture.all_pods().await.iter().all(|pod| pod.is_terminal())
             })
             .await;

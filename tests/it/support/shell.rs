@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::{SLUICE, read_repository_file, repository};
 
-/// The lines that a user types into a cluster with Sluice: of blocks for a shell, and after a `$` those of consoles.
+/// Returns the `kubectl` and `sluice` commands in a document: from `sh` blocks, and after a `$` in `console` blocks.
 pub(crate) fn commands(document: &str) -> Vec<String> {
     let text = read_repository_file(document);
     let blocks = text.split("```").skip(1).step_by(2);
@@ -33,7 +33,7 @@ pub(crate) fn commands(document: &str) -> Vec<String> {
         .collect()
 }
 
-/// A shell as users have it: both commands in its path, and a kubeconfig that names the namespace.
+/// A user's shell, with `kubectl` and `sluice` on the path and a kubeconfig that selects the namespace.
 pub(crate) struct Shell {
     home: TempDir,
     path: OsString,
@@ -64,14 +64,14 @@ impl Shell {
         shell
     }
 
-    /// Gives the reader a program that this machine lacks: a script for `sh`.
+    /// Installs an `sh` script as a substitute for a command that this machine lacks.
     pub(crate) fn install(&self, name: &str, script: &str) {
         let path = self.home.path().join("bin").join(name);
         std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Types a line in the folder of the repository; gives what it prints.
+    /// Runs a command line in the repository's root directory, and returns its stdout.
     pub(crate) async fn run(&self, line: &str) -> String {
         let output = Command::new("sh")
             .args(["-c", line])
@@ -83,8 +83,8 @@ impl Shell {
             .await
             .unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (printed, complaint) = (text(&output.stdout), text(&output.stderr));
-        assert!(output.status.success(), "{line}: {printed}{complaint}");
-        printed
+        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+        assert!(output.status.success(), "{line}: {stdout}{stderr}");
+        stdout
     }
 }

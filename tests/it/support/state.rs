@@ -5,12 +5,12 @@ use std::path::Path;
 
 use super::fixture::Shared;
 
-/// How many of the last lines of a controller's log are shown.
+/// The number of controller log lines to include.
 const LOG_LINES: usize = 60;
-/// How much of a table is shown, in characters.
+/// The maximum length of a table, in characters.
 const TABLE_CHARACTERS: usize = 12_000;
 
-/// The tables a person would look at, and the end of each controller's log.
+/// Returns the kubectl tables that help with debugging, and the tail of each controller's log.
 pub(super) fn state(shared: &Shared) -> String {
     let mut text = String::new();
     for namespace in &shared.namespaces {
@@ -38,7 +38,7 @@ pub(super) fn state(shared: &Shared) -> String {
                 .map(|mut it| it.output())
             {
                 Ok(Ok(output)) => [output.stdout, output.stderr].concat(),
-                _ => b"no answer".to_vec(),
+                _ => b"failed to run kubectl".to_vec(),
             };
             let table: String = String::from_utf8_lossy(&table)
                 .chars()
@@ -52,13 +52,13 @@ pub(super) fn state(shared: &Shared) -> String {
         }
     }
     for controller in shared.controllers.borrow_mut().iter_mut() {
-        let ended = controller
+        let status = controller
             .exit_status()
             .map_or_else(|| "running".to_owned(), |it| it.to_string());
         let log = controller.log();
         let _ = writeln!(
             text,
-            "--- controller ({ended}), end of {}:\n{}",
+            "--- controller ({status}), end of {}:\n{}",
             log.display(),
             tail(log)
         );

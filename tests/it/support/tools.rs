@@ -27,7 +27,7 @@ pub(crate) fn find_program(names: &[&str]) -> Option<PathBuf> {
         .find(|it| it.is_file())
 }
 
-/// A program of a Debian package.
+/// Returns the path of a program, or fails with the name of the Debian package that provides it.
 pub(crate) fn tool(name: &str, package: &str) -> PathBuf {
     find_program(&[name]).unwrap_or_else(|| {
         panic!("{name} is missing: run tests/run once, or install the package {package}")
@@ -57,7 +57,7 @@ pub(crate) fn require_pid_namespaces() {
     );
 }
 
-/// The arguments in a line as people type it: what stands in single quotes is one.
+/// Splits a command line into arguments. Text in single quotes is one argument.
 pub(crate) fn words(line: &str) -> Vec<&str> {
     let parts = line.split('\'').enumerate();
     let words = parts.flat_map(|(number, part)| match number % 2 {
@@ -67,15 +67,15 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
     words.collect()
 }
 
-/// Runs a program to its end; returns its exit code, its output and its error messages.
+/// Runs a command to completion, and returns its exit code, stdout and stderr.
 pub(crate) fn run_to_exit(command: &mut Command) -> (Option<i32>, String, String) {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    let (printed, complaint) = (text(output.stdout), text(output.stderr));
-    (output.status.code(), printed, complaint)
+    let (stdout, stderr) = (text(output.stdout), text(output.stderr));
+    (output.status.code(), stdout, stderr)
 }
 
-/// A process that ends with its test.
+/// A child process that is killed on drop.
 pub(crate) struct Process(Child);
 
 impl Process {
@@ -87,7 +87,7 @@ impl Process {
         &mut self.0
     }
 
-    /// Ends it now.
+    /// Kills the process and waits for it to exit.
     pub(crate) fn kill(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

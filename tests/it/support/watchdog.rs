@@ -9,55 +9,53 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
-/// How long a test may take: several times what the longest does on a busy machine, and less than the whole suite.
-const TEST_AT_MOST: Duration = Duration::from_secs(12 * 60);
+/// The timeout for a test: several times what the slowest takes on a busy machine, and less than the whole suite.
+const TEST_TIMEOUT: Duration = Duration::from_secs(12 * 60);
 
-/// Rings when the time is over, unless it is dropped before.
+/// A timer that fires after a timeout, unless it is dropped first.
 pub(super) struct Watchdog {
-    _answered: Sender<()>,
+    _cancel: Sender<()>,
 }
 
 impl Watchdog {
-    /// For the test of this thread.
-    pub(super) fn set() -> Self {
-        Self::set_to(TEST_AT_MOST, |test| {
+    /// Starts a watchdog for the test on the current thread.
+    pub(super) fn start() -> Self {
+        Self::with_timeout(TEST_TIMEOUT, |test| {
             // Written directly to stderr, because this exit would lose the captured output of a test.
             let _ = writeln!(
                 io::stderr(),
-                "test {test} hangs: it has not ended within {} s. Everything else ends with it.",
-                TEST_AT_MOST.as_secs()
+                "test {test} is hanging: it did not finish within {} s. Aborting the test run.",
+                TEST_TIMEOUT.as_secs()
             );
             process::exit(1);
         })
     }
 
-    fn set_to(patience: Duration, ring: impl FnOnce(&str) + Send + 'static) -> Self {
-        let test = thread::current().name().unwrap_or("of no name").to_owned();
-        let (answered, hears) = mpsc::channel::<()>();
+    fn with_timeout(timeout: Duration, on_timeout: impl FnOnce(&str) + Send + 'static) -> Self {
+        let test = thread::current().name().unwrap_or("<unnamed>").to_owned();
+        let (cancel, cancelled) = mpsc::channel::<()>();
         thread::spawn(move || {
-            if hears.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {
-                ring(&test);
+            if cancelled.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
+                on_timeout(&test);
             }
         });
-        Self {
-            _answered: answered,
-        }
+        Self { _cancel: cancel }
     }
 }
 
 #[test]
-fn it_rings_for_who_is_late_and_for_nobody_else() {
-    let (rings, heard) = mpsc::channel();
-    let again = rings.clone();
-    let late = Watchdog::set_to(Duration::from_millis(1), move |test| {
-        rings.send(test.to_owned()).unwrap();
+fn watchdog_fires_unless_dropped() {
+    let (sender, receiver) = mpsc::channel();
+    let second_sender = sender.clone();
+    let late = Watchdog::with_timeout(Duration::from_millis(1), move |test| {
+        sender.send(test.to_owned()).unwrap();
     });
-    let test = heard.recv().unwrap();
-    assert!(test.ends_with("it_rings_for_who_is_late_and_for_nobody_else"));
+    let test = receiver.recv().unwrap();
+    assert!(test.ends_with("watchdog_fires_unless_dropped"));
     drop(late);
-    drop(Watchdog::set_to(TEST_AT_MOST, move |test| {
-        again.send(test.to_owned()).unwrap();
+    drop(Watchdog::with_timeout(TEST_TIMEOUT, move |test| {
+        second_sender.send(test.to_owned()).unwrap();
     }));
-    // The thread of the second watchdog ends without ringing, and drops its end of the channel.
-    assert!(heard.recv().is_err());
+    // The second watchdog's thread exits without firing, and drops its sender.
+    assert!(receiver.recv().is_err());
 }

@@ -12,11 +12,11 @@ const RAISED_CLIENT_RATE: u32 = 1_000;
 /// A process of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Component {
-    /// The store.
+    /// The etcd server.
     Etcd,
     /// The API server.
     ApiServer,
-    /// The controllers of Jobs, Deployments, namespaces, garbage and so on.
+    /// kube-controller-manager, which runs the controllers for Jobs, Deployments, namespaces, garbage collection and so on.
     ControllerManager,
     /// The scheduler.
     Scheduler,
@@ -31,7 +31,7 @@ impl Component {
         Self::Scheduler,
     ];
 
-    /// Gives the program's name, which is also the first argument of the multi-call binary.
+    /// Returns the binary's name, which is also the first argument of the multi-call binary.
     #[must_use]
     pub fn program(self) -> &'static str {
         match self {
@@ -49,7 +49,7 @@ impl fmt::Display for Component {
     }
 }
 
-/// What flags are made from: where the files of this run are and which ports it has.
+/// The directory, ports and settings of a run, from which the component flags are derived.
 pub(crate) struct Layout {
     pub(crate) directory: PathBuf,
     pub(crate) etcd_port: u16,
@@ -75,7 +75,7 @@ impl Layout {
         format!("https://127.0.0.1:{}", self.apiserver_port)
     }
 
-    /// Gives the port on which a component answers.
+    /// Returns the port on which a component listens.
     pub(crate) fn port(&self, component: Component) -> u16 {
         match component {
             Component::Etcd => self.etcd_port,
@@ -136,7 +136,7 @@ impl Layout {
                 "--service-account-signing-key-file={}",
                 self.file("service-account.key")
             ),
-            // Of this machine: what a test sends to a Service goes nowhere else.
+            // A loopback range, so that traffic sent to a Service never leaves this machine.
             "--service-cluster-ip-range=127.10.0.0/24".into(),
             "--authorization-mode=Node,RBAC".into(),
             "--allow-privileged=true".into(),
@@ -216,7 +216,7 @@ impl Layout {
     }
 }
 
-/// Gives the log file of a component in a run's directory.
+/// Returns the log file of a component in a run's directory.
 pub(crate) fn log_path(directory: &Path, component: Component) -> PathBuf {
     directory.join(format!("{component}.log"))
 }

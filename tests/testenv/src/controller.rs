@@ -9,14 +9,14 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use sluice::controller::{self, KubeTransport};
 use tokio::sync::watch;
 
-/// The error of a controller that could not start or ended by itself.
+/// The error from a controller that failed to start or exited unexpectedly.
 pub type ControllerError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs a controller for all namespaces, with the settings of a new installation and without ports, until `stop` is true or
-/// its sender is gone.
+/// Runs a controller for all namespaces, with default settings and no listening ports, until `stop` is true or its sender is
+/// dropped.
 ///
 /// # Errors
-/// When the kubeconfig cannot be used, or the controller ends by itself.
+/// When the kubeconfig is invalid, or the controller exits unexpectedly.
 pub async fn run_controller(
     kubeconfig: &Path,
     stop: watch::Receiver<bool>,

@@ -5,17 +5,17 @@ use std::process::ExitStatus;
 
 use crate::component::Component;
 
-/// A failure of the test environment, never of the code that is tested.
+/// A failure of the test environment, never of the code under test.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Nothing is there that a control plane could come from.
+    /// No source of control plane binaries is available.
     #[error(
         "no control plane: install micromamba, or Go 1.26 or newer, or point KUBEBUILDER_ASSETS at a directory with etcd, \
          kube-apiserver and kube-scheduler"
     )]
     NoAssets,
-    /// The tests' own version cannot be built, and `KUBEBUILDER_ASSETS` does not have it.
+    /// The pinned version cannot be built, and `KUBEBUILDER_ASSETS` does not provide it.
     #[error(
         "no control plane for the tests: install Go 1.26 or newer (it is then built once, which takes minutes), or point \
          KUBEBUILDER_ASSETS at a directory with etcd and kube-apiserver {wanted}{}",
@@ -27,10 +27,10 @@ pub enum Error {
         /// The version in `KUBEBUILDER_ASSETS`.
         found: Option<String>,
     },
-    /// A tool has to be installed or built, and nothing is there that could do it.
-    #[error("{0} is not there: install micromamba, or Go 1.26 or newer")]
+    /// A tool is missing, and neither micromamba nor Go is available to install it.
+    #[error("{0} is missing: install micromamba, or Go 1.26 or newer")]
     NoTool(String),
-    /// The prebuilt binaries lack one that was asked for.
+    /// A requested binary is missing from the prebuilt binaries.
     #[error(
         "{program} is not among the programs in {}: install Go 1.26 or newer, so that the whole control plane is built, or \
          start without it", directory.display()
@@ -44,32 +44,32 @@ pub enum Error {
     /// `go build`, `go install` or `micromamba create` failed.
     #[error("building {what} failed ({status}), the last lines of {} are:\n{tail}", log.display())]
     Build {
-        /// What was built.
+        /// The build target.
         what: String,
-        /// How the tool ended.
+        /// The build tool's exit status.
         status: ExitStatus,
-        /// Its whole output.
+        /// The path of the build log.
         log: PathBuf,
-        /// The end of its output.
+        /// The last lines of the build log.
         tail: String,
     },
     /// A file or process operation failed.
     #[error("cannot {what}: {source}")]
     Io {
-        /// What was tried, with the path.
+        /// The attempted operation, including the path.
         what: String,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// A certificate or key could not be made.
-    #[error("cannot make a certificate or key for the test control plane: {0}")]
+    /// A certificate or key could not be generated.
+    #[error("cannot generate a certificate or key for the test control plane: {0}")]
     Pki(#[from] rcgen::Error),
     /// A kubeconfig could not be written or used.
-    #[error("cannot make a kubeconfig for {user}: {reason}")]
+    #[error("cannot create a kubeconfig for {user}: {reason}")]
     Kubeconfig {
-        /// The user it was for.
+        /// The kubeconfig's user.
         user: String,
-        /// What was wrong.
+        /// The cause.
         reason: String,
     },
     /// No free port was found.
@@ -80,26 +80,26 @@ pub enum Error {
         /// End of the range that was searched.
         last: u16,
     },
-    /// A component ended by itself.
-    #[error("{component} ended by itself ({status}), the last lines of {} are:\n{tail}", log.display())]
+    /// A component exited unexpectedly.
+    #[error("{component} exited unexpectedly ({status}), the last lines of {} are:\n{tail}", log.display())]
     Died {
         /// The component.
         component: Component,
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
-        /// Its log.
+        /// The path of the log.
         log: PathBuf,
-        /// The end of its log.
+        /// The last lines of the log.
         tail: String,
     },
-    /// Something did not happen in time.
-    #[error("waited {seconds} s in vain for {what}; look at the logs in {}", directory.display())]
+    /// A wait timed out.
+    #[error("timed out after {seconds} s waiting for {what}; check the logs in {}", directory.display())]
     Deadline {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// How long, in seconds.
+        /// The timeout, in seconds.
         seconds: u64,
-        /// Where the logs are.
+        /// The log directory.
         directory: PathBuf,
     },
     /// This control plane was started without the component.
@@ -108,7 +108,7 @@ pub enum Error {
     /// A request to the API server failed.
     #[error("cannot {what}: {source}")]
     Request {
-        /// What was asked for.
+        /// The attempted operation.
         what: String,
         /// The client's error.
         #[source]
@@ -117,30 +117,30 @@ pub enum Error {
     /// The history could not be read from etcd.
     #[error(transparent)]
     History(#[from] crate::history::Error),
-    /// `sluice ui` has printed something else than a link.
-    #[error("the page is not served: sluice ui has said {0:?}")]
+    /// `sluice ui` printed something other than a link.
+    #[error("sluice ui failed to start: expected a link, but it printed {0:?}")]
     NoPage(String),
-    /// A task of the environment ended without a result.
-    #[error("{0} ended without a result")]
+    /// A background task exited without a result.
+    #[error("{0} exited without a result")]
     Task(&'static str),
 }
 
-/// What operations of the test environment give.
+/// The result of a test environment operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// Says which file or process operation failed.
+    /// Returns a function that wraps an I/O error with the operation that failed.
     pub fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source }
     }
 
-    /// Says what could not be done, and why.
+    /// Creates an error from the operation that failed and the cause.
     pub fn because(what: impl Into<String>, reason: impl ToString) -> Self {
         Self::io(what)(std::io::Error::other(reason.to_string()))
     }
 
-    /// Says which request failed.
+    /// Returns a function that wraps a client error with the request that failed.
     pub fn request(what: impl Into<String>) -> impl FnOnce(kube::Error) -> Self {
         let what = what.into();
         move |source| Self::Request {

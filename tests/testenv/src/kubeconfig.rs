@@ -14,10 +14,10 @@ use kube::config::{
 use crate::error::{Error, Result};
 use crate::pki::Identity;
 
-/// How long a response, or a watch between two events or bookmarks, may keep a test client waiting, in seconds.
+/// The read timeout of test clients, in seconds. For a watch, it applies to the gap between events or bookmarks.
 const READ_SECONDS: u64 = 90;
 
-/// Gives credentials that are a client certificate.
+/// Returns client certificate credentials.
 pub(crate) fn by_certificate(identity: &Identity) -> AuthInfo {
     AuthInfo {
         client_certificate_data: Some(STANDARD.encode(&identity.certificate)),
@@ -26,7 +26,7 @@ pub(crate) fn by_certificate(identity: &Identity) -> AuthInfo {
     }
 }
 
-/// Gives credentials that are a bearer token.
+/// Returns bearer token credentials.
 pub(crate) fn by_token(token: String) -> AuthInfo {
     AuthInfo {
         token: Some(token.into()),
@@ -34,7 +34,7 @@ pub(crate) fn by_token(token: String) -> AuthInfo {
     }
 }
 
-/// Gives a kubeconfig with one cluster and one user, complete in itself.
+/// Returns a self-contained kubeconfig with one cluster and one user.
 pub(crate) fn kubeconfig(server: &str, ca_certificate: &str, user: AuthInfo) -> Kubeconfig {
     const NAME: &str = "sluice-testenv";
     let cluster = Cluster {
@@ -79,7 +79,7 @@ pub(crate) fn write(path: &Path, kubeconfig: &Kubeconfig) -> Result<()> {
     std::fs::write(path, text).map_err(Error::io(format!("write {}", path.display())))
 }
 
-/// Gives a client configuration. The client repeats no request by itself, so a test sees each answer.
+/// Returns a client configuration without automatic retries, so that a test observes every response.
 pub(crate) async fn config(user: &str, kubeconfig: Kubeconfig) -> Result<Config> {
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await

@@ -18,13 +18,13 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Starts a control plane with three nodes and ends it on ctrl-C.
+    /// Start a control plane with three nodes, and stop it on Ctrl-C.
     Up {
-        /// The older minor version to behave like, such as 1.35.
+        /// Older minor version to emulate, such as 1.35.
         #[arg(long, value_name = "VERSION")]
         emulate: Option<String>,
     },
-    /// Builds what is missing (the control plane and Helm), so that no test has to, and prints where it is.
+    /// Build any missing binaries (the control plane and Helm) ahead of the tests, and print their paths.
     Build,
 }
 
@@ -71,7 +71,7 @@ async fn up(emulate: Option<String>) -> Result<(), Error> {
         let _nodes = FakeNodes::start(&plane, &names, NodeOptions::default()).await?;
         println!("export KUBECONFIG={}", plane.kubeconfig().display());
         eprintln!(
-            "logs are in {}; ctrl-C ends it",
+            "logs are in {}; press Ctrl-C to stop",
             plane.directory().display()
         );
         std::future::pending::<Result<(), Error>>().await

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// A kind of requests, such as `PATCH` of `pods`, subresource `status`. The subresource is empty for the object itself.
+/// A request type, such as `PATCH` of `pods`, subresource `status`. The subresource is empty for the object itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestKind {
     /// The verb as the server counts it: `GET`, `LIST`, `WATCH`, `POST`, `PUT`, `PATCH`, `APPLY`, `DELETE`, `DELETECOLLECTION`.
@@ -14,7 +14,7 @@ pub struct RequestKind {
 }
 
 impl RequestKind {
-    /// Names a kind of request.
+    /// Creates a request type.
     #[must_use]
     pub fn new(verb: &str, resource: &str, subresource: &str) -> Self {
         Self {
@@ -24,14 +24,14 @@ impl RequestKind {
         }
     }
 
-    /// Says whether requests of this kind change something.
+    /// Returns whether requests of this type are writes.
     #[must_use]
     pub fn is_write(&self) -> bool {
         !matches!(self.verb.as_str(), "GET" | "LIST" | "WATCH")
     }
 }
 
-/// Sums `apiserver_request_total` by kind, over answers of every code.
+/// Sums `apiserver_request_total` by request type, over all response codes.
 pub(crate) fn api_requests(text: &str) -> BTreeMap<RequestKind, u64> {
     let mut counts = BTreeMap::new();
     for line in text.lines() {
@@ -53,7 +53,7 @@ pub(crate) fn api_requests(text: &str) -> BTreeMap<RequestKind, u64> {
     counts
 }
 
-/// Gives a label's value. None of the labels read here holds a quote or a comma.
+/// Returns a label's value. None of the labels read here contains a quote or a comma.
 fn label(labels: &str, name: &str) -> String {
     labels
         .split(',')

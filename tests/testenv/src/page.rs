@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::error::{Error, Result};
 
-/// A running `sluice ui`. It ends when this is dropped.
+/// A running `sluice ui`, which is killed on drop.
 pub struct Page {
     process: Child,
     /// The link for a browser.
@@ -18,22 +18,22 @@ pub struct Page {
 }
 
 impl Page {
-    /// Starts this command, and waits for its link.
+    /// Spawns the command and waits for it to print its link.
     ///
     /// # Errors
-    /// When it cannot be started, or prints no link.
+    /// When the command cannot be started, or prints no link.
     pub fn open(command: &mut Command) -> Result<Self> {
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
         let mut process = command.spawn().map_err(Error::io("start the page"))?;
-        let mut said = String::new();
+        let mut line = String::new();
         if let Some(output) = process.stdout.take() {
-            let read = BufReader::new(output).read_line(&mut said);
+            let read = BufReader::new(output).read_line(&mut line);
             read.map_err(Error::io("read the link of the page"))?;
         }
-        let link = said.trim();
+        let link = line.trim();
         let parts = link
             .strip_prefix("http://")
             .and_then(|it| it.split_once("/#token="));
@@ -51,13 +51,13 @@ impl Page {
         })
     }
 
-    /// The id of its process.
+    /// Returns the process ID.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
-    /// Ends it.
+    /// Kills the process and waits for it to exit.
     pub fn kill(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();

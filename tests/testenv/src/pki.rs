@@ -27,7 +27,7 @@ pub(crate) struct Pki {
 }
 
 impl Pki {
-    /// Makes an authority and writes what the components read: `ca.crt`, `serving.{crt,key}`, `service-account.{key,pub}`.
+    /// Creates a CA and writes the files that the components read: `ca.crt`, `serving.{crt,key}`, `service-account.{key,pub}`.
     pub(crate) fn create(directory: &Path) -> Result<Self> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -58,7 +58,7 @@ impl Pki {
         Ok(pki)
     }
 
-    /// Makes a client certificate: the API server takes the common name as the user, the organisation as its group.
+    /// Issues a client certificate. The API server uses the common name as the user and the organisation as the group.
     pub(crate) fn client(&self, user: &str, group: Option<&str>) -> Result<Identity> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.distinguished_name = name(user, group);

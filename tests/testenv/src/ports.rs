@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
 
-/// Ports held until this is dropped or the process ends.
+/// A set of ports that stay reserved until this is dropped or the process exits.
 pub struct Ports {
     held: Vec<File>,
     next: u16,
@@ -24,7 +24,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Begins without any ports.
+    /// Creates an empty set.
     pub fn new() -> Result<Self> {
         // One directory per user, because a user cannot write to the one that another has created.
         let own_file = tempfile::tempfile().and_then(|file| file.metadata());
@@ -41,7 +41,7 @@ impl Ports {
         })
     }
 
-    /// Takes a free port on 127.0.0.1.
+    /// Reserves a free port on 127.0.0.1.
     pub fn take(&mut self) -> Result<u16> {
         for _ in FIRST..=LAST {
             let port = self.next;
@@ -57,7 +57,7 @@ impl Ports {
         })
     }
 
-    /// Takes a free port, as an address to listen at.
+    /// Reserves a free port and returns it as a loopback address.
     pub fn take_address(&mut self) -> Result<SocketAddr> {
         Ok((Ipv4Addr::LOCALHOST, self.take()?).into())
     }
@@ -83,7 +83,7 @@ impl Drop for Ports {
     }
 }
 
-/// Says whether a listener on this port of 127.0.0.1 could start now.
+/// Returns whether a listener on this port of 127.0.0.1 could start now.
 pub(crate) fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
@@ -95,27 +95,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_taken_once() {
+    fn reserved_port_is_exclusive_until_released() {
         let mut first = Ports::new().unwrap();
         let mut second = Ports::new().unwrap();
         let port = first.take().unwrap();
         second.next = port;
         assert_ne!(second.take().unwrap(), port);
         drop(first);
-        // For a moment, a child that another test is starting may have a copy of the socket with which `is_free` looked.
+        // A child that another test is spawning may briefly hold a copy of the socket that `is_free` opened.
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
             second.next = port;
             if second.take().unwrap() == port {
                 break;
             }
-            assert!(Instant::now() < deadline, "{port} is not given back");
+            assert!(Instant::now() < deadline, "port {port} was not released");
             std::thread::yield_now();
         }
     }
 
     #[test]
-    fn a_port_in_use_is_not_free() {
+    fn bound_port_is_not_free() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         assert!(!is_free(listener.local_addr().unwrap().port()));
     }

@@ -19,20 +19,19 @@ use crate::assets::Program;
 use crate::component::Component;
 use crate::error::{Error, Result};
 
-/// Bytes of a log that an error quotes.
+/// The number of log bytes quoted in an error.
 const TAIL_BYTES: usize = 4_096;
-/// How long a component may take to obey SIGTERM.
+/// How long a component may take to exit after SIGTERM.
 const TERMINATE_WITHIN: Duration = Duration::from_secs(5);
 
-/// When the heap of a component is collected. With Go's defaults, tests need at least a fifth more processor time for the
-/// control plane.
+/// A component's garbage collection policy. With Go's defaults, the control plane uses at least 20% more CPU time in tests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Heap {
-    /// When it is eleven times as large as what is alive, or has 2 GiB. An API server with 10,000 pods needs more, and would
-    /// collect all the time.
+    /// Collects at eleven times the live heap, or at 2 GiB. An API server with 10,000 pods needs more memory, and would collect
+    /// continuously.
     #[default]
     Bounded,
-    /// When it is five times as large as what is alive.
+    /// Collects at five times the live heap.
     Unbounded,
 }
 
@@ -76,7 +75,7 @@ impl Process {
         }
     }
 
-    /// Starts the process when it is not running.
+    /// Starts the process unless it is already running.
     pub(crate) fn spawn(&self) -> Result<()> {
         let mut running = self.running();
         if running.is_none() {
@@ -94,7 +93,7 @@ impl Process {
         Ok(())
     }
 
-    /// Says why the process has ended, if it ended by itself.
+    /// Returns an error if the process has exited unexpectedly.
     pub(crate) fn died(&self) -> Option<Error> {
         let status = self.running().as_mut()?.exit_status()?;
         Some(Error::Died {
@@ -105,12 +104,12 @@ impl Process {
         })
     }
 
-    /// Ends the process with SIGKILL and waits until it is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&self) {
         drop(self.running().take());
     }
 
-    /// Ends the process with SIGTERM, with SIGKILL when it has not obeyed in time, and waits until it is gone.
+    /// Sends SIGTERM, then SIGKILL after a timeout, and waits for the process to exit.
     pub(crate) fn terminate(&self) {
         let Some(mut running) = self.running().take() else {
             return;
@@ -122,17 +121,17 @@ impl Process {
         }
     }
 
-    /// Pauses the process (SIGSTOP), and returns when none of its threads runs any more.
+    /// Sends SIGSTOP and waits until all threads have stopped.
     pub(crate) fn pause(&self) -> Result<()> {
         self.with(Running::pause)
     }
 
-    /// Lets a paused process go on (SIGCONT).
+    /// Resumes a paused process with SIGCONT.
     pub(crate) fn resume(&self) -> Result<()> {
         self.with(|running| running.resume())
     }
 
-    /// Gives the process id while the process runs.
+    /// Returns the process ID, if the process is running.
     pub(crate) fn id(&self) -> Option<u32> {
         self.running().as_ref().map(|running| running.child.id())
     }
@@ -147,15 +146,15 @@ impl Process {
     }
 }
 
-/// A running process. Dropping it ends it with SIGKILL.
+/// A child process that is killed with SIGKILL on drop.
 pub struct Running {
     child: Child,
-    /// Kills the process when this process is gone. Present if the process cannot notice that by itself.
+    /// Kills the child when this process exits. Present if the child cannot detect that itself.
     guard: Option<Guard>,
 }
 
 impl Running {
-    /// Starts a program, whose output goes to the end of this log.
+    /// Spawns a command and appends its output to `log`.
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let open = || {
             let file = File::options().create(true).append(true).open(log);
@@ -173,10 +172,10 @@ impl Running {
         Ok(Self { child, guard: None })
     }
 
-    /// Starts a program that ends with this process, even if this one is killed. Its output goes to the end of this log.
+    /// Spawns a command that exits with this process, even after SIGKILL, and appends its output to `log`.
     ///
     /// # Errors
-    /// When it, its log or its guard cannot be started.
+    /// When the log cannot be opened, or the command or its guard cannot be spawned.
     pub fn guarded(command: &mut Command, log: &Path) -> Result<Self> {
         let mut running = Self::start(command, log)?;
         running.guard()?;
@@ -190,15 +189,15 @@ impl Running {
         Ok(())
     }
 
-    /// How it ended, if it has.
+    /// Returns the exit status, if the process has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Pauses the process (SIGSTOP), and returns when none of its threads runs any more.
+    /// Sends SIGSTOP and waits until all threads have stopped.
     ///
     /// # Errors
-    /// When it has ended.
+    /// When the process has exited.
     pub fn pause(&mut self) -> Result<()> {
         self.guard()?;
         self.signal(Signal::STOP)
@@ -206,10 +205,10 @@ impl Running {
             .map_err(Error::io("pause a process"))
     }
 
-    /// Lets a paused process go on (SIGCONT).
+    /// Resumes a paused process with SIGCONT.
     ///
     /// # Errors
-    /// When it has ended.
+    /// When the process has exited.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
             .map_err(Error::io("resume a process"))
@@ -243,8 +242,8 @@ impl Drop for Running {
     }
 }
 
-/// A shell that waits for a line on its pipe. If the pipe closes without one, this process is gone, and the shell kills the
-/// program.
+/// A shell that waits for a line on its pipe. If the pipe closes without one, this process has exited, and the shell kills the
+/// child.
 struct Guard {
     shell: Child,
 }
@@ -273,7 +272,7 @@ impl Drop for Guard {
     }
 }
 
-/// Gives the end of a log.
+/// Returns the last 4 KiB of a log.
 #[must_use]
 pub fn tail(path: &Path) -> String {
     let bytes = std::fs::read(path).unwrap_or_default();
@@ -310,13 +309,16 @@ mod tests {
     fn until(condition: impl Fn() -> bool) {
         let deadline = Instant::now() + Duration::from_secs(10);
         while !condition() {
-            assert!(Instant::now() < deadline, "it did not happen in time");
+            assert!(
+                Instant::now() < deadline,
+                "timed out waiting for the process"
+            );
             std::thread::yield_now();
         }
     }
 
     #[test]
-    fn a_process_is_paused_resumed_and_killed() {
+    fn process_can_be_paused_resumed_and_killed() {
         let directory = tempfile::tempdir().unwrap();
         let process = sleeper(directory.path(), true);
         process.spawn().unwrap();
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_kills_when_its_pipe_closes() {
+    fn guard_kills_child_when_pipe_closes() {
         let directory = tempfile::tempdir().unwrap();
         let process = sleeper(directory.path(), false);
         process.spawn().unwrap();

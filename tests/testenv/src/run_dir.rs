@@ -15,10 +15,10 @@ use crate::error::{Error, Result};
 const PREFIX: &str = "sluice-testenv-run-";
 const LOCK: &str = "alive.lock";
 const KEEP: &str = "keep";
-/// How many directories of failed runs stay.
+/// The number of failed runs whose directories are retained.
 const KEPT_RUNS: usize = 5;
 
-/// Directories of runs that are under way in this process, for the panic hook.
+/// The directories of this process's active runs, for the panic hook.
 static ACTIVE: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 static HOOK: Once = Once::new();
 
@@ -36,7 +36,7 @@ impl RunDir {
             .tempdir()
             .map_err(Error::io("create a temporary directory"))?
             .keep();
-        // The file is locked before it gets its final name. Otherwise another run could take this run for dead in between.
+        // The file is locked before it gets its final name. Otherwise another run could consider this run dead in between.
         let unnamed = path.join("starting.lock");
         let lock =
             File::create(&unnamed).map_err(Error::io(format!("create {}", unnamed.display())))?;
@@ -44,7 +44,7 @@ impl RunDir {
             .and_then(|()| fs::rename(&unnamed, path.join(LOCK)))
             .map_err(Error::io(format!("lock {}", path.display())))?;
         active().push(path.clone());
-        HOOK.call_once(name_logs_on_panic);
+        HOOK.call_once(print_logs_on_panic);
         Ok(Self { path, _lock: lock })
     }
 
@@ -52,7 +52,7 @@ impl RunDir {
         &self.path
     }
 
-    /// Keeps this directory when the run ends. Prints the reason and the path, but only once.
+    /// Retains this directory after the run. The first call prints the reason and the path.
     pub(crate) fn keep(&self, reason: &str) {
         if self.path.join(KEEP).exists() {
             return;
@@ -60,7 +60,7 @@ impl RunDir {
         mark(&self.path);
         let _ = writeln!(
             std::io::stderr(),
-            "{reason}: logs of the control plane are kept in {}",
+            "{reason}: control plane logs are retained in {}",
             self.path.display()
         );
     }
@@ -83,20 +83,20 @@ fn mark(path: &Path) {
     let _ = fs::write(path.join(KEEP), "");
 }
 
-/// Makes a failing test print where the logs are, because a shared control plane still runs when one of its tests panics.
-fn name_logs_on_panic() {
+/// Installs a panic hook that prints the log directories, because a shared control plane is not dropped when a test panics.
+fn print_logs_on_panic() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         before(info);
         for path in active().iter() {
             mark(path);
             // This has to be the macro, so that a test harness which captures output shows the line with the failed test.
-            eprintln!("logs of the control plane: {}", path.display());
+            eprintln!("control plane logs: {}", path.display());
         }
     }));
 }
 
-/// Removes the directories of runs whose process is gone, except for the newest ones that are to be kept.
+/// Removes the directories of runs whose process has exited, except the newest ones marked for retention.
 fn remove_dead_runs(parent: &Path) {
     let mut kept = Vec::new();
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_few_failed_runs_are_kept() {
+    fn retained_failed_runs_are_capped() {
         let parent = tempfile::tempdir().unwrap();
         for name in ["a", "b", "c", "d", "e", "f", "g"] {
             run(parent.path(), name, true);

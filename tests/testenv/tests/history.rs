@@ -17,10 +17,10 @@ use sluice_testenv::history::Recording;
 use sluice_testenv::{Component, ControlPlane, Options};
 
 /// Much longer than anything here takes, for busy machines.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One namespace of a control plane, with the revisions of the writes made through it.
-struct Stage {
+/// A test namespace, with the revisions of the writes made through it.
+struct Fixture {
     namespace: String,
     limits: Api<DynamicObject>,
     pods: Api<Pod>,
@@ -28,7 +28,7 @@ struct Stage {
     pod_writes: Vec<i64>,
 }
 
-impl Stage {
+impl Fixture {
     async fn new(plane: &ControlPlane) -> Self {
         let namespace = plane.namespace("history").await.unwrap();
         let client: Client = plane.client();
@@ -64,7 +64,7 @@ impl Stage {
         self.limit_writes.push(revision(created.resource_version()));
     }
 
-    /// Changes the status, with a new batch.
+    /// Updates the status in a new batch.
     async fn write_status(&mut self, changes: Value) {
         let mut limit = self.limits.get("gpu").await.unwrap();
         let status = limit
@@ -105,7 +105,7 @@ impl Stage {
         created.uid().unwrap()
     }
 
-    /// Gives the pod a lease, then opens its gate.
+    /// Grants the pod a lease, then opens its gate.
     async fn grant(&mut self, uid: &str, token: i64) {
         let lease = json!({
             "uid": uid, "kind": "Pod", "name": "p", "slots": 1, "token": token, "attempt": 0,
@@ -139,7 +139,7 @@ impl Stage {
         eventually("the deletion of the pod", gone).await;
     }
 
-    /// Revisions of an object, and whether each has a value.
+    /// Returns an object's revisions, and whether each has a value.
     fn found(history: &History, object: &ObjectRef) -> Vec<(i64, bool)> {
         history
             .of(object)
@@ -148,16 +148,18 @@ impl Stage {
     }
 }
 
-/// The history has all versions of the pod that the test wrote, and those that the server wrote during its deletion.
-fn pods_are_complete(history: &History, stage: &Stage, first: &str, second: &str) {
-    let place = stage.pod();
-    let pods: Vec<_> = history.of(&place).collect();
-    let leaving = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some();
-    let written = pods
-        .iter()
-        .filter(|it| it.object.as_ref().is_some_and(|object| !leaving(object)));
+/// Asserts that the history has every pod version that the test wrote, and those that the server wrote during deletion.
+fn assert_pod_history_is_complete(history: &History, fixture: &Fixture, first: &str, second: &str) {
+    let pod = fixture.pod();
+    let pods: Vec<_> = history.of(&pod).collect();
+    let is_deleting = |object: &Value| object.pointer("/metadata/deletionTimestamp").is_some();
+    let written = pods.iter().filter(|it| {
+        it.object
+            .as_ref()
+            .is_some_and(|object| !is_deleting(object))
+    });
     let written: Vec<_> = written.map(|it| it.revision).collect();
-    assert_eq!(written, stage.pod_writes, "{}", history.transcript("p"));
+    assert_eq!(written, fixture.pod_writes, "{}", history.transcript("p"));
     let mut uids: Vec<_> = pods.iter().map(|it| it.uid.as_str()).collect();
     uids.dedup();
     assert_eq!(uids, [first, second]);
@@ -181,50 +183,50 @@ async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, looks)
+    tokio::time::timeout(TIMEOUT, looks)
         .await
-        .unwrap_or_else(|_| panic!("{what} did not happen within {PATIENCE:?}"));
+        .unwrap_or_else(|_| panic!("{what} did not happen within {TIMEOUT:?}"));
 }
 
 #[tokio::test]
-async fn every_version_is_recorded_and_judged() {
+async fn every_version_is_recorded_and_checked() {
     let plane = ControlPlane::start(Options::default().without_scheduler())
         .await
         .unwrap();
     plane.install_crds().await.unwrap();
-    let mut stage = Stage::new(&plane).await;
-    let mut neighbour = Stage::new(&plane).await;
+    let mut fixture = Fixture::new(&plane).await;
+    let mut neighbour = Fixture::new(&plane).await;
     neighbour.create_limit().await;
     neighbour.create_pod().await;
 
-    stage.create_limit().await;
-    stage
+    fixture.create_limit().await;
+    fixture
         .write_status(json!({"lastToken": 10, "fenced": false}))
         .await;
-    stage.write_status(json!({"fenced": true})).await;
-    let first = stage.create_pod().await;
-    stage.grant(&first, 11).await;
-    stage.delete_pod().await;
-    stage.write_status(json!({"leases": []})).await;
+    fixture.write_status(json!({"fenced": true})).await;
+    let first = fixture.create_pod().await;
+    fixture.grant(&first, 11).await;
+    fixture.delete_pod().await;
+    fixture.write_status(json!({"leases": []})).await;
     plane.kill(Component::ApiServer).unwrap();
     plane.start_component(Component::ApiServer).await.unwrap();
     // A new pod with the same name has another uid.
-    let second = stage.create_pod().await;
+    let second = fixture.create_pod().await;
     assert_ne!(first, second);
-    stage.grant(&second, 12).await;
+    fixture.grant(&second, 12).await;
 
-    let scope = Scope::namespace(&stage.namespace);
+    let scope = Scope::namespace(&fixture.namespace);
     let history = sluice_testenv::history::record(&plane.etcd_url(), scope.clone())
         .await
         .unwrap();
-    let limit_writes: Vec<_> = stage.limit_writes.iter().map(|it| (*it, true)).collect();
-    assert_eq!(Stage::found(&history, &stage.limit()), limit_writes);
-    pods_are_complete(&history, &stage, &first, &second);
+    let limit_writes: Vec<_> = fixture.limit_writes.iter().map(|it| (*it, true)).collect();
+    assert_eq!(Fixture::found(&history, &fixture.limit()), limit_writes);
+    assert_pod_history_is_complete(&history, &fixture, &first, &second);
     assert!(
         history
             .versions()
             .iter()
-            .all(|version| version.namespace == stage.namespace)
+            .all(|version| version.namespace == fixture.namespace)
     );
     assert!(
         history
@@ -243,27 +245,27 @@ async fn every_version_is_recorded_and_judged() {
     );
     let summary = history.summary();
     assert_eq!(summary.grants, 2);
-    assert_eq!(summary.limits[&stage.limit()].highest_running, 1);
+    assert_eq!(summary.limits[&fixture.limit()].highest_running, 1);
 
     let everything = sluice_testenv::history::record(&plane.etcd_url(), Scope::Everything)
         .await
         .unwrap();
     assert_eq!(
-        Stage::found(&everything, &neighbour.limit()).len(),
+        Fixture::found(&everything, &neighbour.limit()).len(),
         neighbour.limit_writes.len()
     );
     assert!(everything.versions().len() > history.versions().len());
 
-    // Removes the lease of a holder that still runs. No rule of the server refuses that, but the judge finds it.
-    stage.write_status(json!({"leases": []})).await;
+    // Remove the lease of a running holder. No CRD rule rejects this, but the checker detects it.
+    fixture.write_status(json!({"leases": []})).await;
     let history = sluice_testenv::history::record(&plane.etcd_url(), scope)
         .await
         .unwrap();
     let found = check(&history, &none);
-    let told: Vec<_> = found.iter().map(|it| (it.invariant, it.revision)).collect();
-    let last = *stage.limit_writes.last().unwrap();
+    let reported: Vec<_> = found.iter().map(|it| (it.invariant, it.revision)).collect();
+    let last = *fixture.limit_writes.last().unwrap();
     assert_eq!(
-        told,
+        reported,
         [(Invariant::Release, last)],
         "{}",
         history.transcript("gpu")
@@ -272,7 +274,7 @@ async fn every_version_is_recorded_and_judged() {
 }
 
 #[tokio::test]
-async fn a_store_is_compacted_backed_up_and_restored_while_its_history_is_recorded() {
+async fn recording_survives_compaction_and_restore() {
     let options = Options::default()
         .without_scheduler()
         .without_controller_manager();
@@ -312,7 +314,7 @@ async fn a_store_is_compacted_backed_up_and_restored_while_its_history_is_record
     let node: Node = serde_json::from_value(node).unwrap();
     nodes.create(&PostParams::default(), &node).await.unwrap();
     after.catch_up().await.unwrap();
-    let told = |recording: Recording| {
+    let node_names = |recording: Recording| {
         let history = recording.into_history();
         let mut names: Vec<_> = history
             .versions()
@@ -322,6 +324,6 @@ async fn a_store_is_compacted_backed_up_and_restored_while_its_history_is_record
         names.dedup();
         names
     };
-    assert_eq!(told(before), ["kept", "lost"]);
-    assert_eq!(told(after), ["kept", "new"]);
+    assert_eq!(node_names(before), ["kept", "lost"]);
+    assert_eq!(node_names(after), ["kept", "new"]);
 }

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use sluice_testenv::{Component, ControlPlane, Error, Options};
 
 /// Much longer than anything here takes, for busy machines.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `look` gives something.
 async fn eventually<T>(what: &str, look: impl AsyncFn() -> Option<T>) -> T {
@@ -25,9 +25,9 @@ async fn eventually<T>(what: &str, look: impl AsyncFn() -> Option<T>) -> T {
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, looks)
+    tokio::time::timeout(TIMEOUT, looks)
         .await
-        .unwrap_or_else(|_| panic!("{what} did not happen within {PATIENCE:?}"))
+        .unwrap_or_else(|_| panic!("{what} did not happen within {TIMEOUT:?}"))
 }
 
 fn up() -> Command {
@@ -36,7 +36,7 @@ fn up() -> Command {
     command
 }
 
-/// Starts the command and waits until it says where the kubeconfig is.
+/// Spawns the command and waits until it prints the kubeconfig path.
 fn start(mut command: Command) -> (Child, PathBuf) {
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();
@@ -47,7 +47,7 @@ fn start(mut command: Command) -> (Child, PathBuf) {
     (child, kubeconfig.into())
 }
 
-/// Gives the ids of a process's children that run the control plane.
+/// Returns the IDs of a process's children, which run the control plane.
 fn components(parent: u32) -> Vec<u32> {
     let is_component = |id: &u32| {
         let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
@@ -70,7 +70,7 @@ async fn all_gone(ids: &[u32]) {
 }
 
 #[tokio::test]
-async fn everything_dies_with_a_killed_parent() {
+async fn components_exit_when_parent_is_killed() {
     let (mut child, kubeconfig) = start(up());
     let ids = components(child.id());
     assert_eq!(
@@ -87,7 +87,7 @@ async fn everything_dies_with_a_killed_parent() {
 }
 
 #[tokio::test]
-async fn ctrl_c_ends_it_and_leaves_nothing() {
+async fn ctrl_c_stops_components_and_cleans_up() {
     let (mut child, kubeconfig) = start(up());
     let ids = components(child.id());
     let id = Pid::from_raw(child.id().try_into().unwrap()).unwrap();
@@ -117,7 +117,7 @@ fn stock_binaries(directory: &Path, control_plane: &Path) {
 }
 
 #[tokio::test]
-async fn without_go_the_binaries_of_setup_envtest_serve() {
+async fn setup_envtest_binaries_work_without_go() {
     let directory = tempfile::tempdir().unwrap();
     let kubectl = sluice_testenv::assets::kubectl().await.unwrap();
     stock_binaries(directory.path(), &kubectl.with_file_name("controlplane"));
@@ -144,7 +144,7 @@ async fn without_go_the_binaries_of_setup_envtest_serve() {
 }
 
 #[test]
-fn without_anything_one_sentence_says_what_to_do() {
+fn missing_binaries_produce_one_line_of_advice() {
     let empty = tempfile::tempdir().unwrap();
     let output = up()
         .env("PATH", empty.path())
@@ -153,9 +153,9 @@ fn without_anything_one_sentence_says_what_to_do() {
         .output()
         .unwrap();
     assert!(!output.status.success());
-    let sentence = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(sentence.lines().count(), 1, "{sentence}");
-    assert!(sentence.contains("install Go") && sentence.contains("KUBEBUILDER_ASSETS"));
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(message.lines().count(), 1, "{message}");
+    assert!(message.contains("install Go") && message.contains("KUBEBUILDER_ASSETS"));
 }
 
 fn bare() -> Options {
@@ -165,9 +165,9 @@ fn bare() -> Options {
 }
 
 #[tokio::test]
-async fn a_control_plane_stays_on_this_machine_and_leaves_nothing() {
+async fn control_plane_uses_loopback_and_cleans_up() {
     let plane = ControlPlane::start(bare()).await.unwrap();
-    // What a test sends to the address of a Service goes nowhere else.
+    // Traffic sent to a Service address must not leave this machine.
     let services: Api<Service> = Api::namespaced(plane.client(), "default");
     let service = eventually("the Service of the API server", async || {
         services.get_opt("kubernetes").await.unwrap()
@@ -191,7 +191,7 @@ async fn a_control_plane_stays_on_this_machine_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_component_that_does_not_start_is_named_with_its_log() {
+async fn startup_error_names_component_and_log() {
     let options = bare().apiserver_argument("--no-such-flag");
     let error = ControlPlane::start(options).await.err().unwrap();
     let Error::Died {

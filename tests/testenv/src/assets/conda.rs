@@ -6,20 +6,20 @@ use std::process::Command;
 use super::{cache, progress, tool};
 use crate::error::Result;
 
-/// Folder of the programs within an entry of the cache.
+/// The directory of the binaries within a cache entry.
 const PROGRAMS: &str = "programs/bin";
 
-/// Says whether micromamba is there.
+/// Returns whether micromamba is installed.
 pub(super) fn is_installed() -> bool {
-    tool::answers("micromamba", "--version")
+    tool::succeeds("micromamba", "--version")
 }
 
-/// Gives the directory with the programs of an entry, if they were installed before.
+/// Returns the directory with an entry's binaries, if they are already installed.
 pub(super) fn existing(key: &str) -> Result<Option<PathBuf>> {
     Ok(cache::existing(key)?.map(|directory| directory.join(PROGRAMS)))
 }
 
-/// Gives the directory with the programs of these packages, installing them first when they are missing.
+/// Returns the directory with these packages' binaries, installing them if necessary.
 pub(super) fn install(key: &str, packages: &[&str]) -> Result<PathBuf> {
     let installed = cache::entry(key, |directory| {
         let names = packages.join(", ");

@@ -15,13 +15,13 @@ use crate::error::{Error, Result};
 /// The file name of the multi-call binary in its cache directory. For the whole control plane, `kubectl` is beside it.
 pub(super) const BINARY: &str = "controlplane";
 const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/controlplane");
-/// Characters of the sources' hash in a directory's name.
+/// The length of the source hash in a directory name, in characters.
 const HASH_LENGTH: usize = 16;
 
-/// How much of a control plane is built.
+/// Which components are built.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// All components and kubectl, optimised: what tests and benchmarks run.
+    /// All components and kubectl, optimised, for tests and benchmarks.
     #[default]
     Whole,
     /// etcd, kube-apiserver and kube-scheduler, compiled in less than half the time. The result is slower, which a demo
@@ -30,7 +30,7 @@ pub(crate) enum Extent {
 }
 
 impl Extent {
-    /// The fewest and the most minutes of processor time that were measured for a build from nothing.
+    /// Returns the measured range of CPU minutes for a clean build.
     fn minutes(self) -> (usize, usize) {
         match self {
             Self::Whole => (10, 18),
@@ -45,7 +45,7 @@ impl Extent {
         }
     }
 
-    /// Neither inlining nor debug information: half of the compiler's work.
+    /// Returns extra build flags. Disabling inlining and debug information halves the compiler's work.
     fn flags(self) -> &'static [&'static str] {
         match self {
             Self::Whole => &[],
@@ -54,7 +54,7 @@ impl Extent {
     }
 }
 
-/// Gives the cache's directory with a control plane that was built before. A whole one serves in place of a small one.
+/// Returns the cache directory of an existing build. A full build also satisfies a request for a small one.
 pub(super) fn existing(extent: Extent) -> Result<Option<PathBuf>> {
     let sources = sources(Path::new(MODULE))?;
     if let Some(whole) = cache::existing(&key(&sources, Extent::Whole)?)? {
@@ -63,12 +63,12 @@ pub(super) fn existing(extent: Extent) -> Result<Option<PathBuf>> {
     cache::existing(&key(&sources, extent)?)
 }
 
-/// The version of Kubernetes that is built.
+/// Returns the pinned Kubernetes version.
 pub(super) fn version() -> Result<String> {
     version_of(&sources(Path::new(MODULE))?)
 }
 
-/// Gives the cache's directory with a control plane, building it first when it is missing.
+/// Returns the cache directory of a control plane, building it if necessary.
 pub(super) fn build(extent: Extent) -> Result<PathBuf> {
     let sources = sources(Path::new(MODULE))?;
     cache::entry(&key(&sources, extent)?, |directory| {
@@ -93,13 +93,13 @@ pub(super) fn build(extent: Extent) -> Result<PathBuf> {
     })
 }
 
-/// Gives the name of a build in the cache. It changes with the sources and the flags.
+/// Returns the cache key of a build, which depends on the sources and the flags.
 fn key(sources: &[(String, Vec<u8>)], extent: Extent) -> Result<String> {
     let flags = build_flags(sources, extent)?;
     Ok(format!("{}-{}", extent.name(), hash(sources, &flags)))
 }
 
-/// Reads the module's sources in the order of their names.
+/// Reads the module's sources, sorted by name.
 fn sources(module: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     let cannot_read = || format!("read {}", module.display());
     let mut sources = Vec::new();
@@ -140,7 +140,7 @@ fn version_of(sources: &[(String, Vec<u8>)]) -> Result<String> {
         .iter()
         .find(|(name, _)| name == "go.mod")
         .and_then(|(_, content)| kubernetes_version(&String::from_utf8_lossy(content)))
-        .ok_or_else(|| Error::because("build a control plane", "go.mod names no version of it"))
+        .ok_or_else(|| Error::because("build a control plane", "go.mod has no Kubernetes version"))
 }
 
 fn kubernetes_version(go_mod: &str) -> Option<String> {
@@ -187,14 +187,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_comes_from_go_mod() {
+    fn version_comes_from_go_mod() {
         let flags = build_flags(&sources(Path::new(MODULE)).unwrap(), Extent::Whole).unwrap();
         assert!(flags[2].contains("gitMajor=1 "), "{}", flags[2]);
         assert!(flags[2].contains(".gitVersion=v1."), "{}", flags[2]);
     }
 
     #[test]
-    fn the_hash_depends_on_names_contents_and_flags() {
+    fn hash_depends_on_names_contents_and_flags() {
         let source = |name: &str, content: &str| vec![(name.to_owned(), content.into())];
         let flags = ["-a".to_owned()];
         let hashes = [

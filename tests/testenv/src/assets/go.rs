@@ -10,12 +10,12 @@ use crate::error::Result;
 /// fifth of the work, and needs a few hundred MiB more.
 const COMPILER_GOGC: &str = "400";
 
-/// Says whether there is a Go tool to build with.
+/// Returns whether Go is installed.
 pub(super) fn is_installed() -> bool {
-    tool::answers("go", "version")
+    tool::succeeds("go", "version")
 }
 
-/// Gives the cache's directory with a Go program, `go install`ing it first when it is missing.
+/// Returns the cache directory of a Go binary, running `go install` if necessary.
 pub(super) fn install(key: &str, package: &str) -> Result<PathBuf> {
     cache::entry(key, |directory| {
         progress::line(&format!("building {key} once, {}", estimate(2, 3)));
@@ -27,13 +27,13 @@ pub(super) fn install(key: &str, package: &str) -> Result<PathBuf> {
     })
 }
 
-/// Runs the Go tool to its end.
+/// Runs a Go command to completion.
 pub(super) fn run(command: &mut Command, directory: &Path, what: &str) -> Result<()> {
     command.env("CGO_ENABLED", "0").env("GOGC", COMPILER_GOGC);
     tool::run(command, directory, what)
 }
 
-/// Says how long a build of so many minutes of processor time takes on this machine.
+/// Estimates the wall-clock time on this machine for a build that takes this range of CPU minutes.
 pub(super) fn estimate(least_minutes: usize, most_minutes: usize) -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let share = |minutes: usize| minutes.div_ceil(cores).max(1);

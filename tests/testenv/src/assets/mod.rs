@@ -24,41 +24,41 @@ pub(crate) use self::control_plane::Extent;
 use crate::component::Component;
 use crate::error::{Error, Result};
 
-/// Where the control plane's programs are.
+/// The location of the control plane binaries.
 #[derive(Clone, Debug)]
 pub(crate) enum Programs {
     /// Our own multi-call binary; the first argument picks the component.
     MultiCall(PathBuf),
-    /// A directory with a program for each component, and its minor version. Perhaps it has etcd and kube-apiserver alone,
-    /// as from setup-envtest.
+    /// A directory with one binary per component, and their minor version. It may have only etcd and kube-apiserver, as installed
+    /// by setup-envtest.
     Folder(PathBuf, u32),
 }
 
-/// How a component's command line starts.
+/// A component's binary and its leading argument.
 pub(crate) struct Program {
     pub(crate) path: PathBuf,
     pub(crate) first_argument: Option<&'static str>,
-    /// Whether it ends by itself when the process named in `SLUICE_TESTENV_PARENT` is gone.
+    /// Whether the binary exits automatically when the process named in `SLUICE_TESTENV_PARENT` does.
     pub(crate) watches_parent: bool,
 }
 
 impl Programs {
-    /// Finds the programs, building or installing them first when they are missing. This can take minutes.
+    /// Finds the binaries, building or installing them if necessary. This can take minutes.
     pub(crate) async fn find(extent: Extent) -> Result<Self> {
         blocking(move || source::find(extent)).await
     }
 
-    /// The multi-call binary in a directory of the cache.
+    /// Returns the multi-call binary in a cache directory.
     fn built(directory: &Path) -> Self {
         Self::MultiCall(directory.join(control_plane::BINARY))
     }
 
-    /// Says whether a component can be started at all.
+    /// Returns whether a component's binary is available.
     pub(crate) fn has(&self, component: Component) -> bool {
         self.program(component).is_ok()
     }
 
-    /// Gives the program of a component.
+    /// Returns the program of a component.
     pub(crate) fn program(&self, component: Component) -> Result<Program> {
         match self {
             Self::MultiCall(path) => Ok(Program {
@@ -74,7 +74,7 @@ impl Programs {
         }
     }
 
-    /// Gives a path that can be run as `kubectl`.
+    /// Returns a path that can be run as `kubectl`.
     pub(crate) fn kubectl(&self) -> Result<PathBuf> {
         match self {
             Self::MultiCall(path) => Ok(path.with_file_name("kubectl")),
@@ -102,7 +102,7 @@ pub async fn kubectl() -> Result<PathBuf> {
     Programs::find(Extent::Whole).await?.kubectl()
 }
 
-/// The version of Helm that the chart is tested with. Packages and sources both have it.
+/// The Helm version that the chart is tested with. It is available both as a package and as source.
 const HELM: &str = "3.19.0";
 
 /// Finds Helm, installing it with micromamba first when it is missing, or else building it (a minute and a half).
@@ -134,7 +134,7 @@ pub fn tools() -> Result<PathBuf> {
     Ok(cache::root()?.join("tools"))
 }
 
-/// Runs a build away from the async threads.
+/// Runs a build on the blocking thread pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ready_made_programs_run_the_components_that_they_have() {
+    fn prebuilt_directory_may_lack_components() {
         let directory = tempfile::tempdir().unwrap();
         for program in ["etcd", "kube-apiserver"] {
             std::fs::write(directory.path().join(program), "").unwrap();
@@ -156,7 +156,7 @@ mod tests {
         let programs = Programs::Folder(directory.path().into(), 37);
         assert!(programs.has(Component::ApiServer));
         assert!(!programs.has(Component::Scheduler));
-        let sentence = programs.kubectl().unwrap_err().to_string();
-        assert!(sentence.contains("kubectl is not among the programs in"));
+        let message = programs.kubectl().unwrap_err().to_string();
+        assert!(message.contains("kubectl is not among the programs in"));
     }
 }

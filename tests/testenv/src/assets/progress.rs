@@ -6,7 +6,7 @@ use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
-/// How often a log without a terminal gets another line.
+/// The interval between progress lines when stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(60);
 
 /// Writes one line.
@@ -14,12 +14,11 @@ pub(super) fn line(text: &str) {
     let _ = writeln!(std::io::stderr(), "sluice-testenv: {text}");
 }
 
-/// Waits for a child and shows how long it has run: a line that is updated on a terminal, or a new line every minute
-/// elsewhere.
+/// Waits for a child and displays the elapsed time: updated in place on a terminal, otherwise as a new line every minute.
 pub(super) fn wait(child: &mut Child, what: &str) -> std::io::Result<ExitStatus> {
     let started = Instant::now();
     let terminal = std::io::stderr().is_terminal();
-    let mut told = started;
+    let mut last_report = started;
     loop {
         if let Some(status) = child.try_wait()? {
             if terminal {
@@ -33,8 +32,8 @@ pub(super) fn wait(child: &mut Child, what: &str) -> std::io::Result<ExitStatus>
         } else {
             LINE_EVERY
         };
-        if told.elapsed() >= interval {
-            told = Instant::now();
+        if last_report.elapsed() >= interval {
+            last_report = Instant::now();
             let elapsed = started.elapsed().as_secs();
             let text = format!(
                 "still building {what}, {}:{:02} so far",

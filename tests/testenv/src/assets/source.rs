@@ -8,36 +8,40 @@ use super::{Extent, Programs, conda, control_plane, go, progress};
 use crate::component::Component;
 use crate::error::{Error, Result};
 
-/// The ready-made version. It is the newest that the channel has, and the oldest with mutating admission policies that can be
-/// switched on.
+/// The prebuilt version. It is the newest in the channel, and the oldest in which mutating admission policies can be enabled.
 const PACKAGES: [&str; 2] = ["kubernetes-server=1.34", "etcd=3.4"];
 const PACKAGES_KEY: &str = "kubernetes-1.34";
 /// The oldest minor version that can run what the demo installs.
-const LEAST_MINOR: u32 = 34;
+const MIN_MINOR: u32 = 34;
 
-/// A place that control planes come from.
+/// A source of control plane binaries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     /// The folder that `KUBEBUILDER_ASSETS` names.
     Assets,
-    /// What was built or installed by an earlier run.
-    Kept,
-    /// Ready-made packages.
+    /// Binaries that an earlier run built or installed.
+    Cached,
+    /// Prebuilt packages.
     Micromamba,
-    /// The sources of Kubernetes.
+    /// A build from the Kubernetes sources.
     Go,
 }
 
-/// The demo takes any version that can run it: first what costs no time.
-const FOR_DEMO: &[Source] = &[Source::Assets, Source::Kept, Source::Micromamba, Source::Go];
-/// Tests take the pinned version alone, so that the machine does not decide what is proven. No package has it.
-const FOR_TESTS: &[Source] = &[Source::Kept, Source::Go, Source::Assets];
+/// The demo accepts any version that can run it, and tries the fastest sources first.
+const FOR_DEMO: &[Source] = &[
+    Source::Assets,
+    Source::Cached,
+    Source::Micromamba,
+    Source::Go,
+];
+/// Tests accept only the pinned version, so that results do not depend on the machine. No package provides it.
+const FOR_TESTS: &[Source] = &[Source::Cached, Source::Go, Source::Assets];
 
-fn first(order: &[Source], is_there: impl Fn(Source) -> bool) -> Option<Source> {
-    order.iter().copied().find(|source| is_there(*source))
+fn first(order: &[Source], is_available: impl Fn(Source) -> bool) -> Option<Source> {
+    order.iter().copied().find(|source| is_available(*source))
 }
 
-/// Finds the programs, building or installing them first when they are missing.
+/// Finds the binaries, building or installing them if necessary.
 pub(super) fn find(extent: Extent) -> Result<Programs> {
     let assets = std::env::var_os("KUBEBUILDER_ASSETS").filter(|value| !value.is_empty());
     match extent {
@@ -47,14 +51,14 @@ pub(super) fn find(extent: Extent) -> Result<Programs> {
 }
 
 fn for_tests(assets: Option<OsString>) -> Result<Programs> {
-    let kept = control_plane::existing(Extent::Whole)?;
+    let cached = control_plane::existing(Extent::Whole)?;
     let chosen = first(FOR_TESTS, |source| match source {
-        Source::Kept => kept.is_some(),
+        Source::Cached => cached.is_some(),
         Source::Go => go::is_installed(),
         Source::Assets | Source::Micromamba => source == Source::Assets,
     });
-    match (chosen, kept) {
-        (Some(Source::Kept), Some(directory)) => Ok(Programs::built(&directory)),
+    match (chosen, cached) {
+        (Some(Source::Cached), Some(directory)) => Ok(Programs::built(&directory)),
         (Some(Source::Go), _) => {
             control_plane::build(Extent::Whole).map(|directory| Programs::built(&directory))
         }
@@ -86,14 +90,14 @@ fn for_demo(assets: Option<OsString>) -> Result<Programs> {
     let installed = conda::existing(PACKAGES_KEY)?;
     let chosen = first(FOR_DEMO, |source| match source {
         Source::Assets => assets.is_some(),
-        Source::Kept => built.is_some() || installed.is_some(),
+        Source::Cached => built.is_some() || installed.is_some(),
         Source::Micromamba => conda::is_installed(),
         Source::Go => go::is_installed(),
     });
-    let (programs, whence) = match (chosen.ok_or(Error::NoAssets)?, assets, built) {
+    let (programs, origin) = match (chosen.ok_or(Error::NoAssets)?, assets, built) {
         (Source::Assets, Some(programs), _) => (programs, "from KUBEBUILDER_ASSETS"),
-        (Source::Kept, _, Some(directory)) => (Programs::built(&directory), "built before"),
-        (Source::Kept | Source::Micromamba, ..) => {
+        (Source::Cached, _, Some(directory)) => (Programs::built(&directory), "built before"),
+        (Source::Cached | Source::Micromamba, ..) => {
             let directory = conda::install(PACKAGES_KEY, &PACKAGES)?;
             let minor = Folder::read(&directory)?.minor();
             let programs = Programs::Folder(directory, minor);
@@ -108,11 +112,11 @@ fn for_demo(assets: Option<OsString>) -> Result<Programs> {
         Programs::MultiCall(_) => control_plane::version()?,
         Programs::Folder(directory, _) => Folder::read(directory)?.version,
     };
-    progress::line(&format!("Kubernetes {version}, {whence}"));
+    progress::line(&format!("Kubernetes {version}, {origin}"));
     Ok(programs)
 }
 
-/// The programs in this folder, if the demo can use them. Otherwise says why it looks elsewhere.
+/// Returns the binaries in this directory if the demo can use them. Otherwise prints the reason.
 fn usable(directory: PathBuf) -> Option<Programs> {
     let needed = [Component::Etcd, Component::ApiServer, Component::Scheduler];
     let missing = needed
@@ -122,8 +126,8 @@ fn usable(directory: PathBuf) -> Option<Programs> {
     let why = match (missing, folder) {
         (Some(component), _) => format!("has no {component}"),
         (None, Err(error)) => format!("cannot be used: {error}"),
-        (None, Ok(folder)) if folder.minor() < LEAST_MINOR => {
-            format!("has {}, and v1.{LEAST_MINOR} is needed", folder.version)
+        (None, Ok(folder)) if folder.minor() < MIN_MINOR => {
+            format!("has {}, and v1.{MIN_MINOR} is needed", folder.version)
         }
         (None, Ok(folder)) => return Some(Programs::Folder(directory, folder.minor())),
     };
@@ -138,14 +142,14 @@ struct Folder {
 }
 
 impl Folder {
-    /// Asks the API server in a directory for its version.
+    /// Queries the version of the API server binary in a directory.
     fn read(directory: &Path) -> Result<Self> {
         let program = super::in_folder(directory, Component::ApiServer.program())?;
-        let answer = Command::new(&program)
+        let output = Command::new(&program)
             .arg("--version")
             .output()
             .map_err(Error::io(format!("run {}", program.display())))?;
-        let text = String::from_utf8_lossy(&answer.stdout);
+        let text = String::from_utf8_lossy(&output.stdout);
         let version = text.trim().rsplit(' ').next().unwrap_or_default();
         Ok(Self {
             version: version.to_owned(),
@@ -165,15 +169,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_in_which_programs_are_found() {
-        let choose = |order, there: &[Source]| first(order, |source| there.contains(&source));
-        let all = [Source::Go, Source::Micromamba, Source::Kept, Source::Assets];
+    fn sources_are_tried_in_order() {
+        let choose =
+            |order, available: &[Source]| first(order, |source| available.contains(&source));
+        let all = [
+            Source::Go,
+            Source::Micromamba,
+            Source::Cached,
+            Source::Assets,
+        ];
         assert_eq!(choose(FOR_DEMO, &all), Some(Source::Assets));
-        assert_eq!(choose(FOR_DEMO, &all[..3]), Some(Source::Kept));
+        assert_eq!(choose(FOR_DEMO, &all[..3]), Some(Source::Cached));
         assert_eq!(choose(FOR_DEMO, &all[..2]), Some(Source::Micromamba));
         assert_eq!(choose(FOR_DEMO, &all[..1]), Some(Source::Go));
         assert_eq!(choose(FOR_DEMO, &[]), None);
-        assert_eq!(choose(FOR_TESTS, &all), Some(Source::Kept));
+        assert_eq!(choose(FOR_TESTS, &all), Some(Source::Cached));
         assert_eq!(choose(FOR_TESTS, &all[..2]), Some(Source::Go));
         assert_eq!(choose(FOR_TESTS, &[Source::Micromamba]), None);
     }
@@ -189,24 +199,25 @@ mod tests {
     }
 
     #[test]
-    fn tests_refuse_another_version_than_the_pinned_one() {
+    fn tests_reject_unpinned_versions() {
         let both = ["etcd", "kube-apiserver"];
         let wanted = control_plane::version().unwrap();
-        let right = folder(&wanted, &both);
-        assert!(pinned(Some(right.path().into())).is_ok());
+        let matching = folder(&wanted, &both);
+        assert!(pinned(Some(matching.path().into())).is_ok());
         let older = folder("v1.34.0", &both);
-        let sentence = pinned(Some(older.path().into())).unwrap_err().to_string();
-        assert!(sentence.contains(&wanted) && sentence.contains("it has v1.34.0"));
-        let sentence = pinned(None).unwrap_err().to_string();
-        assert!(sentence.contains("Go 1.26") && sentence.contains("KUBEBUILDER_ASSETS"));
+        let message = pinned(Some(older.path().into())).unwrap_err().to_string();
+        assert!(message.contains(&wanted) && message.contains("it has v1.34.0"));
+        let message = pinned(None).unwrap_err().to_string();
+        assert!(message.contains("Go 1.26") && message.contains("KUBEBUILDER_ASSETS"));
     }
 
     #[test]
-    fn the_demo_takes_a_folder_that_can_run_pods() {
+    fn demo_requires_scheduler_and_recent_version() {
         let all = ["etcd", "kube-apiserver", "kube-scheduler"];
-        let taken = |version, programs| usable(folder(version, programs).path().into()).is_some();
-        assert!(taken("v1.34.0", &all));
-        assert!(!taken("v1.33.4", &all));
-        assert!(!taken("v1.37.1", &all[..2]));
+        let accepted =
+            |version, programs| usable(folder(version, programs).path().into()).is_some();
+        assert!(accepted("v1.34.0", &all));
+        assert!(!accepted("v1.33.4", &all));
+        assert!(!accepted("v1.37.1", &all[..2]));
     }
 }

@@ -9,8 +9,8 @@ use super::progress;
 use crate::error::{Error, Result};
 use crate::process::tail;
 
-/// Says whether a tool answers.
-pub(super) fn answers(tool: &str, argument: &str) -> bool {
+/// Returns whether a tool runs successfully with this argument.
+pub(super) fn succeeds(tool: &str, argument: &str) -> bool {
     Command::new(tool)
         .arg(argument)
         .stdin(Stdio::null())
@@ -20,7 +20,7 @@ pub(super) fn answers(tool: &str, argument: &str) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Runs a tool to its end. `what` is what it builds in the directory.
+/// Runs a tool to completion. `what` names what it builds in the directory.
 pub(super) fn run(command: &mut Command, directory: &Path, what: &str) -> Result<()> {
     let tool = command.get_program().display().to_string();
     let log = directory.join("build.log");

@@ -21,52 +21,52 @@ use crate::kubeconfig;
 use crate::metrics::{self, RequestKind};
 use crate::wait;
 
-/// How long a ServiceAccount's token of a test is valid, in seconds.
+/// The lifetime of a ServiceAccount token, in seconds.
 const TOKEN_SECONDS: i64 = 24 * 3600;
-/// How long a component, or a namespace's first ServiceAccount, may take to come up, in seconds. Much longer than it
-/// takes: other tests may be busy on the same two cores.
+/// The startup timeout for a component or a namespace's default ServiceAccount, in seconds. It is generous, because other tests
+/// may be competing for the same two cores.
 const READY_SECONDS: u64 = 120;
 
-/// Whether a component finds what it wrote when it ran before.
+/// Whether a component is starting for the first time or restarting with existing data.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Start {
     First,
-    /// The standard roles are in the store. An API server that has many clients takes up to 20 seconds to compare them, and
-    /// serves meanwhile.
-    Again,
+    /// The default RBAC roles are already stored. A busy API server takes up to 20 seconds to reconcile them, and serves requests
+    /// meanwhile.
+    Restart,
 }
 
 impl ControlPlane {
-    /// Gives a client with all rights (group `system:masters`), which priority and fairness never hold up.
+    /// Returns an admin client (group `system:masters`), which is exempt from API priority and fairness.
     ///
-    /// The client belongs to the calling runtime. It never repeats a request by itself.
+    /// The client is tied to the calling runtime, and never retries automatically.
     ///
     /// # Panics
     /// Outside a tokio runtime.
     #[must_use]
     #[expect(
         clippy::expect_used,
-        reason = "the start of the control plane has made a client from this configuration"
+        reason = "control plane startup has already created a client from this configuration"
     )]
     pub fn client(&self) -> Client {
         Client::try_from(self.admin.clone()).expect("a client with the admin's certificate")
     }
 
-    /// Gives the configuration [`ControlPlane::client`] is made from, for callers that change it first.
+    /// Returns the configuration behind [`ControlPlane::client`], for callers that need to modify it.
     #[must_use]
     pub fn config(&self) -> Config {
         self.admin.clone()
     }
 
-    /// Gives a client that acts as any user in any groups, without rights of its own; see [`ControlPlane::kubeconfig_as`].
+    /// Returns a client that impersonates a user and groups, with no extra permissions; see [`ControlPlane::kubeconfig_as`].
     ///
     /// # Errors
     /// When the names cannot be sent as headers.
     pub fn client_as(&self, user: &str, groups: &[&str]) -> Result<Client> {
-        self.client_with(self.acting_as(user, groups), user)
+        self.client_with(self.impersonating(user, groups), user)
     }
 
-    /// Gives a client with a ServiceAccount's own token.
+    /// Returns a client with a ServiceAccount's own token.
     ///
     /// # Errors
     /// When the account does not exist.
@@ -75,7 +75,7 @@ impl ControlPlane {
         self.client_with(kubeconfig::by_token(token), name)
     }
 
-    /// Gives a configuration with the token that a pod of a ServiceAccount finds mounted: bound to that pod.
+    /// Returns a configuration with a ServiceAccount token bound to a pod, like the one mounted in that pod.
     ///
     /// # Errors
     /// When the account or the pod does not exist.
@@ -97,15 +97,15 @@ impl ControlPlane {
         Ok(config)
     }
 
-    /// Writes a kubeconfig that acts as any user in any groups (`system:authenticated` comes by itself).
+    /// Writes a kubeconfig that impersonates a user and groups. The server adds `system:authenticated` automatically.
     ///
-    /// It holds the admin's certificate and impersonates: unlike a certificate's organisations, that takes any
-    /// number of groups. Authorisation, admission and priority see only the user acted as.
+    /// It uses the admin's certificate with impersonation, which supports any number of groups, unlike a certificate's
+    /// organisations. Authorisation, admission and priority apply only to the impersonated user.
     ///
     /// # Errors
     /// When the file cannot be written.
     pub fn kubeconfig_as(&self, user: &str, groups: &[&str]) -> Result<PathBuf> {
-        self.write_kubeconfig(&self.url(), self.acting_as(user, groups))
+        self.write_kubeconfig(&self.url(), self.impersonating(user, groups))
     }
 
     /// Writes a kubeconfig with a ServiceAccount's own token, valid for a day.
@@ -121,8 +121,8 @@ impl ControlPlane {
         self.write_kubeconfig(&self.url(), kubeconfig::by_token(token))
     }
 
-    /// Writes a kubeconfig for something that stands between its user and the API server, at this URL: it trusts this
-    /// run's certificates (see [`ControlPlane::serving_files`]) and has no credentials.
+    /// Writes a kubeconfig for a proxy at `url`. It trusts this run's certificates (see [`ControlPlane::serving_files`]) and has
+    /// no credentials.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -130,13 +130,13 @@ impl ControlPlane {
         self.write_kubeconfig(url, AuthInfo::default())
     }
 
-    /// Gives the files of a certificate for `127.0.0.1` and `localhost`, its key, and the authority that signed it.
+    /// Returns the paths of a serving certificate for `127.0.0.1` and `localhost`, its key, and its CA certificate.
     #[must_use]
     pub fn serving_files(&self) -> [PathBuf; 3] {
         ["serving.crt", "serving.key", "ca.crt"].map(|file| self.directory().join(file))
     }
 
-    /// Makes a client certificate and its key, both PEM: the server takes the names as user and group.
+    /// Issues a client certificate for a user and group, and returns it with its key, both as PEM.
     ///
     /// # Errors
     /// When the names cannot be written into a certificate.
@@ -145,10 +145,10 @@ impl ControlPlane {
         Ok((identity.certificate, identity.key))
     }
 
-    /// Gives a client of etcd's JSON gateway.
+    /// Returns a client for etcd's JSON gateway.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// When the client cannot be created.
     pub fn etcd_client(&self) -> Result<Client> {
         self.client_of(Component::Etcd)
     }
@@ -165,10 +165,10 @@ impl ControlPlane {
             .map_err(Error::request(what))
     }
 
-    /// Creates a namespace named after `prefix`, which is unique, and waits until pods can be created in it.
+    /// Creates a uniquely named namespace that starts with `prefix`, and waits until pods can be created in it.
     ///
     /// # Errors
-    /// When the prefix is no valid name or the namespace's ServiceAccount does not come.
+    /// When the prefix is invalid, or the namespace's default ServiceAccount does not appear.
     pub async fn namespace(&self, prefix: &str) -> Result<String> {
         let namespace = Namespace {
             metadata: ObjectMeta {
@@ -213,7 +213,7 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// Gives a kubectl command with the admin's rights, of the same version as the server.
+    /// Returns a kubectl command that runs as the admin and matches the server version.
     ///
     /// # Errors
     /// When `KUBEBUILDER_ASSETS` has no kubectl.
@@ -222,36 +222,36 @@ impl ControlPlane {
         command
             .args(arguments)
             .env("KUBECONFIG", self.kubeconfig())
-            // It ends before its memory matters.
+            // kubectl is too short-lived to need garbage collection.
             .env("GOGC", "off");
         Ok(command)
     }
 
-    /// Gives the text of a component's `/metrics`.
+    /// Returns the text of a component's `/metrics`.
     ///
     /// # Errors
-    /// When the component does not answer.
+    /// When the component does not respond.
     pub async fn metrics(&self, component: Component) -> Result<String> {
         self.get(component, "/metrics").await
     }
 
-    /// Counts the requests the API server has answered since it was last started, from all clients together.
+    /// Counts the requests from all clients that the API server has served since it last started.
     ///
-    /// A watch counts when it ends. Subtract an earlier count, and run nothing else meanwhile.
+    /// A watch is counted when it closes. Subtract an earlier count, and run nothing else meanwhile.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// When the API server does not respond.
     pub async fn api_requests(&self) -> Result<BTreeMap<RequestKind, u64>> {
         let text = self.metrics(Component::ApiServer).await?;
         Ok(metrics::api_requests(&text))
     }
 
-    /// Waits until a component answers that it is well, or has ended.
+    /// Waits until a component reports that it is healthy. Fails if any component exits.
     pub(super) async fn ready(&self, component: Component, start: Start) -> Result<()> {
         let path = match (component, start) {
             (Component::Etcd, _) => "/health",
             (Component::ApiServer, Start::First) => "/readyz",
-            (Component::ApiServer, Start::Again) => {
+            (Component::ApiServer, Start::Restart) => {
                 "/readyz?exclude=poststarthook/rbac/bootstrap-roles"
             }
             (Component::ControllerManager | Component::Scheduler, _) => "/healthz",
@@ -268,10 +268,10 @@ impl ControlPlane {
         .await
     }
 
-    /// Waits until pods can be created in a namespace; without a controller manager, sees to it.
+    /// Waits for a namespace's default ServiceAccount, which pods need. Creates it if there is no controller manager.
     pub(super) async fn default_service_account(&self, namespace: &str) -> Result<()> {
         let accounts = Api::<ServiceAccount>::namespaced(self.client(), namespace);
-        let is_ours = !self.processes.contains_key(&Component::ControllerManager);
+        let must_create = !self.processes.contains_key(&Component::ControllerManager);
         let account = ServiceAccount {
             metadata: ObjectMeta {
                 name: Some("default".into()),
@@ -285,8 +285,8 @@ impl ControlPlane {
             self.directory(),
             || async {
                 self.all_alive()?;
-                if is_ours {
-                    // Refused while the namespace is not there yet, or once the account is: the look below tells.
+                if must_create {
+                    // This fails until the namespace exists, and once the account does. The read below decides.
                     let _ = accounts.create(&PostParams::default(), &account).await;
                 }
                 Ok(matches!(accounts.get_opt("default").await, Ok(Some(_))))
@@ -307,7 +307,7 @@ impl ControlPlane {
             .map_err(Error::request(what))
     }
 
-    /// Gives a client of what a component itself serves.
+    /// Returns a client for a component's own endpoint.
     fn client_of(&self, component: Component) -> Result<Client> {
         let mut config = self.admin.clone();
         let mut scheme = "https";
@@ -336,17 +336,17 @@ impl ControlPlane {
             },
             ..TokenRequest::default()
         };
-        let answer: TokenRequest = Api::<ServiceAccount>::namespaced(self.client(), namespace)
+        let response: TokenRequest = Api::<ServiceAccount>::namespaced(self.client(), namespace)
             .create_subresource("token", name, &PostParams::default(), &request)
             .await
             .map_err(Error::request(what.clone()))?;
-        match answer.status {
+        match response.status {
             Some(status) => Ok(status.token),
-            None => Err(Error::because(what, "the answer has no status")),
+            None => Err(Error::because(what, "the response has no status")),
         }
     }
 
-    fn acting_as(&self, user: &str, groups: &[&str]) -> AuthInfo {
+    fn impersonating(&self, user: &str, groups: &[&str]) -> AuthInfo {
         AuthInfo {
             impersonate: Some(user.to_owned()),
             impersonate_groups: Some(groups.iter().map(|&group| group.to_owned()).collect()),
@@ -369,5 +369,5 @@ impl ControlPlane {
 }
 
 fn client(config: Config, user: &str) -> Result<Client> {
-    Client::try_from(config).map_err(Error::request(format!("make a client for {user}")))
+    Client::try_from(config).map_err(Error::request(format!("create a client for {user}")))
 }

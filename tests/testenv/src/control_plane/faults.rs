@@ -9,11 +9,11 @@ use crate::error::Result;
 use crate::ports;
 use crate::wait;
 
-/// How long a port may stay taken after its process is gone, in seconds.
+/// How long a port may stay in use after its process exits, in seconds.
 const PORT_SECONDS: u64 = 10;
 
 impl ControlPlane {
-    /// Ends a component at once (SIGKILL). It stays away until [`ControlPlane::start_component`].
+    /// Kills a component with SIGKILL. It stays down until [`ControlPlane::start_component`].
     ///
     /// # Errors
     /// When this control plane never had the component.
@@ -22,8 +22,7 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// Ends a component as an operator would (SIGTERM), but for the API server, which would drain for many seconds and
-    /// is killed.
+    /// Stops a component gracefully with SIGTERM. The API server is killed instead, because it would drain for many seconds.
     ///
     /// # Errors
     /// When this control plane never had the component.
@@ -36,7 +35,7 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// Starts a component again that was killed or stopped, at its old port, and waits until it is ready.
+    /// Restarts a killed or stopped component on its previous port, and waits until it is ready.
     ///
     /// # Errors
     /// When it does not come up; the error names its log.
@@ -53,10 +52,10 @@ impl ControlPlane {
             .await?;
             process.spawn()?;
         }
-        self.ready(component, Start::Again).await
+        self.ready(component, Start::Restart).await
     }
 
-    /// Stops a component, starts it again at its old port, and waits until it is ready.
+    /// Stops a component, restarts it on the same port, and waits until it is ready.
     ///
     /// # Errors
     /// When it does not come up; the error names its log.
@@ -65,7 +64,7 @@ impl ControlPlane {
         self.start_component(component).await
     }
 
-    /// Freezes a component (SIGSTOP): its connections stay open, and nothing answers.
+    /// Pauses a component with SIGSTOP. Its connections stay open, but it does not respond.
     ///
     /// # Errors
     /// When the component is not running.
@@ -73,7 +72,7 @@ impl ControlPlane {
         self.process(component)?.pause()
     }
 
-    /// Lets a frozen component go on (SIGCONT).
+    /// Resumes a paused component with SIGCONT.
     ///
     /// # Errors
     /// When the component is not running.
@@ -81,7 +80,7 @@ impl ControlPlane {
         self.process(component)?.resume()
     }
 
-    /// Gives a component's process id while it runs.
+    /// Returns a component's process ID, if it is running.
     #[must_use]
     pub fn process_id(&self, component: Component) -> Option<u32> {
         self.processes.get(&component)?.id()

@@ -27,9 +27,9 @@ use crate::ports::Ports;
 use crate::process::Process;
 use crate::run_dir::RunDir;
 
-/// A running control plane. Dropping it ends its processes; so does the end of this process, however it comes.
+/// A running control plane. Its processes are killed on drop, or when this process exits for any reason.
 pub struct ControlPlane {
-    // Fields are dropped in this order: the processes end before their files and ports go.
+    // Fields are dropped in this order, so the processes exit before their files and ports are released.
     processes: BTreeMap<Component, Process>,
     programs: Programs,
     layout: Layout,
@@ -41,38 +41,38 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Gives the directory with logs, kubeconfigs and certificates of this run.
+    /// Returns the directory with logs, kubeconfigs and certificates of this run.
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Gives the admin's kubeconfig (group `system:masters`).
+    /// Returns the admin's kubeconfig (group `system:masters`).
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.directory().join("admin.kubeconfig")
     }
 
-    /// Gives the URL of etcd, plain HTTP without credentials.
+    /// Returns the URL of etcd, plain HTTP without credentials.
     #[must_use]
     pub fn etcd_url(&self) -> String {
         self.layout.etcd_url()
     }
 
-    /// Gives the URL of the API server.
+    /// Returns the URL of the API server.
     #[must_use]
     pub fn url(&self) -> String {
         self.layout.apiserver_url()
     }
 
-    /// Keeps the directory when the run ends, and says why and where it is.
+    /// Retains the directory after the run, and prints the reason and the path.
     pub fn keep_directory(&self, reason: &str) {
         self.directory.keep(reason);
     }
 
     fn process(&self, component: Component) -> Result<&Process> {
         self.processes.get(&component).ok_or_else(|| {
-            // It was left out by the caller, or was not to be had.
+            // Either the caller disabled the component, or its binary is unavailable.
             match self.programs.program(component) {
                 Ok(_) => Error::NotStarted(component),
                 Err(error) => error,
@@ -80,7 +80,7 @@ impl ControlPlane {
         })
     }
 
-    /// Fails when a component has ended without being asked.
+    /// Fails if a component has exited unexpectedly.
     fn all_alive(&self) -> Result<()> {
         match self.processes.values().find_map(Process::died) {
             Some(error) => Err(error),
@@ -88,7 +88,7 @@ impl ControlPlane {
         }
     }
 
-    /// Gives the path of a new file in the run's directory.
+    /// Returns the path of a new file in the run's directory.
     fn new_file(&self, extension: &str) -> PathBuf {
         let number = self.files.fetch_add(1, Ordering::Relaxed);
         self.directory().join(format!("{number}.{extension}"))
@@ -102,7 +102,7 @@ impl Drop for ControlPlane {
         } else if std::thread::panicking() {
             self.directory.keep("a test failed");
         }
-        // The last one started ends first, so that none sees another one missing.
+        // Kill in reverse start order, so that no component outlives its dependencies.
         for component in Component::ALL.iter().rev() {
             self.processes.remove(component);
         }

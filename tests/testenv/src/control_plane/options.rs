@@ -4,7 +4,7 @@ use crate::assets::Extent;
 use crate::component::Component;
 use crate::process::Heap;
 
-/// What a control plane is started with. The default is everything, at the newest version.
+/// Control plane options. The default starts every component at the newest version.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub(super) extent: Extent,
@@ -17,15 +17,15 @@ pub struct Options {
 }
 
 impl Options {
-    /// Behaves like an older minor version, such as `1.35`: its APIs, its defaults.
+    /// Emulates the APIs and defaults of an older minor version, such as `1.35`.
     #[must_use]
     pub fn emulated_version(mut self, version: impl Into<String>) -> Self {
         self.emulated_version = Some(version.into());
         self
     }
 
-    /// Is content with etcd, kube-apiserver and kube-scheduler of any supported version, which are there sooner where nothing is
-    /// built yet. There is then neither a controller manager nor a kubectl.
+    /// Accepts etcd, kube-apiserver and kube-scheduler of any supported version, which are faster to obtain when the cache is
+    /// empty. There is then neither a controller manager nor kubectl.
     #[must_use]
     pub fn small(self) -> Self {
         Self {
@@ -41,22 +41,22 @@ impl Options {
         self
     }
 
-    /// Starts no controller manager: Jobs get no pods, garbage stays, and deleted namespaces are not emptied.
+    /// Starts no controller manager: Jobs get no pods, garbage is not collected, and deleted namespaces are not emptied.
     #[must_use]
     pub fn without_controller_manager(mut self) -> Self {
         self.without.push(Component::ControllerManager);
         self
     }
 
-    /// Checks the types in admission policies, and writes warnings into their statuses. That takes seconds of processor time for
-    /// each installation of the chart.
+    /// Type-checks admission policies and writes warnings to their statuses. This takes seconds of CPU time for each chart
+    /// installation.
     #[must_use]
     pub fn type_checks(mut self) -> Self {
         self.type_checks = true;
         self
     }
 
-    /// Has memory for tens of thousands of pods, which benchmarks create. Tests run faster without this.
+    /// Lifts the memory limit, for benchmarks that create tens of thousands of pods. Tests run faster without this.
     #[must_use]
     pub fn many_pods(mut self) -> Self {
         self.heap = Heap::Unbounded;
@@ -70,7 +70,7 @@ impl Options {
         self
     }
 
-    /// Gives the API server one more argument, such as `--feature-gates=A=true`.
+    /// Adds an API server argument, such as `--feature-gates=A=true`.
     #[must_use]
     pub fn apiserver_argument(mut self, argument: impl Into<String>) -> Self {
         self.apiserver_arguments.push(argument.into());

@@ -12,12 +12,12 @@ static PLANE: OnceCell<Result<ControlPlane, String>> = OnceCell::const_new();
 static NODES: OnceCell<Result<FakeNodes, String>> = OnceCell::const_new();
 
 impl ControlPlane {
-    /// Gives the control plane of this process, starting it for the first that asks.
+    /// Returns this process's shared control plane, starting it on first use.
     ///
-    /// It is never dropped: its processes end with this one. Tests that hurt components start one of their own.
+    /// It is never dropped: its processes exit with this one. Tests that inject faults start a dedicated control plane.
     ///
     /// # Panics
-    /// When it cannot be started, with the one sentence that says why; every later caller hears the same at once.
+    /// When startup fails, with a one-line reason. Later callers panic immediately with the same message.
     pub async fn shared() -> &'static Self {
         let started = PLANE
             .get_or_init(|| async {
@@ -29,10 +29,10 @@ impl ControlPlane {
         or_fail(started)
     }
 
-    /// Gives the control plane of this process with nodes `node-1`, `node-2` and `node-3`, so that pods run.
+    /// Returns the shared control plane with nodes `node-1`, `node-2` and `node-3`, so that pods can run.
     ///
     /// # Panics
-    /// When they cannot be started, with the one sentence that says why.
+    /// When startup fails, with a one-line reason.
     pub async fn shared_with_nodes() -> (&'static Self, &'static FakeNodes) {
         let plane = Self::shared().await;
         let started = NODES
@@ -43,7 +43,7 @@ impl ControlPlane {
 }
 
 async fn nodes(plane: &ControlPlane) -> Result<FakeNodes> {
-    // Without these nothing would ever be bound, and each test would wait in vain.
+    // Without these components no pod would be bound, and every test would time out.
     for component in [Component::ControllerManager, Component::Scheduler] {
         plane.process(component)?;
     }
@@ -53,11 +53,11 @@ async fn nodes(plane: &ControlPlane) -> Result<FakeNodes> {
 
 #[expect(
     clippy::panic,
-    reason = "a test that cannot have its control plane fails; each of them would have to unwrap"
+    reason = "a test cannot run without its control plane, so every caller would have to unwrap"
 )]
 fn or_fail<T>(started: &'static Result<T, String>) -> &'static T {
     match started {
         Ok(value) => value,
-        Err(sentence) => panic!("{sentence}"),
+        Err(message) => panic!("{message}"),
     }
 }

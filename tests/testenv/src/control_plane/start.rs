@@ -16,21 +16,21 @@ use crate::ports::Ports;
 use crate::process::Process;
 use crate::run_dir::RunDir;
 
-/// How many control planes a process starts at once. That takes a core for seconds; afterwards most tests wait, so that more of them
-/// than there are cores may run.
-const STARTS_AT_ONCE: usize = 2;
-static STARTS: Semaphore = Semaphore::const_new(STARTS_AT_ONCE);
+/// The maximum number of control planes that a process starts concurrently. Startup occupies a core for seconds; afterwards most
+/// tests are waiting, so more tests than cores can run.
+const MAX_CONCURRENT_STARTS: usize = 2;
+static STARTS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_STARTS);
 
 impl ControlPlane {
-    /// Starts a control plane and waits until it serves; with a controller manager, until it makes service accounts.
+    /// Starts a control plane and waits until it serves requests and any controller manager creates service accounts.
     ///
-    /// The first start on a machine builds the programs, which takes minutes and says so on stderr.
+    /// The first start on a machine builds the binaries, which takes minutes and reports progress on stderr.
     ///
     /// # Errors
-    /// When there is nothing to start ([`Error::NoAssets`]), or a component does not come up; the error names its log.
+    /// When no binaries are available ([`Error::NoAssets`]), or a component does not come up; the error names its log.
     pub async fn start(options: Options) -> Result<Self> {
-        // Never closed.
-        let _turn = STARTS.acquire().await;
+        // The semaphore is never closed.
+        let _permit = STARTS.acquire().await;
         let programs = Programs::find(options.extent).await?;
         let directory = RunDir::create()?;
         let mut ports = Ports::new()?;
@@ -63,7 +63,7 @@ impl ControlPlane {
     }
 
     async fn start_all(&self) -> Result<()> {
-        // etcd and the API server find each other; the others give up when there is no API server yet.
+        // The API server waits for etcd, but the other components exit if there is no API server yet.
         self.process(Component::Etcd)?.spawn()?;
         self.process(Component::ApiServer)?.spawn()?;
         self.ready(Component::ApiServer, Start::First).await?;
@@ -84,7 +84,7 @@ impl ControlPlane {
 /// The first minor version in which mutating admission policies are served by default.
 const SERVES_MUTATING_POLICIES: u32 = 36;
 
-/// Chooses what to start. A folder may lack the controllers and the scheduler.
+/// Selects the components to start. A prebuilt directory may lack the controller manager and the scheduler.
 fn processes(
     programs: &Programs,
     layout: &Layout,
@@ -119,7 +119,7 @@ fn processes(
         .collect()
 }
 
-/// Flags that switch on the mutating admission policies of an older server.
+/// Returns the flags that enable mutating admission policies on an older server.
 fn mutating_policies(programs: &Programs) -> Vec<String> {
     match programs {
         Programs::Folder(_, minor) if *minor < SERVES_MUTATING_POLICIES => vec![
@@ -130,8 +130,7 @@ fn mutating_policies(programs: &Programs) -> Vec<String> {
     }
 }
 
-/// An API server that is really of an older version, for those that would otherwise behave like one: see
-/// `tests/testenv/older`.
+/// Returns a real older API server to use instead of emulation, if one is configured; see `tests/testenv/older`.
 fn older_apiserver(component: Component, options: &Options) -> Option<Program> {
     let wanted = component == Component::ApiServer && options.emulated_version.is_some();
     let path = std::env::var_os("SLUICE_TESTENV_OLDER_APISERVER").filter(|_| wanted)?;
@@ -142,7 +141,7 @@ fn older_apiserver(component: Component, options: &Options) -> Option<Program> {
     })
 }
 
-/// Writes what the components and the admin connect with; gives the admin's configuration.
+/// Writes the kubeconfigs for the components and the admin, and returns the admin's configuration.
 async fn write_kubeconfigs(layout: &Layout, pki: &Pki) -> Result<kube::Config> {
     let write = |file: &str, user: &str, group: Option<&str>| -> Result<_> {
         let identity = kubeconfig::by_certificate(&pki.client(user, group)?);

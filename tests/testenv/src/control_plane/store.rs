@@ -20,32 +20,32 @@ pub struct Snapshot {
 }
 
 impl ControlPlane {
-    /// Gives the store's present revision.
+    /// Returns etcd's current revision.
     ///
     /// # Errors
-    /// When etcd does not answer.
+    /// When etcd does not respond.
     pub async fn revision(&self) -> Result<i64> {
-        // Any read tells it; this one finds nothing.
-        let answer = self
+        // Every response header has the revision. This read matches no keys.
+        let response = self
             .call_etcd("/v3/kv/range", &json!({"key": "AA=="}))
             .await?;
-        let revision = answer.pointer("/header/revision").and_then(Value::as_str);
+        let revision = response.pointer("/header/revision").and_then(Value::as_str);
         revision.and_then(|text| text.parse().ok()).ok_or_else(|| {
-            let reason = format!("its answer has none: {answer}");
+            let reason = format!("the response has no revision: {response}");
             Error::because("read the revision of etcd", reason)
         })
     }
 
-    /// Makes the store forget what was before this revision. What is needed of it was read.
+    /// Compacts all history before this revision. Callers must first read any history that they need.
     ///
     /// # Errors
-    /// When etcd does not answer, or has compacted later revisions already.
+    /// When etcd does not respond, or has already compacted later revisions.
     pub async fn compact(&self, revision: i64) -> Result<()> {
         let body = json!({"revision": revision.to_string()});
         self.call_etcd("/v3/kv/compaction", &body).await.map(drop)
     }
 
-    /// Takes a backup of the store, which stands still meanwhile.
+    /// Takes a backup of etcd, which is paused meanwhile.
     ///
     /// # Errors
     /// When etcd is not running or its files cannot be copied.
@@ -58,10 +58,10 @@ impl ControlPlane {
         Ok(Snapshot { directory })
     }
 
-    /// Puts a backup back as operators do: everything is ended (SIGKILL), the store's data replaced, and everything
-    /// started again. Gives the revision of the backup, after which history begins anew.
+    /// Restores a backup as an operator would: kills all components, replaces etcd's data, and restarts them. Returns the
+    /// backup's revision, from which the history diverges.
     ///
-    /// What else keeps a view of the store (fake nodes, controllers, clients that watch) is for the caller to end before.
+    /// The caller must first stop everything else that caches cluster state: fake nodes, controllers and watching clients.
     ///
     /// # Errors
     /// When the files cannot be copied or something does not come up; the error names its log.
@@ -90,14 +90,14 @@ impl ControlPlane {
 }
 
 impl Snapshot {
-    /// Removes its files.
+    /// Removes the backup's files.
     pub fn discard(self) {
-        // The run's directory goes at the end anyhow.
+        // Errors are ignored, because the run directory is removed eventually.
         let _ = fs::remove_dir_all(self.directory);
     }
 }
 
-/// Copies a directory with all that is in it.
+/// Copies a directory recursively.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let failed = || Error::io(format!("copy {} to {}", from.display(), to.display()));
     fs::create_dir_all(to).map_err(failed())?;

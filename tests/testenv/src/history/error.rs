@@ -4,31 +4,31 @@
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The connection to etcd could not be made or broke.
+    /// The connection to etcd failed or was lost.
     #[error("cannot read the history from etcd at {url}: {reason}")]
     Connection {
         /// etcd's client URL.
         url: String,
-        /// What failed.
+        /// The cause.
         reason: String,
     },
-    /// etcd refused or ended the watch.
-    #[error("etcd ended the watch from revision 1: {0}")]
+    /// etcd rejected or cancelled the watch.
+    #[error("etcd cancelled the watch from revision 1: {0}")]
     Refused(String),
-    /// Old revisions are gone.
+    /// Old revisions were compacted.
     #[error(
-        "etcd has forgotten the revisions before {compacted}: start the API server with --etcd-compaction-interval=0"
+        "etcd has compacted the revisions before {compacted}: start the API server with --etcd-compaction-interval=0"
     )]
     Compacted {
-        /// First revision that is left.
+        /// The oldest remaining revision.
         compacted: i64,
     },
-    /// etcd's answer does not follow its API.
-    #[error("cannot understand etcd's answer: {0}")]
+    /// etcd's response does not match its API.
+    #[error("cannot parse etcd's response: {0}")]
     Answer(String),
     /// An object is not stored as JSON.
     #[error(
-        "the value of {key} at revision {revision} is no JSON: start the API server with \
+        "the value of {key} at revision {revision} is not JSON: start the API server with \
          --storage-media-type=application/json"
     )]
     NotJson {
@@ -40,7 +40,7 @@ pub enum Error {
     /// Reading the history took too long.
     #[error("etcd did not deliver its history within {seconds} s")]
     Deadline {
-        /// How long was waited, in seconds.
+        /// The timeout, in seconds.
         seconds: u64,
     },
 }

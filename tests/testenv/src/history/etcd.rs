@@ -23,10 +23,10 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 
 use super::error::Error;
 
-/// The longest time to read a whole history, in seconds.
+/// The timeout for reading a whole history, in seconds.
 const DEADLINE_SECONDS: u64 = 120;
-/// How often etcd is asked whether everything was delivered. It does not answer until that is so.
-const ASK_EVERY: Duration = Duration::from_millis(20);
+/// The interval between progress requests. etcd responds to them only once it has delivered every event.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 /// The largest message, in bytes. A message may have a thousand versions of a status with a thousand leases.
 const MESSAGE_MAX: usize = 1 << 30;
 
@@ -39,13 +39,13 @@ pub(super) struct Write {
     pub(super) value: Option<Vec<u8>>,
 }
 
-/// All writes to some ranges of keys, up to and with a revision.
+/// All writes to some key ranges, up to and including a revision.
 pub(super) struct Writes {
     pub(super) writes: Vec<Write>,
     pub(super) revision: i64,
 }
 
-/// Reads all writes to keys that begin with one of these, from this revision on to at least the store's present one.
+/// Reads all writes to keys with one of these prefixes, from revision `from` to at least the current revision.
 pub(super) async fn read(url: &str, prefixes: &[String], from: i64) -> Result<Writes, Error> {
     let deadline = Duration::from_secs(DEADLINE_SECONDS);
     tokio::time::timeout(deadline, watch(url, prefixes, from))
@@ -57,7 +57,7 @@ pub(super) async fn read(url: &str, prefixes: &[String], from: i64) -> Result<Wr
 
 type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
-/// Opens the stream of a watch.
+/// Opens a watch stream.
 async fn connect(url: &str) -> Result<Socket, Error> {
     let address = url.trim_end_matches('/').replacen("http", "ws", 1);
     let config = WebSocketConfig::default()
@@ -80,7 +80,7 @@ async fn send(socket: &mut Socket, url: &str, request: &Value) -> Result<(), Err
     sent.map_err(|error| failed(url, error))
 }
 
-/// The next text of a stream.
+/// Returns the stream's next text message.
 async fn next(socket: &mut Socket, url: &str) -> Result<Utf8Bytes, Error> {
     loop {
         match socket.next().await {
@@ -99,20 +99,20 @@ async fn watch(url: &str, prefixes: &[String], from: i64) -> Result<Writes, Erro
     }
     let mut progress = Progress::new(prefixes.len());
     let mut newest = None;
-    let mut ask = tokio::time::interval(ASK_EVERY);
+    let mut progress_timer = tokio::time::interval(PROGRESS_INTERVAL);
     let revision = loop {
         if let Some(revision) = progress.complete_at.take() {
             let newest = match &newest {
                 Some(newest) => newest,
                 None => newest.insert(newest_writes(url, prefixes).await?),
             };
-            if progress.has_come(newest, from) {
+            if progress.has_received(newest, from) {
                 break revision;
             }
         }
         tokio::select! {
             text = next(&mut socket, url) => progress.take(text?.as_bytes())?,
-            _ = ask.tick(), if progress.all_created() => {
+            _ = progress_timer.tick(), if progress.all_created() => {
                 send(&mut socket, url, &json!({"progress_request": {}})).await?;
             }
         }
@@ -129,13 +129,13 @@ async fn post(url: &str, path: &str, body: &str) -> std::io::Result<String> {
     let length = body.len();
     let request = format!("POST {path} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body);
     Ok(body.unwrap_or_default().to_owned())
 }
 
-/// The revision of the newest write to each of these ranges, as far as its key still exists.
+/// Returns the revision of the newest write to an existing key in each range.
 async fn newest_writes(url: &str, prefixes: &[String]) -> Result<Vec<(String, i64)>, Error> {
     let mut newest = Vec::new();
     for prefix in prefixes {
@@ -143,11 +143,11 @@ async fn newest_writes(url: &str, prefixes: &[String]) -> Result<Vec<(String, i6
             "key": BASE64.encode(prefix), "range_end": BASE64.encode(end_of(prefix)),
             "sort_order": "DESCEND", "sort_target": "MOD", "limit": "1", "keys_only": true,
         });
-        let answer = post(url, "/v3/kv/range", &request.to_string()).await;
-        let answer = answer.map_err(|error| failed(url, error))?;
-        let answer: Value = serde_json::from_str(&answer)
+        let response = post(url, "/v3/kv/range", &request.to_string()).await;
+        let response = response.map_err(|error| failed(url, error))?;
+        let response: Value = serde_json::from_str(&response)
             .map_err(|error| Error::Answer(format!("{error} in a range of keys")))?;
-        let revision = answer["kvs"][0]["mod_revision"].as_str();
+        let revision = response["kvs"][0]["mod_revision"].as_str();
         newest.push((prefix.clone(), number(revision.unwrap_or_default())?));
     }
     Ok(newest)
@@ -170,11 +170,11 @@ fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
-/// What the stream has delivered so far.
+/// The events that the stream has delivered so far.
 struct Progress {
     awaited: usize,
     created: usize,
-    /// The store's revision when the last watch began. Everything up to this revision has to be delivered.
+    /// The revision at which the last watch was created. Everything up to this revision has to be delivered.
     target: i64,
     writes: Vec<Write>,
     complete_at: Option<i64>,
@@ -195,8 +195,8 @@ impl Progress {
         self.created == self.awaited
     }
 
-    /// Whether the newest write to each range has come. Ranges without a write since `from` do not matter.
-    fn has_come(&self, newest: &[(String, i64)], from: i64) -> bool {
+    /// Returns whether the newest write to each range was received. Ranges without a write since `from` are ignored.
+    fn has_received(&self, newest: &[(String, i64)], from: i64) -> bool {
         newest.iter().all(|(prefix, revision)| {
             let mut writes = self.writes.iter().rev();
             *revision < from
@@ -204,35 +204,35 @@ impl Progress {
         })
     }
 
-    /// Takes one message of the stream.
+    /// Handles one message from the stream.
     fn take(&mut self, message: &[u8]) -> Result<(), Error> {
         let message: StreamMessage = serde_json::from_slice(message)
             .map_err(|error| Error::Answer(format!("{error} in a message of the watch")))?;
         if let Some(error) = message.error {
             return Err(Error::Refused(error.to_string()));
         }
-        let Some(answer) = message.result else {
+        let Some(response) = message.result else {
             return Err(Error::Answer(
                 "a message has neither result nor error".into(),
             ));
         };
-        let revision = number(&answer.header.revision)?;
-        if answer.canceled {
-            return Err(match number(&answer.compact_revision)? {
-                0 => Error::Refused(answer.cancel_reason),
+        let revision = number(&response.header.revision)?;
+        if response.canceled {
+            return Err(match number(&response.compact_revision)? {
+                0 => Error::Refused(response.cancel_reason),
                 compacted => Error::Compacted { compacted },
             });
         }
-        if answer.created {
+        if response.created {
             self.created += 1;
             self.target = self.target.max(revision);
-        } else if answer.events.is_empty() {
-            // This is the answer to a progress request. etcd sends it after all events up to this revision, of all watches.
+        } else if response.events.is_empty() {
+            // This is the response to a progress request. etcd sends it after all events up to this revision, on all watches.
             if self.all_created() && revision >= self.target {
                 self.complete_at = Some(revision);
             }
         }
-        for event in answer.events {
+        for event in response.events {
             self.writes.push(event.read()?);
         }
         Ok(())
@@ -241,14 +241,14 @@ impl Progress {
 
 #[derive(Deserialize)]
 struct StreamMessage {
-    result: Option<Answer>,
+    result: Option<WatchResponse>,
     error: Option<Value>,
 }
 
 #[derive(Deserialize)]
 #[serde(default)]
 #[derive(Default)]
-struct Answer {
+struct WatchResponse {
     header: Header,
     created: bool,
     canceled: bool,
@@ -265,7 +265,7 @@ struct Header {
 
 #[derive(Deserialize)]
 struct Event {
-    /// Left out for a PUT.
+    /// Omitted for a PUT.
     #[serde(default, rename = "type")]
     kind: String,
     kv: KeyValue,
@@ -303,13 +303,13 @@ fn bytes(text: &str) -> Result<Vec<u8>, Error> {
         .map_err(|error| Error::Answer(format!("base64: {error}")))
 }
 
-/// Reads an int64, which the gateway writes as a string and leaves out when it is 0.
+/// Parses an int64, which the gateway encodes as a string and omits when it is 0.
 fn number(text: &str) -> Result<i64, Error> {
     if text.is_empty() {
         return Ok(0);
     }
     text.parse()
-        .map_err(|_| Error::Answer(format!("{text:?} is no number")))
+        .map_err(|_| Error::Answer(format!("invalid number {text:?}")))
 }
 
 #[cfg(test)]
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_complete_only_when_etcd_says_so() {
+    fn stream_completes_only_on_progress_response() {
         let mut progress = Progress::new(2);
         let created = |revision: &str| json!({"result": {"header": {"revision": revision}, "watch_id": "1", "created": true}});
         message(&mut progress, created("7")).unwrap();
@@ -353,21 +353,21 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_comes_before_the_newest_write_does_not_count() {
+    fn early_progress_response_is_ignored() {
         let mut progress = Progress::new(1);
         let newest = [("/pods/".to_owned(), 9), ("/limits/".to_owned(), 3)];
-        assert!(!progress.has_come(&newest, 4));
+        assert!(!progress.has_received(&newest, 4));
         progress.writes.push(Write {
             revision: 9,
             key: "/pods/ns/a".into(),
             value: None,
         });
-        assert!(progress.has_come(&newest, 4));
-        assert!(!progress.has_come(&newest, 3));
+        assert!(progress.has_received(&newest, 4));
+        assert!(!progress.has_received(&newest, 3));
     }
 
     #[test]
-    fn a_compacted_store_is_an_error() {
+    fn compaction_is_an_error() {
         let cancelled = json!({"result": {"canceled": true, "compact_revision": "100"}});
         let error = message(&mut Progress::new(1), cancelled).unwrap_err();
         assert!(
@@ -377,14 +377,14 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_the_gateway_is_reported() {
-        let refused = json!({"error": {"code": 3, "message": "no such thing"}});
-        let error = message(&mut Progress::new(1), refused).unwrap_err();
+    fn gateway_error_is_reported() {
+        let rejected = json!({"error": {"code": 3, "message": "no such thing"}});
+        let error = message(&mut Progress::new(1), rejected).unwrap_err();
         assert!(error.to_string().contains("no such thing"), "{error}");
     }
 
     #[test]
-    fn a_prefix_range_ends_before_the_next_prefix() {
+    fn prefix_range_ends_before_next_prefix() {
         assert_eq!(end_of("/pods/"), b"/pods0");
     }
 }

@@ -2,7 +2,7 @@
 
 use sluice_checker::{Kind, ObjectRef, Scope};
 
-/// The beginning of the keys of all objects of a kind.
+/// Returns the key prefix of a kind.
 fn prefix(kind: Kind) -> &'static str {
     match kind {
         Kind::Limit => "/registry/sluice.dev/concurrencylimits/",
@@ -14,7 +14,7 @@ fn prefix(kind: Kind) -> &'static str {
     }
 }
 
-/// The beginnings of all keys that a history of this scope needs.
+/// Returns the key prefixes that a history of this scope needs.
 pub(super) fn prefixes(scope: &Scope) -> Vec<String> {
     let prefixes = Kind::ALL.into_iter().flat_map(|kind| match scope {
         Scope::Namespaces(names) if kind.is_namespaced() => names
@@ -26,7 +26,7 @@ pub(super) fn prefixes(scope: &Scope) -> Vec<String> {
     prefixes.collect()
 }
 
-/// The object of a key; `None` when it belongs to none of the kinds.
+/// Returns the object stored under a key, or `None` if it is not of a recorded kind.
 pub(super) fn object(key: &str) -> Option<ObjectRef> {
     Kind::ALL.into_iter().find_map(|kind| {
         let rest = key.strip_prefix(prefix(kind))?;
@@ -44,10 +44,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_belongs_to_one_object() {
+    fn key_maps_to_one_object() {
         let expect = |key: &str, kind, namespace: &str, name: &str| {
-            let place = ObjectRef::new(kind, namespace, name);
-            assert_eq!(object(key), Some(place));
+            let expected = ObjectRef::new(kind, namespace, name);
+            assert_eq!(object(key), Some(expected));
         };
         let limit = "/registry/sluice.dev/concurrencylimits/team-a/gpu--w1";
         expect(limit, Kind::Limit, "team-a", "gpu--w1");
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_reads_only_its_namespaces_and_the_nodes() {
+    fn scope_reads_only_its_namespaces_and_nodes() {
         assert_eq!(
             prefixes(&Scope::namespace("team-a")),
             [

@@ -14,14 +14,14 @@ use super::keys;
 
 /// Reads every version of the limits, locks, pods and claims of these namespaces, and of all nodes, from etcd.
 ///
-/// Fails when etcd cannot be read, when it has forgotten old revisions, or when an object is not stored as JSON.
+/// Fails when etcd cannot be read, when it has compacted old revisions, or when an object is not stored as JSON.
 pub async fn record(etcd_url: &str, scope: Scope) -> Result<History, Error> {
     let mut recording = Recording::new(etcd_url, scope);
     recording.catch_up().await?;
     Ok(recording.into_history())
 }
 
-/// A history that is read in several steps.
+/// A history that is read incrementally.
 #[derive(Clone, Debug)]
 pub struct Recording {
     etcd_url: String,
@@ -32,7 +32,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Begins before the first revision; reads nothing yet.
+    /// Creates a recording that starts before the first revision, without reading anything.
     #[must_use]
     pub fn new(etcd_url: &str, scope: Scope) -> Self {
         Self {
@@ -44,22 +44,22 @@ impl Recording {
         }
     }
 
-    /// Reads on up to the store's present revision, and gives this revision. Everything up to it may be compacted.
+    /// Reads up to etcd's current revision and returns it. Everything up to that revision can then be compacted.
     ///
-    /// Fails as [`record`] does. What was read before a failure is kept.
+    /// Fails as [`record`] does. Writes that were read before a failure are retained.
     pub async fn catch_up(&mut self) -> Result<i64, Error> {
         let from = self.revision.saturating_add(1);
-        let begun = jiff::Timestamp::now().as_second();
+        let started = jiff::Timestamp::now().as_second();
         let read = etcd::read(&self.etcd_url, &keys::prefixes(&self.scope), from).await?;
         let mut writes = Vec::with_capacity(read.writes.len());
         for write in read.writes {
-            if let Some(place) = keys::object(&write.key) {
-                writes.push((write.revision, place, decode(&write)?));
+            if let Some(object) = keys::object(&write.key) {
+                writes.push((write.revision, object, decode(&write)?));
             }
         }
         self.writes.append(&mut writes);
         self.revision = self.revision.max(read.revision);
-        self.read_seconds = Some(begun);
+        self.read_seconds = Some(started);
         Ok(self.revision)
     }
 
@@ -69,8 +69,8 @@ impl Recording {
         self.revision
     }
 
-    /// Continues with other namespaces, which are empty at this revision. That is faster, because etcd looks at every
-    /// revision that it is asked about.
+    /// Continues with other namespaces, which must be empty at this revision. This is faster than a new recording, because etcd
+    /// scans every revision in the requested range.
     #[must_use]
     pub fn of_new(&self, namespaces: Scope, revision: i64) -> Self {
         Self {
@@ -89,7 +89,7 @@ impl Recording {
         branch
     }
 
-    /// What was read so far, as a history that can be judged.
+    /// Converts the writes read so far into a history for the checker.
     #[must_use]
     pub fn into_history(self) -> History {
         let history = History::from_writes(self.scope, self.revision, self.writes);
@@ -100,7 +100,7 @@ impl Recording {
     }
 }
 
-/// Decodes the value of a write. `managedFields` are most of it, and only their newest time is kept.
+/// Decodes the value of a write. `managedFields` make up most of it, so only their newest time is retained.
 fn decode(write: &Write) -> Result<Option<Value>, Error> {
     let Some(bytes) = &write.value else {
         return Ok(None);
@@ -113,9 +113,9 @@ fn decode(write: &Write) -> Result<Option<Value>, Error> {
         && let Some(Value::Array(managers)) = metadata.remove("managedFields")
     {
         let times = managers.iter().filter_map(|it| it.get("time")?.as_str());
-        // All times have the same form, in UTC and whole seconds, so the order of the texts is the order of the times.
-        if let Some(youngest) = times.max() {
-            metadata.insert("managedFields".into(), json!([{"time": youngest}]));
+        // All times have the same format, in UTC and whole seconds, so string order is chronological.
+        if let Some(newest) = times.max() {
+            metadata.insert("managedFields".into(), json!([{"time": newest}]));
         }
     }
     Ok(Some(object))
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_branch_has_no_later_writes() {
+    fn branch_drops_later_writes() {
         let mut recording = Recording::new("http://127.0.0.1:1", Scope::Everything);
         let pod = ObjectRef::new(Kind::Pod, "ns", "p");
         recording.writes = [3, 5, 8].map(|at| (at, pod.clone(), None)).to_vec();

@@ -8,44 +8,44 @@ use super::report::{self, Cause, Ended, Stage, TERMINATED_BY_SIGNAL};
 use super::view::{Identity, Observed};
 use super::writer::Writer;
 
-/// Why a stage of a pod has ended.
+/// The reason that a pod left a stage.
 enum End {
-    /// The stage has lasted for as long as the annotations say.
+    /// The stage has run for the duration in the pod's annotations.
     Finished { exit_code: i32 },
     /// The pod has been active for longer than its `activeDeadlineSeconds`.
-    Late,
+    DeadlineExceeded,
     /// The pod was deleted.
     Deleted,
     /// The pod was deleted before any container started.
     DeletedBeforeStart,
-    /// Another component has already written that the pod ended. Its status stays.
-    Declared,
+    /// Another component has already set a terminal phase, which is left unchanged.
+    AlreadyTerminal,
 }
 
-/// Does what a kubelet does to a pod, until it has ended or is gone from the API.
+/// Acts as the kubelet for a pod, until the pod terminates or is removed from the API.
 ///
-/// `pod_state` closes when the pod is gone. `answers` is false while the node is cut off from the API server: the pod goes
-/// on running, and reports wait.
-pub(super) async fn live(
+/// `pod_state` closes when the pod is removed. `online` is false while the node is disconnected from the API server: the pod
+/// keeps running, and reports are delayed.
+pub(super) async fn simulate(
     pod: Identity,
     pod_state: watch::Receiver<Observed>,
-    answers: watch::Receiver<bool>,
+    online: watch::Receiver<bool>,
     writer: Writer,
 ) {
     let gone = gone(pod_state.clone());
     tokio::select! {
         () = gone => {}
-        () = run(&pod, pod_state, answers, &writer) => {}
+        () = run(&pod, pod_state, online, &writer) => {}
     }
 }
 
 async fn run(
     pod: &Identity,
     mut state: watch::Receiver<Observed>,
-    mut answers: watch::Receiver<bool>,
+    mut online: watch::Receiver<bool>,
     writer: &Writer,
 ) {
-    connected(&mut answers).await;
+    connected(&mut online).await;
     let observed = state.borrow_and_update().clone();
     if observed.terminal {
         return;
@@ -54,9 +54,9 @@ async fn run(
     let (stage, end) = match &observed.refuse {
         Some(reason) => {
             writer
-                .report(pod, &report::refused(pod, reason, started))
+                .report(pod, &report::rejected(pod, reason, started))
                 .await;
-            // The kubelet says nothing about the containers of a refused pod until the pod is deleted.
+            // The kubelet reports no container statuses for a rejected pod until the pod is deleted.
             if state.wait_for(|it| it.deleting).await.is_err() {
                 return;
             }
@@ -65,9 +65,9 @@ async fn run(
         None => stages(pod, &mut state, writer, started).await,
     };
     let (exit_code, cause) = match end {
-        End::Declared => return,
+        End::AlreadyTerminal => return,
         End::Finished { exit_code } => (exit_code, Cause::Exited),
-        End::Late => (TERMINATED_BY_SIGNAL, Cause::Deadline),
+        End::DeadlineExceeded => (TERMINATED_BY_SIGNAL, Cause::Deadline),
         End::Deleted | End::DeletedBeforeStart => {
             let stop_after = state.borrow().stop_after;
             sleep(stop_after).await;
@@ -86,7 +86,7 @@ async fn run(
         started,
         now: Timestamp::now(),
     };
-    connected(&mut answers).await;
+    connected(&mut online).await;
     if state.borrow().terminal && observed.refuse.is_none() {
         return;
     }
@@ -96,14 +96,14 @@ async fn run(
     }
 }
 
-/// Goes through the stages of a pod. Returns the stage in which the pod ended, and why.
+/// Runs a pod through its stages. Returns the stage in which it terminated, and why.
 async fn stages(
     pod: &Identity,
     state: &mut watch::Receiver<Observed>,
     writer: &Writer,
     started: Timestamp,
 ) -> (Stage, End) {
-    let begun = Instant::now();
+    let start = Instant::now();
     let observed = state.borrow().clone();
     if observed.deleting {
         return (pod.first_stage(), End::DeletedBeforeStart);
@@ -113,13 +113,13 @@ async fn stages(
         writer
             .report(pod, &report::initializing(pod, started))
             .await;
-        match end(pod, state, writer, Stage::Init, begun, begun).await {
+        match end(pod, state, writer, Stage::Init, start, start).await {
             End::Finished { exit_code: 0 } => {}
             end => return (Stage::Init, end),
         }
     }
     writer.report(pod, &report::running(pod, started)).await;
-    let end = end(pod, state, writer, Stage::Main, begun, Instant::now()).await;
+    let end = end(pod, state, writer, Stage::Main, start, Instant::now()).await;
     (Stage::Main, end)
 }
 
@@ -129,14 +129,14 @@ async fn end(
     state: &mut watch::Receiver<Observed>,
     writer: &Writer,
     stage: Stage,
-    pod_begun: Instant,
-    begun: Instant,
+    pod_start: Instant,
+    start: Instant,
 ) -> End {
     let mut debugged = false;
     loop {
         let observed = state.borrow_and_update().clone();
         if observed.terminal {
-            return End::Declared;
+            return End::AlreadyTerminal;
         }
         if observed.deleting {
             return End::Deleted;
@@ -153,15 +153,15 @@ async fn end(
         tokio::select! {
             biased;
             changed = state.changed() => if changed.is_err() {
-                return End::Declared;
+                return End::AlreadyTerminal;
             },
-            () = at(lasts.map(|time| begun + time)) => return End::Finished { exit_code },
-            () = at(pod.deadline.map(|time| pod_begun + time)) => return End::Late,
+            () = at(lasts.map(|time| start + time)) => return End::Finished { exit_code },
+            () = at(pod.deadline.map(|time| pod_start + time)) => return End::DeadlineExceeded,
         }
     }
 }
 
-/// Waits until this time, or without an end.
+/// Waits until this time, or indefinitely for `None`.
 async fn at(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,
@@ -169,9 +169,9 @@ async fn at(time: Option<Instant>) {
     }
 }
 
-/// Waits until the node reaches the API server. If the node never comes back, this waits without an end.
-async fn connected(answers: &mut watch::Receiver<bool>) {
-    if answers.wait_for(|answers| *answers).await.is_err() {
+/// Waits until the node is connected to the API server, indefinitely if it never reconnects.
+async fn connected(online: &mut watch::Receiver<bool>) {
+    if online.wait_for(|online| *online).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

@@ -37,15 +37,15 @@ mod writer;
 pub use self::nodes::{FakeNodes, NodeOptions};
 pub use self::recorded::{RecordedVersion, Recording, recordings};
 
-/// How long a pod runs before it ends by itself.
+/// How long a pod runs before it exits.
 pub const RUN_FOR: &str = "testenv.sluice.dev/run-for";
-/// The exit code of a pod that ends by itself.
+/// The exit code of a pod whose run time has elapsed.
 pub const EXIT_CODE: &str = "testenv.sluice.dev/exit-code";
 /// How long the first init container of a pod runs.
 pub const INIT_FOR: &str = "testenv.sluice.dev/init-for";
 /// The exit code of the first init container.
 pub const INIT_EXIT_CODE: &str = "testenv.sluice.dev/init-exit-code";
-/// The reason for which the kubelet refuses a pod.
+/// The reason for which the kubelet rejects a pod.
 pub const REFUSE: &str = "testenv.sluice.dev/refuse";
 /// How long a pod takes to stop once it is deleted.
 pub const STOP_AFTER: &str = "testenv.sluice.dev/stop-after";

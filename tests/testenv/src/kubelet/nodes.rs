@@ -18,16 +18,16 @@ use crate::error::{Error, Result};
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// What fake nodes have to offer. The default is room for any test.
+/// The capacity and labels of fake nodes. The default is large enough for any test.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
-    /// Processors of a node, as a Kubernetes quantity.
+    /// CPUs per node, as a Kubernetes quantity.
     pub cpu: String,
-    /// Memory of a node, as a Kubernetes quantity.
+    /// Memory per node, as a Kubernetes quantity.
     pub memory: String,
-    /// How many pods a node takes.
+    /// The maximum number of pods per node.
     pub pods: u32,
-    /// Labels beside `kubernetes.io/hostname`.
+    /// Labels in addition to `kubernetes.io/hostname`.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -42,20 +42,20 @@ impl Default for NodeOptions {
     }
 }
 
-/// Whether each node reaches the API server.
+/// Whether each node is connected to the API server.
 #[derive(Clone, Default)]
-pub(super) struct Answers(Arc<Mutex<BTreeMap<String, watch::Sender<bool>>>>);
+pub(super) struct Connectivity(Arc<Mutex<BTreeMap<String, watch::Sender<bool>>>>);
 
-impl Answers {
+impl Connectivity {
     pub(super) fn of(&self, node: &str) -> Option<watch::Receiver<bool>> {
         self.lock().get(node).map(watch::Sender::subscribe)
     }
 
-    fn set(&self, node: &str, answers: bool) {
+    fn set(&self, node: &str, online: bool) {
         self.lock()
             .entry(node.to_owned())
-            .or_insert_with(|| watch::channel(answers).0)
-            .send_replace(answers);
+            .or_insert_with(|| watch::channel(online).0)
+            .send_replace(online);
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, watch::Sender<bool>>> {
@@ -63,56 +63,60 @@ impl Answers {
     }
 }
 
-/// Nodes whose kubelets are a stand-in. Dropping it ends the stand-in and leaves the Node objects.
+/// Nodes served by a fake kubelet. Dropping this stops the kubelet and leaves the Node objects.
 pub struct FakeNodes {
     config: Config,
     options: NodeOptions,
-    answers: Answers,
+    connectivity: Connectivity,
     _runner: Runner,
 }
 
 impl FakeNodes {
-    /// Creates nodes that are ready for pods, and starts their stand-in.
+    /// Creates ready nodes and starts their fake kubelet.
     ///
     /// # Errors
     /// When the nodes cannot be created.
     pub async fn start(plane: &ControlPlane, names: &[&str], options: NodeOptions) -> Result<Self> {
-        let nodes = Self::with_answers(plane, options, Answers::default())?;
+        let nodes = Self::with_connectivity(plane, options, Connectivity::default())?;
         for name in names {
             nodes.add(name).await?;
         }
         Ok(nodes)
     }
 
-    /// Starts the stand-in of nodes that exist already. Their former stand-in was ended, because the store was restored and
-    /// the stand-in knew writes that the backup does not have.
+    /// Starts the fake kubelet for existing nodes. Use this after restoring etcd: the previous kubelet must be stopped, because
+    /// it has observed writes that are not in the backup.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// When the kubelet cannot be started.
     pub fn take_over(plane: &ControlPlane, names: &[&str], options: NodeOptions) -> Result<Self> {
-        // The names have to be known before the watch begins, because pods of unknown nodes are ignored.
-        let answers = Answers::default();
+        // The names have to be registered before the watch starts, because pods on unknown nodes are ignored.
+        let connectivity = Connectivity::default();
         for name in names {
-            answers.set(name, true);
+            connectivity.set(name, true);
         }
-        Self::with_answers(plane, options, answers)
+        Self::with_connectivity(plane, options, connectivity)
     }
 
-    fn with_answers(plane: &ControlPlane, options: NodeOptions, answers: Answers) -> Result<Self> {
+    fn with_connectivity(
+        plane: &ControlPlane,
+        options: NodeOptions,
+        connectivity: Connectivity,
+    ) -> Result<Self> {
         Ok(Self {
             config: plane.config(),
             options,
-            answers: answers.clone(),
-            _runner: Runner::start(plane.config(), answers)?,
+            connectivity: connectivity.clone(),
+            _runner: Runner::start(plane.config(), connectivity)?,
         })
     }
 
-    /// Creates one more node, or brings back one that was deleted, with the pods that are bound to it.
+    /// Creates a node, or recreates a deleted one along with the pods that are still bound to it.
     ///
     /// # Errors
-    /// When there is a node of that name.
+    /// When a node with that name already exists.
     pub async fn add(&self, name: &str) -> Result<()> {
-        self.answers.set(name, true);
+        self.connectivity.set(name, true);
         let mut labels = self.options.labels.clone();
         labels.insert("kubernetes.io/hostname".into(), name.into());
         // Admission adds the taint not-ready, so no pod is scheduled here before the last line.
@@ -123,14 +127,14 @@ impl FakeNodes {
             .create(&PostParams::default(), &node)
             .await
             .map_err(Error::request(format!("create node {name}")))?;
-        let room = json!({
+        let capacity = json!({
             "cpu": self.options.cpu,
             "memory": self.options.memory,
             "pods": self.options.pods.to_string(),
         });
         let status = json!({"status": {
-            "capacity": room,
-            "allocatable": room,
+            "capacity": capacity,
+            "allocatable": capacity,
             "conditions": [ready("True", "KubeletReady")],
         }});
         self.patch_status(name, &status).await?;
@@ -138,19 +142,19 @@ impl FakeNodes {
         self.taint(name, &[]).await
     }
 
-    /// Cuts a node off. Its pods go on running, but nothing is reported, and their deletion does not end. The node is marked
-    /// as its controller would mark it: Ready=Unknown, and a taint that keeps new pods away.
+    /// Disconnects a node. Its pods keep running, but no status is reported, and deleted pods stay terminating. The node is
+    /// marked as the node lifecycle controller would mark it: Ready=Unknown, with a taint that blocks new pods.
     ///
     /// # Errors
     /// When the node does not exist.
     pub async fn stop_responding(&self, name: &str) -> Result<()> {
-        self.answers.set(name, false);
+        self.connectivity.set(name, false);
         let status = json!({"status": {"conditions": [ready("Unknown", "NodeStatusUnknown")]}});
         self.patch_status(name, &status).await?;
         self.taint(name, &[(UNREACHABLE, "NoSchedule")]).await
     }
 
-    /// Brings back a node that was cut off. What happened on it in between is reported now.
+    /// Reconnects a node, which then reports everything that happened while it was disconnected.
     ///
     /// # Errors
     /// When the node does not exist.
@@ -158,11 +162,11 @@ impl FakeNodes {
         let status = json!({"status": {"conditions": [ready("True", "KubeletReady")]}});
         self.patch_status(name, &status).await?;
         self.taint(name, &[]).await?;
-        self.answers.set(name, true);
+        self.connectivity.set(name, true);
         Ok(())
     }
 
-    /// Cuts a node off and adds the taint with which an admin confirms that the machine is off
+    /// Disconnects a node and adds the taint with which an admin confirms that the machine is off
     /// (`node.kubernetes.io/out-of-service`). The pod garbage collector then removes its terminating pods, within 20 s.
     ///
     /// # Errors
@@ -176,12 +180,12 @@ impl FakeNodes {
         .await
     }
 
-    /// Cuts a node off and deletes its object. The pod garbage collector then removes its pods, after 40 to 60 s.
+    /// Disconnects a node and deletes its object. The pod garbage collector then removes its pods, after 40 to 60 s.
     ///
     /// # Errors
     /// When the node does not exist.
     pub async fn delete(&self, name: &str) -> Result<()> {
-        self.answers.set(name, false);
+        self.connectivity.set(name, false);
         self.api()?
             .delete(name, &DeleteParams::default())
             .await
@@ -189,7 +193,7 @@ impl FakeNodes {
             .map_err(Error::request(format!("delete node {name}")))
     }
 
-    /// Replaces all taints of a node by these.
+    /// Replaces all taints of a node.
     async fn taint(&self, name: &str, taints: &[(&str, &str)]) -> Result<()> {
         let taints = taints.iter();
         let taints = taints.map(|(key, effect)| json!({"key": key, "effect": effect}));
@@ -217,9 +221,9 @@ impl FakeNodes {
         self.client().map(Api::all)
     }
 
-    /// Gives a client of the calling runtime.
+    /// Returns a client tied to the calling runtime.
     pub(super) fn client(&self) -> Result<Client> {
-        Client::try_from(self.config.clone()).map_err(Error::request("make a client"))
+        Client::try_from(self.config.clone()).map_err(Error::request("create a client"))
     }
 }
 

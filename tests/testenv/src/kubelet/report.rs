@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 
 use super::view::{Container, Identity};
 
-/// Exit code of a container that SIGTERM ended.
+/// The exit code of a container terminated by SIGTERM.
 pub(super) const TERMINATED_BY_SIGNAL: i32 = 143;
 
-/// Which containers of a pod run.
+/// Which of a pod's containers are running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// The first init container.
     Init,
-    /// The main ones, and those init containers that are sidecars.
+    /// The main containers and sidecars.
     Main,
 }
 
@@ -29,10 +29,10 @@ pub(super) enum Cause {
     DeletedBeforeStart,
 }
 
-/// How a pod ended.
+/// The details of a pod's termination.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ended {
-    /// In which stage.
+    /// The stage in which the pod terminated.
     pub(super) stage: Stage,
     pub(super) exit_code: i32,
     pub(super) cause: Cause,
@@ -43,7 +43,7 @@ pub(super) struct Ended {
 }
 
 impl Identity {
-    /// The stage in which a pod begins.
+    /// Returns the stage in which a pod starts.
     pub(super) fn first_stage(&self) -> Stage {
         if self.init_containers.is_empty() {
             Stage::Main
@@ -53,7 +53,7 @@ impl Identity {
     }
 }
 
-/// The first init container runs, all others wait for it.
+/// Returns the status of a pod whose first init container is running, while all others are waiting.
 pub(super) fn initializing(pod: &Identity, started: Timestamp) -> Value {
     json!({
         "metadata": {"uid": pod.uid},
@@ -67,7 +67,7 @@ pub(super) fn initializing(pod: &Identity, started: Timestamp) -> Value {
     })
 }
 
-/// All containers run and are ready.
+/// Returns the status of a pod whose containers are all running and ready.
 pub(super) fn running(pod: &Identity, started: Timestamp) -> Value {
     let running = running_since(started);
     let completed = terminated(0, started, started);
@@ -140,8 +140,8 @@ pub(super) fn ended(pod: &Identity, ended: &Ended) -> Value {
     json!({"metadata": {"uid": pod.uid}, "status": status})
 }
 
-/// The status of a pod that the kubelet refuses. It has no containers, and even the scheduler's condition is removed.
-pub(super) fn refused(pod: &Identity, reason: &str, now: Timestamp) -> Value {
+/// Returns the status of a pod that the kubelet rejects. It has no containers, and even the scheduler's condition is removed.
+pub(super) fn rejected(pod: &Identity, reason: &str, now: Timestamp) -> Value {
     json!({
         "metadata": {"uid": pod.uid},
         "status": {
@@ -154,13 +154,13 @@ pub(super) fn refused(pod: &Identity, reason: &str, now: Timestamp) -> Value {
     })
 }
 
-/// Ephemeral containers whose image is missing.
+/// Returns the status for ephemeral containers whose image is missing.
 pub(super) fn without_image(pod: &Identity, containers: &[Container]) -> Value {
     let statuses = all(containers, &waiting("ImagePullBackOff"), false);
     json!({"metadata": {"uid": pod.uid}, "status": {"ephemeralContainerStatuses": statuses}})
 }
 
-/// All of some containers have this state.
+/// Returns container statuses that all have this state.
 fn all(containers: &[Container], state: &Value, ready: bool) -> Value {
     let containers = containers.iter();
     containers
@@ -168,7 +168,7 @@ fn all(containers: &[Container], state: &Value, ready: bool) -> Value {
         .collect()
 }
 
-/// The first of some containers has this state, and the others wait for it.
+/// Returns container statuses in which the first has this state and the others are waiting.
 fn first(containers: &[Container], state: &Value) -> Value {
     let waiting = waiting("PodInitializing");
     let states = std::iter::once(state).chain(std::iter::repeat(&waiting));
@@ -231,7 +231,7 @@ fn conditions(stage: Stage, sandbox: bool, ready: (bool, &str), since: Timestamp
     ])
 }
 
-/// Gives a time as the API writes it, in whole seconds.
+/// Formats a time as the API does, in whole seconds.
 pub(super) fn time(time: Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

@@ -45,7 +45,7 @@ fn recorded<'a>(all: &'a [Recording], scenario: &str) -> Vec<&'a Recording> {
 }
 
 #[test]
-fn the_last_report_is_that_of_a_real_kubelet() {
+fn final_report_matches_real_kubelets() {
     use Cause::{Deadline, Deleted, DeletedBeforeStart, Exited};
     use Stage::{Init, Main};
     const SIGNAL: i32 = TERMINATED_BY_SIGNAL;
@@ -89,14 +89,16 @@ fn the_last_report_is_that_of_a_real_kubelet() {
 }
 
 #[test]
-fn real_kubelets_write_the_other_reports_too() {
+fn other_reports_match_real_kubelets() {
     type Report = fn(&Identity, Timestamp) -> Value;
     let all = recordings().unwrap();
     let reports: [(&str, Report); 4] = [
         ("init-deleted", report::initializing),
         ("running-deleted", report::running),
         ("sidecar-deleted", report::running),
-        ("rejected", |pod, now| report::refused(pod, "OutOfcpu", now)),
+        ("rejected", |pod, now| {
+            report::rejected(pod, "OutOfcpu", now)
+        }),
     ];
     for (scenario, report) in reports {
         for recording in recorded(&all, scenario) {

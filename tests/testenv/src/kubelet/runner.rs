@@ -11,25 +11,25 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, Config};
 use tokio::sync::{oneshot, watch};
 
-use super::lifecycle::live;
-use super::nodes::Answers;
+use super::lifecycle::simulate;
+use super::nodes::Connectivity;
 use super::view::{Observed, PodView};
 use super::writer::Writer;
 use crate::error::{Error, Result};
 
-/// How long to wait after the watch broke.
+/// The delay before restarting a failed watch.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// The thread. Dropping it ends it.
+/// The kubelet thread, which stops on drop.
 pub(super) struct Runner {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
 impl Runner {
-    /// Starts the thread for pods on any of the nodes in `answers`.
-    pub(super) fn start(mut config: Config, answers: Answers) -> Result<Self> {
-        // The watch notices dead connections in its own way, and must not break when a paused API server is silent.
+    /// Starts the thread for pods on any of the nodes in `connectivity`.
+    pub(super) fn start(mut config: Config, connectivity: Connectivity) -> Result<Self> {
+        // The watcher detects dead connections itself, and must not time out while the API server is paused.
         config.read_timeout = None;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -38,7 +38,8 @@ impl Runner {
         let (stop, stopped) = oneshot::channel();
         let client = {
             let _inside = runtime.enter();
-            Client::try_from(config).map_err(Error::request("make a client for the fake nodes"))?
+            Client::try_from(config)
+                .map_err(Error::request("create a client for the fake nodes"))?
         };
         let thread = std::thread::Builder::new()
             .name("fake-nodes".into())
@@ -46,7 +47,7 @@ impl Runner {
                 runtime.block_on(async {
                     tokio::select! {
                         _ = stopped => {}
-                        () = watch_pods(client, answers) => {}
+                        () = watch_pods(client, connectivity) => {}
                     }
                 });
             })
@@ -67,12 +68,12 @@ impl Drop for Runner {
     }
 }
 
-async fn watch_pods(client: Client, answers: Answers) {
+async fn watch_pods(client: Client, connectivity: Connectivity) {
     let pods = Api::<PodView>::all(client.clone());
     let mut table = Table {
         pods: HashMap::new(),
         listed: HashSet::new(),
-        answers,
+        connectivity,
         writer: Writer::new(client),
     };
     let mut events = watcher(pods, watcher::Config::default().fields("spec.nodeName!=")).boxed();
@@ -81,19 +82,19 @@ async fn watch_pods(client: Client, answers: Answers) {
             Ok(Some(event)) => table.handle(event),
             Ok(None) => return,
             Err(error) => {
-                tracing::debug!(%error, "the watch of the fake nodes starts again");
+                tracing::debug!(%error, "restarting the fake kubelet's watch");
                 tokio::time::sleep(RETRY).await;
             }
         }
     }
 }
 
-/// The bound pods, each with a task that learns of changes.
+/// The bound pods, each with a channel that notifies its task of changes.
 struct Table {
     pods: HashMap<String, watch::Sender<Observed>>,
     /// The uids in the list that is being read.
     listed: HashSet<String>,
-    answers: Answers,
+    connectivity: Connectivity,
     writer: Writer,
 }
 
@@ -105,13 +106,13 @@ impl Table {
                 if let Some(uid) = &pod.metadata.uid {
                     self.listed.insert(uid.clone());
                 }
-                self.seen(pod);
+                self.observe(pod);
             }
             Event::InitDone => {
                 let listed = std::mem::take(&mut self.listed);
                 self.pods.retain(|uid, _| listed.contains(uid));
             }
-            Event::Apply(pod) => self.seen(pod),
+            Event::Apply(pod) => self.observe(pod),
             Event::Delete(pod) => {
                 if let Some(uid) = &pod.metadata.uid {
                     self.pods.remove(uid);
@@ -120,7 +121,7 @@ impl Table {
         }
     }
 
-    fn seen(&mut self, pod: PodView) {
+    fn observe(&mut self, pod: PodView) {
         let Some((identity, observed)) = pod.split() else {
             return;
         };
@@ -129,11 +130,11 @@ impl Table {
             return;
         }
         // Ignores pods on other nodes.
-        let Some(answers) = self.answers.of(&identity.node) else {
+        let Some(online) = self.connectivity.of(&identity.node) else {
             return;
         };
         let (sender, receiver) = watch::channel(observed);
         self.pods.insert(identity.uid.clone(), sender);
-        tokio::spawn(live(identity, receiver, answers, self.writer.clone()));
+        tokio::spawn(simulate(identity, receiver, online, self.writer.clone()));
     }
 }

@@ -12,12 +12,12 @@ use super::report::time;
 use crate::error::{Error, Result};
 
 impl FakeNodes {
-    /// Declares a pod Failed as the pod garbage collector does for a pod whose node is gone: phase Failed and condition
-    /// `DisruptionTarget` with reason `DeletionByPodGC`. The status still says that the containers run, because the machine
-    /// may run.
+    /// Marks a pod Failed as the pod garbage collector does for a pod whose node is gone: phase Failed and condition
+    /// `DisruptionTarget` with reason `DeletionByPodGC`. The containers are still reported as running, because the machine may
+    /// still be up.
     ///
-    /// The garbage collector deletes the pod next, which [`FakeNodes::force_delete`] does. From here on the stand-in
-    /// leaves the pod alone.
+    /// The garbage collector would delete the pod next; use [`FakeNodes::force_delete`] for that. The fake kubelet no longer
+    /// updates the pod.
     ///
     /// # Errors
     /// When the pod does not exist.
@@ -39,9 +39,9 @@ impl FakeNodes {
             .map_err(Error::request(format!("fail pod {namespace}/{name}")))
     }
 
-    /// Deletes a pod with grace period 0, as `kubectl delete --force` does. The pod is gone immediately (one change that
-    /// sets its deletionTimestamp, then DELETED), and its last known phase is Running. On a real node its process would go
-    /// on for a while, or without an end if the node does not answer.
+    /// Deletes a pod with grace period 0, as `kubectl delete --force` does. The pod is removed immediately (one update that sets
+    /// its deletionTimestamp, then DELETED), and its last known phase is Running. On a real node its process would keep running
+    /// for a while, or indefinitely if the node is unresponsive.
     ///
     /// # Errors
     /// When the pod does not exist.

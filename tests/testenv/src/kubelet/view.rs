@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{EXIT_CODE, INIT_EXIT_CODE, INIT_FOR, REFUSE, RUN_FOR, STOP_AFTER};
 
-/// A pod as it comes from the watch.
+/// A pod as the watch delivers it.
 #[derive(Clone, Debug, Deserialize, Resource)]
 #[resource(inherit = Pod)]
 pub(super) struct PodView {
@@ -22,7 +22,7 @@ pub(super) struct PodView {
     pub(super) status: Status,
 }
 
-/// The read part of a pod's spec.
+/// The relevant fields of a pod's spec.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Spec {
@@ -37,7 +37,7 @@ pub(super) struct Spec {
     pub(super) restart_policy: Option<String>,
 }
 
-/// The read part of a container.
+/// The relevant fields of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Container {
@@ -48,19 +48,19 @@ pub(super) struct Container {
 }
 
 impl Container {
-    /// An init container that goes on running beside the main containers.
+    /// Returns whether this init container keeps running alongside the main containers.
     pub(super) fn is_sidecar(&self) -> bool {
         self.restart_policy.as_deref() == Some("Always")
     }
 }
 
-/// The read part of a pod's status.
+/// The relevant fields of a pod's status.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Status {
     pub(super) phase: Option<String>,
 }
 
-/// What never changes about a bound pod.
+/// The immutable fields of a bound pod.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) namespace: String,
@@ -75,7 +75,7 @@ pub(super) struct Identity {
     pub(super) restarts: bool,
 }
 
-/// The parts of a bound pod that may change and that its kubelet needs.
+/// The mutable fields of a bound pod that its kubelet needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Observed {
     pub(super) generation: Option<i64>,
@@ -92,7 +92,7 @@ pub(super) struct Observed {
 }
 
 impl PodView {
-    /// Splits a bound pod into what is fixed and what may change; `None` if the pod is not bound.
+    /// Splits a pod into its immutable and mutable fields. Returns `None` if the pod is not bound.
     pub(super) fn split(self) -> Option<(Identity, Observed)> {
         let observed = self.observed();
         let identity = Identity {
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_needed_parts_of_a_pod_are_read() {
+    fn relevant_pod_fields_are_decoded() {
         let pod: PodView = serde_json::from_value(serde_json::json!({
             "metadata": {
                 "namespace": "n", "name": "a", "uid": "u",

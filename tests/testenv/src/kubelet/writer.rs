@@ -12,14 +12,14 @@ use tokio::sync::Semaphore;
 
 use super::view::Identity;
 
-/// How many writes are on their way at most, for all nodes together.
+/// The maximum number of writes in flight, across all nodes.
 const IN_FLIGHT: usize = 32;
-/// How often one write is tried, which with these pauses is about five minutes without an API server.
+/// The maximum number of attempts per write. With this backoff, it covers an API server outage of about five minutes.
 const ATTEMPTS: u32 = 320;
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// What a kubelet writes about a pod.
+/// A kubelet's write to a pod.
 #[derive(Clone, Copy, Debug)]
 enum Write<'a> {
     Report(&'a Value),
@@ -43,12 +43,12 @@ impl Writer {
 
     /// Patches a pod's status. The patch names the pod's uid, so it never reaches a successor of the same name.
     pub(super) async fn report(&self, pod: &Identity, status: &Value) {
-        self.insist(pod, Write::Report(status)).await;
+        self.write_with_retries(pod, Write::Report(status)).await;
     }
 
     /// Deletes a pod that has stopped, as a kubelet does: grace period 0, this uid only.
     pub(super) async fn delete(&self, pod: &Identity) {
-        self.insist(pod, Write::Delete).await;
+        self.write_with_retries(pod, Write::Delete).await;
     }
 
     async fn attempt(&self, pod: &Identity, write: Write<'_>) -> kube::Result<()> {
@@ -76,11 +76,10 @@ impl Writer {
         }
     }
 
-    /// Tries until the write is done, the pod is gone, or the server will never accept it. A conflict (another uid has the
-    /// name, or the server gave up under contention) is tried again. The caller stops when the watch says that the pod is
-    /// gone.
-    async fn insist(&self, pod: &Identity, write: Write<'_>) {
-        let mut pause = FIRST_PAUSE;
+    /// Retries until the write succeeds, the pod is gone, or the server rejects it permanently. Conflicts are retried (another
+    /// uid has the name, or the server gave up under contention). The caller stops when the watch reports that the pod is gone.
+    async fn write_with_retries(&self, pod: &Identity, write: Write<'_>) {
+        let mut backoff = INITIAL_BACKOFF;
         for _ in 0..ATTEMPTS {
             let permit = self.permits.acquire().await;
             let result = self.attempt(pod, write).await;
@@ -89,13 +88,13 @@ impl Writer {
                 Ok(()) => return,
                 Err(kube::Error::Api(status)) if status.code == 404 => return,
                 Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
-                    tracing::warn!(namespace = pod.namespace, name = pod.name, ?write, %status, "a kubelet's write was refused");
+                    tracing::warn!(namespace = pod.namespace, name = pod.name, ?write, %status, "kubelet write rejected");
                     return;
                 }
                 Err(error) => {
-                    tracing::debug!(namespace = pod.namespace, name = pod.name, ?write, %error, "a kubelet's write is tried again");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(LONGEST_PAUSE);
+                    tracing::debug!(namespace = pod.namespace, name = pod.name, ?write, %error, "kubelet write failed; retrying");
+                    tokio::time::sleep(backoff).await;
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
             }
         }
@@ -103,7 +102,7 @@ impl Writer {
             namespace = pod.namespace,
             name = pod.name,
             ?write,
-            "a kubelet's write was given up"
+            "kubelet write failed; giving up"
         );
     }
 }
