@@ -1,17 +1,13 @@
 //! The controller as a separate process: the release binary, serving one namespace.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::Command;
 
-use sluice_testenv::Ports;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
+use sluice_testenv::{Addresses, ControllerProcess};
 
 use super::Result;
-use super::stage::{Stage, cpu_seconds, eventually, memory};
+use super::stage::{Stage, TIMEOUT, cpu_seconds, eventually, memory};
 
 /// Environment variable that names another binary to measure. Cargo builds the binary of a benchmark with features that
 /// tests need, such as pausing tokio's clock, and they make it slower.
@@ -28,12 +24,7 @@ pub(super) fn log_path(stage: &Stage, namespace: &str) -> PathBuf {
     stage.directory().join(format!("sluice-{namespace}.log"))
 }
 
-pub(super) struct Controller {
-    process: Child,
-    metrics: u16,
-    health: u16,
-    _ports: Ports,
-}
+pub(super) struct Controller(ControllerProcess);
 
 impl Controller {
     /// Starts a controller and waits until it is ready.
@@ -83,36 +74,26 @@ impl Controller {
         flags: &[&str],
         environment: &[(&str, &str)],
     ) -> Result<Self> {
+        let command = |addresses: Addresses| {
+            let mut command = Command::new(binary);
+            command
+                .arg("controller")
+                .arg(format!("--namespaces={namespace}"))
+                .args(addresses.flags())
+                .args(flags)
+                .env("KUBECONFIG", stage.plane.kubeconfig())
+                .env("SLUICE_ADMISSION_POLICIES", "")
+                .envs(environment.iter().copied());
+            command
+        };
         let log = log_path(stage, namespace);
-        let log = File::options().create(true).append(true).open(log)?;
-        let mut ports = Ports::new()?;
-        let (metrics, health) = (ports.take()?, ports.take()?);
-        let process = Command::new(binary)
-            .arg("controller")
-            .arg(format!("--namespaces={namespace}"))
-            .arg(format!("--metrics-addr=127.0.0.1:{metrics}"))
-            .arg(format!("--health-addr=127.0.0.1:{health}"))
-            .args(flags)
-            .env("KUBECONFIG", stage.plane.kubeconfig())
-            .env("SLUICE_ADMISSION_POLICIES", "")
-            .envs(environment.iter().copied())
-            .stdin(Stdio::null())
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()?;
-        Ok(Self {
-            process,
-            metrics,
-            health,
-            _ports: ports,
-        })
+        Ok(Self(ControllerProcess::spawn(&log, command)?))
     }
 
     /// Waits until the controller has listed everything.
     pub(super) async fn ready(&self) -> Result<()> {
         eventually("the controller to be ready", async || {
-            let response = get(self.health, "/readyz").await;
-            Ok(response.is_ok_and(|text| text.starts_with("HTTP/1.1 200")))
+            Ok(self.0.is_ready().await)
         })
         .await
     }
@@ -120,8 +101,7 @@ impl Controller {
     /// Waits until the controller is the leader.
     pub(super) async fn leads(&self) -> Result<()> {
         eventually("the controller to become the leader", async || {
-            let text = get(self.metrics, "/metrics").await.unwrap_or_default();
-            Ok(text.lines().any(|line| line == "sluice_leader 1"))
+            Ok(self.0.is_leader().await)
         })
         .await
     }
@@ -130,7 +110,7 @@ impl Controller {
     pub(super) async fn waits_for(&self, pods: usize) -> Result<()> {
         let wanted = format!("name=\"{}\"}} {pods}", super::stage::LIMIT);
         eventually(&format!("{pods} pods to be queued"), async || {
-            let text = get(self.metrics, "/metrics").await?;
+            let text = self.0.metrics().await?;
             let mut waiting = text.lines().filter(|it| it.starts_with("sluice_waiting{"));
             Ok(waiting.any(|line| line.ends_with(&wanted)))
         })
@@ -140,7 +120,7 @@ impl Controller {
     /// Waits until the controller knows of this many waiting pods, across all limits.
     pub(super) async fn waits_for_all(&self, pods: usize) -> Result<()> {
         eventually(&format!("{pods} pods to be queued"), async || {
-            let text = get(self.metrics, "/metrics").await?;
+            let text = self.0.metrics().await?;
             let waiting = text.lines().filter(|it| it.starts_with("sluice_waiting{"));
             let counts = waiting.filter_map(|line| line.rsplit_once(' ')?.1.parse::<usize>().ok());
             Ok(counts.sum::<usize>() == pods)
@@ -150,24 +130,17 @@ impl Controller {
 
     /// Resident memory, in MiB: current and peak.
     pub(super) fn memory(&self) -> Result<(f64, f64)> {
-        memory(self.process.id().ok_or("the controller has exited")?)
+        memory(self.0.id())
     }
 
     /// CPU time that the controller has used so far.
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
-        cpu_seconds(self.process.id().ok_or("the controller has exited")?)
+        cpu_seconds(self.0.id())
     }
 
     /// Sends SIGTERM and waits for the controller to exit.
-    pub(super) async fn stop(mut self) -> Result<()> {
-        let id = self.process.id().ok_or("the controller has exited")?;
-        let kill = Command::new("kill")
-            .args(["-TERM", &id.to_string()])
-            .status();
-        if !kill.await?.success() {
-            return Err(format!("kill -TERM {id} failed").into());
-        }
-        let status = self.process.wait().await?;
+    pub(super) async fn stop(self) -> Result<()> {
+        let status = self.0.stop(TIMEOUT).await?;
         match status.success() {
             true => Ok(()),
             false => Err(format!("the controller failed after SIGTERM: {status}").into()),
@@ -175,16 +148,8 @@ impl Controller {
     }
 
     /// Kills the controller with SIGKILL.
-    pub(super) async fn kill(mut self) -> Result<()> {
-        Ok(self.process.kill().await?)
+    pub(super) async fn kill(self) -> Result<()> {
+        self.0.kill();
+        Ok(())
     }
-}
-
-async fn get(port: u16, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await?;
-    Ok(response)
 }

@@ -11,6 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec, all_crds, names};
 use sluice_testenv::{Component, ControlPlane, Options};
+use tokio::sync::Mutex;
 
 use super::Result;
 
@@ -21,8 +22,10 @@ const SETUP_CONCURRENCY: usize = 16;
 /// Writes count as finished after this long without one. It is longer than the controller may delay a new count of
 /// waiting requests.
 const IDLE_PERIOD: Duration = Duration::from_secs(6);
-/// Timeout for [`eventually`].
-const TIMEOUT: Duration = Duration::from_secs(180);
+/// Timeout for waits.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
+/// Polling interval of [`eventually`].
+const POLL: Duration = Duration::from_millis(20);
 
 pub(super) struct Stage {
     pub(super) plane: ControlPlane,
@@ -64,19 +67,11 @@ impl Stage {
         definitions: impl IntoIterator<Item = CustomResourceDefinition>,
     ) -> Result<Self> {
         let plane = ControlPlane::start(options).await?;
+        plane.apply_crds(&Vec::from_iter(definitions)).await?;
         let client = plane.client();
-        let stage = Self { plane, client };
-        let crds = Api::<CustomResourceDefinition>::all(stage.client.clone());
-        for crd in definitions {
-            crds.create(&PostParams::default(), &crd).await?;
-        }
-        // A CRD is served a moment after it was created.
-        let limits = stage.limits("default");
-        eventually("the CRDs to be served", async || {
-            Ok(limits.list(&Default::default()).await.is_ok())
-        })
-        .await?;
-        Ok(stage)
+        // Connect now, so that no measurement includes the TLS handshake.
+        client.apiserver_version().await?;
+        Ok(Self { plane, client })
     }
 
     pub(super) fn directory(&self) -> &Path {
@@ -245,17 +240,16 @@ pub(super) fn memory(process: u32) -> Result<(f64, f64)> {
     Ok((now / 1024.0, most / 1024.0))
 }
 
-/// Waits until a condition holds, polling every 20 ms.
+/// Waits until `condition` returns true or an error.
 pub(super) async fn eventually(
     what: &str,
-    mut condition: impl AsyncFnMut() -> Result<bool>,
+    condition: impl AsyncFnMut() -> Result<bool>,
 ) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition().await? {
-        if Instant::now() > deadline {
-            return Err(format!("timed out after {TIMEOUT:?} waiting for {what}").into());
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    Ok(())
+    // The lock lets each attempt borrow the condition mutably.
+    let condition = Mutex::new(condition);
+    let attempt = || async {
+        let result = (condition.lock().await)().await;
+        result.map(|it| it.then_some(())).transpose()
+    };
+    sluice_testenv::eventually(what, TIMEOUT, POLL, attempt).await?
 }

@@ -1,15 +1,15 @@
 //! A control plane with a running controller, for tests that acquire slots from a cluster.
 
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use sluice_testenv::{ControlPlane, Options, run_controller};
+use sluice_testenv::{ControlPlane, Options, eventually, run_controller};
 use tokio::sync::watch;
 
-use crate::environment::{PACKAGE, run};
-
-/// The timeout for the server to start serving new CRDs, which normally takes about a second.
+/// The timeout for kubectl to discover new CRDs, which normally takes about a second.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between attempts.
+const POLL: Duration = Duration::from_millis(100);
 
 /// A control plane and its controller. Both stop on drop.
 pub(crate) struct Cluster {
@@ -24,24 +24,16 @@ impl Cluster {
         let options = Options::default().without_scheduler();
         let plane = ControlPlane::start(options.without_controller_manager());
         let plane = plane.await.unwrap_or_else(|error| panic!("{error}"));
-        let crds = Path::new(PACKAGE).join("../crds");
-        let crds = crds.to_str().unwrap();
-        run(&mut plane
-            .kubectl(&["apply", "--server-side", "-f", crds])
-            .unwrap());
-        let begun = Instant::now();
+        plane.install_crds().await.unwrap();
+        // The tests use kubectl, which also needs the kinds in API discovery. That can lag behind serving them.
         let kinds = ["get", "concurrencylimits,locks.sluice.dev,slotclaims", "-A"];
-        while !plane
-            .kubectl(&kinds)
-            .unwrap()
-            .output()
-            .unwrap()
-            .status
-            .success()
-        {
-            assert!(begun.elapsed() < TIMEOUT, "our kinds are not served");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let discovered = async || {
+            let output = plane.kubectl(&kinds).unwrap().output().unwrap();
+            output.status.success().then_some(())
+        };
+        eventually("kubectl to discover the CRDs", TIMEOUT, POLL, discovered)
+            .await
+            .unwrap();
         let (stop, stopped) = watch::channel(false);
         let kubeconfig = plane.kubeconfig();
         tokio::spawn(async move { run_controller(&kubeconfig, stopped).await.unwrap() });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use sluice_testenv::{ControlPlane, Result, Running, tail};
+use sluice_testenv::{ControlPlane, ControllerProcess, Result, tail};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -23,7 +23,7 @@ struct Member {
     name: String,
     proxy: Proxy,
     log: PathBuf,
-    process: Option<Running>,
+    process: Option<ControllerProcess>,
 }
 
 /// All controllers.
@@ -87,7 +87,8 @@ impl Fleet {
                 .env("KUBECONFIG", member.proxy.kubeconfig())
                 .env("SLUICE_LOG", flags::LOG)
                 .env("RUST_BACKTRACE", "1");
-            member.process = Some(Running::guarded(&mut command, &member.log)?);
+            // These controllers serve neither health checks nor metrics.
+            member.process = Some(ControllerProcess::spawn(&member.log, |_| command)?);
         }
         Ok(())
     }
@@ -124,7 +125,7 @@ impl Fleet {
                 self.start_member(member)?;
             }
             Blow::Stop { time } => {
-                if let Some(process) = &mut member.process {
+                if let Some(process) = &member.process {
                     did(Deed::Stop, &format!("for {time:?}"));
                     // If the process has already exited, `supervise` detects that later.
                     let _ = process.pause();
@@ -152,7 +153,11 @@ impl Fleet {
                 let Ok(mut member) = member.try_lock() else {
                     continue;
                 };
-                let Some(status) = member.process.as_mut().and_then(Running::exit_status) else {
+                let Some(status) = member
+                    .process
+                    .as_mut()
+                    .and_then(ControllerProcess::exit_status)
+                else {
                     continue;
                 };
                 let message = format!("{} exited unexpectedly ({status})", member.name);

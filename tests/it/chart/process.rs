@@ -5,21 +5,18 @@
 //! with the account's token replaces the mounted token, and the process listens on free loopback
 //! ports.
 
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use sluice_testenv::{ControlPlane, Ports};
+use sluice_testenv::{Addresses, ControlPlane, ControllerProcess};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
 
 use super::helm::{NAMESPACE, eventually};
-use crate::support::tools::get;
-use crate::support::{Registered, SLUICE};
+use crate::support::SLUICE;
 
 /// The timeout for a process to exit after SIGTERM, in seconds. It is shorter than the pod's grace period.
 const STOP_SECONDS: u64 = 20;
@@ -39,15 +36,8 @@ pub(crate) struct Program {
     kubeconfig: PathBuf,
 }
 
-/// A program that runs until it is stopped. Dropping it kills it; so does the end of this process, however it comes.
-pub(crate) struct Process {
-    child: Child,
-    health: SocketAddr,
-    webhook: SocketAddr,
-    log: PathBuf,
-    _ports: Ports,
-    _registered: Registered,
-}
+/// A release's controller, which is killed on drop or when this process exits.
+pub(crate) struct Process(ControllerProcess);
 
 impl Program {
     /// Returns the command of this pod's container.
@@ -89,7 +79,7 @@ impl Program {
 
     /// Runs the command to completion, and returns its exit code, stdout and stderr.
     pub(super) async fn run(&self) -> (i32, String, String) {
-        let output = self.command().output().await.unwrap();
+        let output = self.piped_command().output().await.unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         let code = output.status.code().unwrap();
         (code, text(output.stdout), text(output.stderr))
@@ -104,7 +94,7 @@ impl Program {
 
     /// Runs the command until a line on stderr contains `of`, then kills it and returns that line.
     pub(super) async fn complains(&self, of: &str) -> String {
-        let mut child = self.command().spawn().unwrap();
+        let mut child = self.piped_command().spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let timeout = Duration::from_secs(ERROR_MESSAGE_SECONDS);
         let search = tokio::time::timeout(timeout, async {
@@ -121,26 +111,17 @@ impl Program {
         line
     }
 
-    /// Starts it for as long as it is wanted. Its log goes to this directory.
+    /// Starts the command as a long-running process that logs to this directory.
     pub(crate) fn start(mut self, directory: &Path) -> Process {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let log = directory.join(format!("release-{number}.log"));
-        let mut ports = Ports::new().unwrap();
-        let [health, metrics, webhook] = [(); 3].map(|()| ports.take_address().unwrap());
-        self.override_address("--health-addr", health);
-        self.override_address("--metrics-addr", metrics);
-        self.override_address("--webhook-addr", webhook);
-        let mut command = self.command();
-        command.stderr(File::create(&log).unwrap());
-        let child = command.spawn().unwrap();
-        Process {
-            _registered: Registered::new(child.id().unwrap()),
-            child,
-            health,
-            webhook,
-            log,
-            _ports: ports,
-        }
+        let command = |addresses: Addresses| {
+            self.override_address("--health-addr", addresses.health);
+            self.override_address("--metrics-addr", addresses.metrics);
+            self.override_address("--webhook-addr", addresses.webhook);
+            self.command()
+        };
+        Process(ControllerProcess::spawn(&log, command).unwrap())
     }
 
     /// Replaces the value of `flag` with this address, if the flag is present.
@@ -157,7 +138,13 @@ impl Program {
             .env_clear()
             .envs(self.environment.iter().cloned())
             .env("KUBECONFIG", &self.kubeconfig)
-            .env("SLUICE_LOG", "info,sluice=debug")
+            .env("SLUICE_LOG", "info,sluice=debug");
+        command
+    }
+
+    fn piped_command(&self) -> tokio::process::Command {
+        let mut command = tokio::process::Command::from(self.command());
+        command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -167,47 +154,36 @@ impl Program {
 }
 
 impl Process {
-    /// Waits until its readiness probe passes.
+    /// Waits until the readiness probe passes.
     pub(crate) async fn ready(&mut self) {
-        let log = self.log.clone();
-        eventually(&format!("{} to be ready", log.display()), async || {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return Err(format!("it ended: {status}"));
+        let what = format!("{} to be ready", self.0.log().display());
+        eventually(&what, async || {
+            if let Some(status) = self.0.exit_status() {
+                return Err(format!("the process exited: {status}"));
             }
-            match get(self.health, "/readyz") {
-                Ok((200, _)) => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
+            self.0.probe("/readyz").await.map_err(|it| it.to_string())
         })
         .await;
     }
 
-    /// Where its webhook is, if it serves one.
+    /// Returns the address of the webhook, which is served only if the release enables it.
     pub(crate) fn webhook(&self) -> SocketAddr {
-        self.webhook
+        self.0.addresses().webhook
     }
 
-    /// Returns the contents of its log.
+    /// Returns the contents of the log.
     pub(super) fn log(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap()).into_owned()
+        String::from_utf8_lossy(&std::fs::read(self.0.log()).unwrap()).into_owned()
     }
 
-    /// Ends it with SIGKILL.
-    pub(crate) async fn kill(mut self) {
-        self.child.kill().await.unwrap();
+    /// Sends SIGKILL and waits for the process to exit.
+    pub(crate) async fn kill(self) {
+        self.0.kill();
     }
 
-    /// Asks it to stop (SIGTERM) and waits until it has.
-    pub(crate) async fn stop(mut self) -> ExitStatus {
-        let id = self.child.id().unwrap().to_string();
-        let asked = Command::new("kill").args(["-TERM", &id]).status().await;
-        assert!(asked.unwrap().success(), "kill -TERM {id}");
-        match tokio::time::timeout(Duration::from_secs(STOP_SECONDS), self.child.wait()).await {
-            Ok(status) => status.unwrap(),
-            Err(_) => panic!(
-                "not stopped within {STOP_SECONDS} s; log: {}",
-                self.log.display()
-            ),
-        }
+    /// Sends SIGTERM and waits for the process to exit.
+    pub(crate) async fn stop(self) -> ExitStatus {
+        let status = self.0.stop(Duration::from_secs(STOP_SECONDS)).await;
+        status.unwrap_or_else(|error| panic!("{error}"))
     }
 }

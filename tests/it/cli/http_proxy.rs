@@ -1,22 +1,29 @@
 //! A plain HTTP proxy in front of `kubectl proxy` that disturbs selected requests.
 //!
-//! Unlike [`crate::support::Proxy`], it can read the traffic. It relies on each HTTP head arriving
-//! at the start of one read, which holds on the loopback interface.
+//! Unlike [`crate::support::Proxy`], it can read the traffic. Response bodies are streamed, so watches work.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{self, BufRead as _, BufReader};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use http::header::DATE;
+use http::{HeaderMap, Request, Response};
+use http_body_util::BodyExt as _;
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use jiff::SignedDuration;
 use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
 use serde_json::json;
+use sluice_testenv::http_client;
+use tokio::net::TcpStream;
 
-use crate::support::TestNamespace;
 use crate::support::tools::Process;
+use crate::support::{Listener, TestNamespace};
 
 /// The faults to inject. Methods refer to requests for Sluice's kinds.
 #[derive(Default)]
@@ -34,38 +41,30 @@ pub(super) struct Faults {
 pub(super) struct HttpProxy {
     faults: Arc<Mutex<Faults>>,
     kubeconfig: PathBuf,
+    _listener: Listener,
     _kubectl: Process,
 }
 
 impl HttpProxy {
-    pub(super) fn start(space: &TestNamespace) -> Self {
-        let mut kubectl = space.plane().kubectl(&["proxy", "--port=0"]).unwrap();
+    pub(super) fn start(namespace: &TestNamespace) -> Self {
+        let mut kubectl = namespace.plane().kubectl(&["proxy", "--port=0"]).unwrap();
         let mut kubectl = Process::start(kubectl.env_remove("GOGC").stdout(Stdio::piped()));
         let mut line = String::new();
         let stdout = kubectl.child().stdout.as_mut().unwrap();
         BufReader::new(stdout).read_line(&mut line).unwrap();
-        let upstream = line.split_whitespace().last().unwrap().to_owned();
+        let upstream = line.split_whitespace().last().unwrap().parse().unwrap();
 
-        let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let address = listener.local_addr().unwrap();
         let faults = Arc::<Mutex<Faults>>::default();
         let shared = Arc::clone(&faults);
-        std::thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let Ok(server) = TcpStream::connect(&upstream) else {
-                    return;
-                };
-                let faults = Arc::clone(&shared);
-                std::thread::spawn(move || relay(&client, &server, &faults));
-            }
-        });
+        let listener = Listener::start(move |client| serve(client, upstream, Arc::clone(&shared)));
+        let address = listener.address();
         let config = json!({
             "current-context": "proxy",
             "contexts": [{"name": "proxy", "context": {"cluster": "proxy", "user": "proxy"}}],
             "clusters": [{"name": "proxy", "cluster": {"server": format!("http://{address}")}}],
             "users": [{"name": "proxy", "user": {}}],
         });
-        let kubeconfig = space
+        let kubeconfig = namespace
             .plane()
             .directory()
             .join(format!("http-{}", address.port()));
@@ -73,6 +72,7 @@ impl HttpProxy {
         Self {
             faults,
             kubeconfig,
+            _listener: listener,
             _kubectl: kubectl,
         }
     }
@@ -82,60 +82,68 @@ impl HttpProxy {
     }
 
     /// Returns a `sluice` command that connects through this proxy.
-    pub(super) fn sluice(&self, space: &TestNamespace, line: &str) -> Command {
-        let mut command = space.sluice_here(line);
+    pub(super) fn sluice(&self, namespace: &TestNamespace, line: &str) -> Command {
+        let mut command = namespace.sluice_here(line);
         command.env("KUBECONFIG", &self.kubeconfig);
         command
     }
 }
 
-fn relay(client: &TcpStream, server: &TcpStream, faults: &Mutex<Faults>) {
-    let loses_response = AtomicBool::new(false);
-    let request = |bytes: &mut [u8]| {
-        let is = |method: &str| bytes.starts_with(format!("{method} /apis/sluice.dev/").as_bytes());
-        let is_stalled = || faults.lock().unwrap().stall.is_some_and(is);
-        let stalled = usize::from(is_stalled());
-        faults.lock().unwrap().stalled += stalled;
-        while is_stalled() {
-            std::thread::sleep(Duration::from_millis(10));
+async fn serve(client: TcpStream, upstream: SocketAddr, faults: Arc<Mutex<Faults>>) {
+    let service = service_fn(|request: Request<Incoming>| {
+        let faults = Arc::clone(&faults);
+        async move {
+            let (head, body) = request.into_parts();
+            let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+            // hyper cancels this future if the client disconnects, but a request that was sent must still reach the server.
+            tokio::spawn(forward(Request::from_parts(head, body), upstream, faults)).await?
         }
-        let lose = &mut faults.lock().unwrap().lose;
-        if let Some(index) = lose.iter().position(|method| is(method)) {
-            lose.remove(index);
-            loses_response.store(true, Ordering::SeqCst);
-        }
-        true
-    };
-    let response = |bytes: &mut [u8]| {
-        shift_date(bytes, faults.lock().unwrap().clock_offset);
-        !loses_response.load(Ordering::SeqCst)
-    };
-    std::thread::scope(|scope| {
-        scope.spawn(|| copy(client, server, request));
-        copy(server, client, response);
     });
+    // Errors are expected: responses are dropped on purpose, and clients are killed.
+    let _ = http1::Builder::new()
+        .serve_connection(TokioIo::new(client), service)
+        .await;
 }
 
-/// Copies bytes until `inspect` returns `false` or the connection closes.
-fn copy(mut from: &TcpStream, mut to: &TcpStream, inspect: impl Fn(&mut [u8]) -> bool) {
-    let mut buffer = vec![0; 64 * 1024];
-    while let Ok(length @ 1..) = from.read(&mut buffer) {
-        let bytes = &mut buffer[..length];
-        if !inspect(bytes) || to.write_all(bytes).is_err() {
-            break;
-        }
+/// Forwards one request. On an error, hyper closes the client's connection without a response.
+async fn forward(
+    request: Request<Bytes>,
+    upstream: SocketAddr,
+    faults: Arc<Mutex<Faults>>,
+) -> io::Result<Response<Incoming>> {
+    let faults = || faults.lock().unwrap();
+    let is_sluice = request.uri().path().starts_with("/apis/sluice.dev/");
+    let method = request.method().clone();
+    let matches = |wanted: &str| is_sluice && method == wanted;
+
+    let is_stalled = || faults().stall.is_some_and(matches);
+    if is_stalled() {
+        faults().stalled += 1;
     }
-    // The other end may already be closed.
-    let _ = to.shutdown(Shutdown::Both);
+    while is_stalled() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let loses_response = {
+        let lose = &mut faults().lose;
+        let index = lose.iter().position(|method| matches(method));
+        index.map(|index| lose.remove(index)).is_some()
+    };
+
+    let mut response = http_client::stream(upstream, request).await?;
+    if loses_response {
+        return Err(io::Error::other("response dropped on purpose"));
+    }
+    shift_date(response.headers_mut(), faults().clock_offset);
+    Ok(response)
 }
 
-fn shift_date(bytes: &mut [u8], offset: SignedDuration) {
-    const HEADER: &[u8] = b"\r\nDate: ";
-    const LENGTH: usize = "Sat, 26 Dec 2026 08:00:00 GMT".len();
-    if let Some(at) = bytes.windows(HEADER.len()).position(|it| it == HEADER) {
-        let date = &mut bytes[at + HEADER.len()..][..LENGTH];
-        let time = DateTimeParser::new().parse_timestamp(&*date).unwrap() + offset;
+fn shift_date(headers: &mut HeaderMap, offset: SignedDuration) {
+    if let Some(date) = headers.get_mut(DATE) {
+        let time = DateTimeParser::new()
+            .parse_timestamp(date.as_bytes())
+            .unwrap()
+            + offset;
         let shifted = DateTimePrinter::new().timestamp_to_rfc9110_string(&time);
-        date.copy_from_slice(shifted.unwrap().as_bytes());
+        *date = shifted.unwrap().parse().unwrap();
     }
 }

@@ -6,12 +6,12 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use sluice_testenv::Ports;
+use sluice_testenv::{Ports, eventually, http_client};
 
-use super::tools::{Process, find_program, http_request, installed, tool};
+use super::tools::{Process, block_on, find_program, http_request, installed, tool};
 use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 
 /// The key under which WebDriver returns an element's ID.
@@ -49,11 +49,16 @@ impl Browser {
             _process: process,
             _ports: ports,
         };
-        let until = Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
-        while http_request(address, "GET /status", &[("Host", "localhost")], "").is_err() {
-            assert!(Instant::now() < until, "chromedriver does not answer");
-            std::thread::sleep(Duration::from_millis(POLL_MILLIS));
-        }
+        let timeout = Duration::from_secs(TIMEOUT_SECONDS);
+        let interval = Duration::from_millis(POLL_MILLIS);
+        let status = || async move { http_client::get(address, "/status").await.ok() };
+        block_on(eventually(
+            "chromedriver to respond",
+            timeout,
+            interval,
+            status,
+        ))
+        .unwrap();
         let session = browser.send("POST /session", &wanted);
         let id = session["sessionId"].as_str().unwrap();
         browser.session = format!("/session/{id}");

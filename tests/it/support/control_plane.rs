@@ -9,7 +9,7 @@ use kube::{Api, Client};
 use sluice::api::{ConcurrencyLimit, Lock, SlotClaim};
 use sluice_checker::Scope;
 use sluice_testenv::history::Recording;
-use sluice_testenv::{ControlPlane, FakeNodes};
+use sluice_testenv::{ControlPlane, FakeNodes, eventually};
 use tokio::sync::OnceCell;
 
 use super::{POLL_MILLIS, TIMEOUT_SECONDS};
@@ -18,7 +18,7 @@ use crate::support::repository;
 /// The recorded node history of the shared control plane. It is set once the CRDs are served.
 static SHARED_NODES: OnceCell<Recording> = OnceCell::const_new();
 
-/// Our kinds.
+/// Returns Sluice's kinds.
 fn resources() -> [ApiResource; 3] {
     [
         ApiResource::erase::<ConcurrencyLimit>(&()),
@@ -27,7 +27,7 @@ fn resources() -> [ApiResource; 3] {
     ]
 }
 
-/// A control plane with our CRDs.
+/// A control plane with Sluice's CRDs.
 #[derive(Clone)]
 pub(crate) enum TestCluster {
     /// The process's shared control plane, with nodes.
@@ -41,7 +41,7 @@ impl TestCluster {
         let (plane, nodes) = ControlPlane::shared_with_nodes().await;
         SHARED_NODES
             .get_or_init(async || {
-                install_crds(&plane.client()).await;
+                plane.install_crds().await.unwrap();
                 let mut nodes = Recording::new(&plane.etcd_url(), Scope::namespaces([""; 0]));
                 nodes.catch_up().await.unwrap();
                 nodes
@@ -94,15 +94,12 @@ pub(crate) async fn install_crds(client: &Client) {
 
 /// Waits until the server serves Sluice's kinds, which takes a moment after a CRD is installed or the server restarts.
 pub(crate) async fn crds_are_served(client: &Client) {
+    let timeout = Duration::from_secs(TIMEOUT_SECONDS);
+    let interval = Duration::from_millis(POLL_MILLIS);
     for resource in resources() {
         let objects: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
-        let served = async {
-            while objects.list(&ListParams::default().limit(1)).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(POLL_MILLIS)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(TIMEOUT_SECONDS), served)
-            .await
-            .unwrap();
+        let what = format!("the server to serve {}", resource.plural);
+        let served = async || objects.list(&ListParams::default().limit(1)).await.ok();
+        eventually(&what, timeout, interval, served).await.unwrap();
     }
 }

@@ -1,15 +1,13 @@
 //! Runs the real controller binary as a child process that logs to the control plane's directory.
 
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use sluice_testenv::Ports;
+use sluice_testenv::{Addresses, ControllerProcess};
 
-use super::orphans::Registered;
-use super::tools::get;
+use super::tools::block_on;
 use crate::support::SLUICE;
 
 /// The number of controllers started so far, used in log file names.
@@ -62,142 +60,102 @@ pub(crate) struct ControllerOptions {
     pub(crate) kubeconfig: Option<PathBuf>,
 }
 
-/// A controller. Dropping it kills it.
-pub(crate) struct Controller {
-    child: Child,
-    log: PathBuf,
-    health: SocketAddr,
-    metrics: SocketAddr,
-    _ports: Ports,
-    _registered: Registered,
-}
+impl ControllerOptions {
+    /// Returns the first namespace, or `all`.
+    fn scope(&self) -> &str {
+        self.namespaces.first().map_or("all", String::as_str)
+    }
 
-impl Controller {
-    /// Starts one with this kubeconfig; it need not be ready when this returns.
-    pub(crate) fn start(kubeconfig: &Path, directory: &Path, options: &ControllerOptions) -> Self {
-        let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let scope = options.namespaces.first().map_or("all", String::as_str);
-        let log = directory.join(format!("controller-{number}-{scope}.log"));
-        let mut ports = Ports::new().unwrap();
-        let [health, metrics] = [(); 2].map(|()| ports.take_address().unwrap());
+    fn command(&self, kubeconfig: &Path, addresses: Addresses) -> Command {
         let mut command = Command::new(&*SLUICE);
         command
             .arg("controller")
-            .args(["--health-addr", &health.to_string()])
-            .args(["--metrics-addr", &metrics.to_string()])
+            .args(addresses.flags())
             .args(["--log-format", "text"])
-            .args(&options.flags)
+            .args(&self.flags)
             .env(
                 "KUBECONFIG",
-                options.kubeconfig.as_deref().unwrap_or(kubeconfig),
+                self.kubeconfig.as_deref().unwrap_or(kubeconfig),
             )
             .env("SLUICE_LOG", "info,sluice=debug")
-            .env("RUST_BACKTRACE", "1")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(File::create(&log).unwrap());
-        if !options.namespaces.is_empty() {
-            command.args(["--namespaces", &options.namespaces.join(",")]);
+            .env("RUST_BACKTRACE", "1");
+        if !self.namespaces.is_empty() {
+            command.args(["--namespaces", &self.namespaces.join(",")]);
         }
-        if !options.guarded {
+        if !self.guarded {
             command.env("SLUICE_ADMISSION_POLICIES", "");
         }
-        if options.leader_election {
-            command.args(["--lease-namespace", scope]);
+        if self.leader_election {
+            command.args(["--lease-namespace", self.scope()]);
         } else {
             command.arg("--leader-elect=false");
         }
-        command.envs(options.faults.iter().map(|fault| fault.variable()));
-        let child = command.spawn().unwrap();
-        Self {
-            _registered: Registered::new(child.id()),
-            child,
-            log,
-            health,
-            metrics,
-            _ports: ports,
-        }
+        command.envs(self.faults.iter().map(|fault| fault.variable()));
+        command
+    }
+}
+
+/// A blocking wrapper around [`ControllerProcess`] that fails the test on errors.
+pub(crate) struct Controller(ControllerProcess);
+
+impl Controller {
+    /// Starts a controller without waiting for it to become ready.
+    pub(crate) fn start(kubeconfig: &Path, directory: &Path, options: &ControllerOptions) -> Self {
+        let number = STARTED.fetch_add(1, Ordering::Relaxed);
+        let log = directory.join(format!("controller-{number}-{}.log", options.scope()));
+        let command = |addresses| options.command(kubeconfig, addresses);
+        Self(ControllerProcess::spawn(&log, command).unwrap())
     }
 
-    /// Where its log is.
     pub(crate) fn log(&self) -> &Path {
-        &self.log
+        self.0.log()
     }
 
-    /// How it ended, if it has.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().unwrap()
+        self.0.exit_status()
     }
 
-    /// Whether it says that it is ready.
     pub(crate) fn is_ready(&self) -> bool {
-        get(self.health, "/readyz").is_ok_and(|(status, _)| status == 200)
+        block_on(self.0.is_ready())
     }
 
-    /// Whether it says that it is alive.
     pub(crate) fn is_healthy(&self) -> bool {
-        get(self.health, "/healthz").is_ok_and(|(status, _)| status == 200)
+        block_on(self.0.is_healthy())
     }
 
-    /// The text of its metrics.
+    pub(crate) fn is_leader(&self) -> bool {
+        block_on(self.0.is_leader())
+    }
+
     pub(crate) fn metrics(&self) -> String {
-        get(self.metrics, "/metrics").unwrap().1
+        block_on(self.0.metrics()).unwrap()
     }
 
-    /// The value in the line of its metrics that begins like this; 0 if there is none.
-    pub(crate) fn metric(&self, begins: &str) -> u64 {
+    /// Returns the value of the first metric line with this prefix, or 0 if there is none.
+    pub(crate) fn metric(&self, prefix: &str) -> u64 {
         let metrics = self.metrics();
-        let line = metrics.lines().find(|line| line.starts_with(begins));
+        let line = metrics.lines().find(|line| line.starts_with(prefix));
         let number = line.and_then(|line| line.rsplit(' ').next()?.parse().ok());
         number.unwrap_or_default()
     }
 
-    /// The address of its metrics.
     pub(crate) fn metrics_address(&self) -> SocketAddr {
-        self.metrics
+        self.0.addresses().metrics
     }
 
-    /// Ends it with SIGKILL, and waits until it is gone.
-    pub(crate) fn kill(mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+    pub(crate) fn kill(self) {
+        self.0.kill();
     }
 
-    /// Asks it to stop (SIGTERM).
     pub(crate) fn terminate(&self) {
-        self.signal("-TERM");
+        self.0.terminate().unwrap();
     }
 
-    /// Makes it stand still (SIGSTOP).
     pub(crate) fn pause(&self) {
-        self.signal("-STOP");
+        self.0.pause().unwrap();
     }
 
-    /// Lets it go on (SIGCONT).
     pub(crate) fn resume(&self) {
-        self.signal("-CONT");
-    }
-
-    fn signal(&self, signal: &str) {
-        let id = self.child.id().to_string();
-        let status = Command::new("kill").args([signal, &id]).status().unwrap();
-        assert!(status.success(), "kill {signal} {id}: {status}");
-    }
-
-    /// Whether its metrics say that it leads.
-    pub(crate) fn is_leader(&self) -> bool {
-        let metrics = get(self.metrics, "/metrics");
-        metrics.is_ok_and(|(_, text)| text.lines().any(|line| line == "sluice_leader 1"))
-    }
-}
-
-impl Drop for Controller {
-    fn drop(&mut self) {
-        // Both fail when it has ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if std::thread::panicking() {
-            eprintln!("log of the controller: {}", self.log.display());
-        }
+        self.0.resume().unwrap();
     }
 }

@@ -10,7 +10,7 @@ use sluice_checker::{Assumptions, Scope};
 use sluice_testenv::history::Recording;
 use sluice_testenv::{ControlPlane, FakeNodes, Options};
 
-use super::control_plane::{TestCluster, install_crds};
+use super::control_plane::TestCluster;
 use super::controller::{Controller, ControllerOptions, Fault};
 use super::proxy::Proxy;
 use super::watchdog::Watchdog;
@@ -120,7 +120,7 @@ impl FixtureBuilder {
         let watchdog = Watchdog::start();
         let cluster = match self.cluster {
             Some(own) => {
-                install_crds(&own.plane().client()).await;
+                own.plane().install_crds().await.unwrap();
                 own
             }
             None => TestCluster::shared().await,

@@ -22,8 +22,8 @@ mod controller;
 mod finish;
 mod fixture;
 mod limit;
+mod listener;
 mod observe;
-mod orphans;
 mod paths;
 mod pod;
 mod policy;
@@ -40,7 +40,7 @@ pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason
 pub(crate) use self::control_plane::{crds_are_served, install_crds};
 pub(crate) use self::controller::Fault;
 pub(crate) use self::fixture::{Fixture, FixtureBuilder, TestNamespace};
-pub(crate) use self::orphans::Registered;
+pub(crate) use self::listener::Listener;
 pub(crate) use self::paths::{SLUICE, read_repository_file, repository};
 pub(crate) use self::pod::PodFacts;
 pub(crate) use self::proxy::{Link, Proxy};

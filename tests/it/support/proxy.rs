@@ -1,10 +1,9 @@
-//! A fault-injecting TCP proxy between one holder and the API server.
+//! A fault-injecting TCP proxy, in front of either the API server or the replicas behind a Service.
 //!
 //! The proxy can reset and refuse connections, stall all traffic without closing connections, or
 //! delay responses. Stalled bytes are delivered late, as after a network partition.
 //!
-//! The proxy does not inspect the traffic. It runs on a dedicated thread, because a test may block
-//! while waiting for a process.
+//! The proxy does not inspect the traffic.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,12 +11,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::fixture::TestNamespace;
+use super::listener::Listener;
 
 /// The maximum number of bytes per read.
 const CHUNK_SIZE: usize = 16 * 1024;
@@ -39,29 +39,48 @@ pub(crate) enum Link {
     Slow,
 }
 
-/// The proxy. Dropping it ends its thread.
+/// A proxy whose link is initially healthy. Dropping it closes all connections.
 pub(crate) struct Proxy {
-    address: SocketAddr,
+    listener: Listener,
+    upstreams: watch::Sender<Vec<SocketAddr>>,
     link: watch::Sender<Link>,
 }
 
 impl Proxy {
-    /// A proxy to the API server of this fixture, which lets everything through at first.
+    /// Starts a proxy without upstreams. It closes connections immediately until some are set.
+    pub(crate) fn new() -> Self {
+        let (upstreams, current) = watch::channel(Vec::new());
+        let (link, state) = watch::channel(Link::Healthy);
+        let mut accepted = 0_usize;
+        let listener = Listener::start(move |client| {
+            accepted += 1;
+            let upstreams = current.borrow();
+            let upstream = upstreams.get(accepted % upstreams.len().max(1)).copied();
+            forward(client, upstream, state.clone())
+        });
+        Self {
+            listener,
+            upstreams,
+            link,
+        }
+    }
+
+    /// Starts a proxy to this fixture's API server.
     pub(crate) fn to_server(namespace: &TestNamespace) -> Self {
         let server = namespace.plane().config().cluster_url;
-        let server = format!("{}:{}", server.host().unwrap(), server.port_u16().unwrap());
-        let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let address = listener.local_addr().unwrap();
-        let (link, state) = watch::channel(Link::Healthy);
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap();
-            runtime.block_on(listen(listener, server, state));
-        });
-        Self { address, link }
+        let proxy = Self::new();
+        proxy.set_upstreams(&[server.authority().unwrap().as_str().parse().unwrap()]);
+        proxy
+    }
+
+    /// Distributes new connections over these addresses, round-robin. Open connections are unaffected, as with a real Service.
+    pub(crate) fn set_upstreams(&self, upstreams: &[SocketAddr]) {
+        self.upstreams.send_replace(upstreams.to_vec());
+    }
+
+    /// Returns the proxy's port.
+    pub(crate) fn port(&self) -> u16 {
+        self.listener.address().port()
     }
 
     /// Sets the state of the link.
@@ -71,7 +90,7 @@ impl Proxy {
 
     /// Returns the proxy's URL.
     pub(crate) fn url(&self) -> String {
-        format!("https://{}", self.address)
+        format!("https://{}", self.listener.address())
     }
 
     /// Writes a copy of the admin's kubeconfig that points to the proxy.
@@ -79,37 +98,26 @@ impl Proxy {
         let text = std::fs::read_to_string(namespace.plane().kubeconfig()).unwrap();
         let mut config: Value = serde_yaml::from_str(&text).unwrap();
         config["clusters"][0]["cluster"]["server"] = self.url().into();
-        let name = format!("through-{}.kubeconfig", self.address.port());
+        let name = format!("through-{}.kubeconfig", self.port());
         let path = namespace.plane().directory().join(name);
         std::fs::write(&path, config.to_string()).unwrap();
         path
     }
 }
 
-/// Accepts connections until the [`Proxy`] is dropped.
-async fn listen(listener: std::net::TcpListener, server: String, mut state: watch::Receiver<Link>) {
-    let listener = TcpListener::from_std(listener).unwrap();
-    loop {
-        tokio::select! {
-            accepted = listener.accept() => {
-                let Ok((client, _)) = accepted else { continue };
-                tokio::spawn(forward(client, server.clone(), state.clone()));
-            }
-            changed = state.changed() => if changed.is_err() {
-                return;
-            },
-        }
-    }
-}
-
-async fn forward(mut client: TcpStream, server: String, mut state: watch::Receiver<Link>) {
+async fn forward(
+    mut client: TcpStream,
+    upstream: Option<SocketAddr>,
+    mut state: watch::Receiver<Link>,
+) {
+    let Some(upstream) = upstream else { return };
     let now = state.wait_for(|link| *link != Link::Stalled).await;
     match now.map_or(Link::Reset, |link| *link) {
         Link::Reset => return reset(&client),
         Link::Blackholed => return std::future::pending().await,
         Link::Healthy | Link::Stalled | Link::Slow => {}
     }
-    let Ok(mut server) = TcpStream::connect(server).await else {
+    let Ok(mut server) = TcpStream::connect(upstream).await else {
         return reset(&client);
     };
     let end = {

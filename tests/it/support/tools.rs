@@ -1,17 +1,14 @@
-//! Locates the external tools that tests need besides the control plane. If one is missing, the
-//! test fails and names the package to install.
+//! Locates the external tools that tests need besides the control plane, runs them, and sends blocking HTTP requests. If a
+//! tool is missing, the test fails and names the package to install.
 
 use std::ffi::OsString;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command};
-use std::time::Duration;
 
-use sluice_testenv::assets;
-
-/// How long an answer may take.
-const ANSWER_SECONDS: u64 = 30;
+use sluice_testenv::{assets, http_client};
+use tokio::runtime::{Builder, Runtime};
 
 /// Returns the `PATH` with the programs that `tests/run` installed in front.
 pub(crate) fn search_path() -> OsString {
@@ -100,55 +97,34 @@ impl Drop for Process {
     }
 }
 
-/// Whether the whole body that the headers announce has come.
-fn is_whole(answer: &[u8]) -> bool {
-    let Some(end) = answer.windows(4).position(|it| it == b"\r\n\r\n") else {
-        return false;
-    };
-    let head = String::from_utf8_lossy(&answer[..end]).to_lowercase();
-    let length = head
-        .lines()
-        .find_map(|it| it.strip_prefix("content-length:"));
-    let length = length.and_then(|it| it.trim().parse::<usize>().ok());
-    length.is_some_and(|length| answer.len() >= end + 4 + length)
+/// Creates a current-thread runtime.
+pub(super) fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// The status and the body of an answer to a plain request.
-pub(crate) fn get(at: SocketAddr, path: &str) -> std::io::Result<(u16, String)> {
-    let (status, _, body) = http_request(at, &format!("GET {path}"), &[("Host", "localhost")], "")?;
-    Ok((status, body))
+/// Runs a future to completion on a temporary thread, so that the caller may be inside a runtime or outside one.
+pub(super) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(|| runtime().block_on(future)).join().unwrap())
 }
 
-/// Sends a request, and gives the status, the headers and the body of the answer.
+/// Sends a request whose method and path are in `line`, such as `GET /`. Returns the response's status, its headers as one
+/// line each, and its body.
 pub(crate) fn http_request(
-    at: SocketAddr,
+    address: SocketAddr,
     line: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> std::io::Result<(u16, String, String)> {
-    let patience = Duration::from_secs(ANSWER_SECONDS);
-    let mut stream = TcpStream::connect_timeout(&at, patience)?;
-    stream.set_read_timeout(Some(patience))?;
-    let headers: String = headers
-        .iter()
-        .map(|(name, value)| format!("{name}: {value}\r\n"))
-        .collect();
-    let length = body.len();
-    write!(
-        stream,
-        "{line} HTTP/1.1\r\n{headers}Content-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-    )?;
-    let mut answer = Vec::new();
-    let mut piece = vec![0; 1 << 16];
-    // chromedriver leaves the connection open.
-    while !is_whole(&answer) {
-        match stream.read(&mut piece)? {
-            0 => break,
-            read => answer.extend_from_slice(&piece[..read]),
-        }
+) -> io::Result<(u16, String, String)> {
+    let (method, path) = line.split_once(' ').unwrap();
+    let mut request = http::Request::builder().method(method).uri(path);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
     }
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-    let status = head.split(' ').nth(1).and_then(|it| it.parse().ok());
-    Ok((status.unwrap_or(0), head.to_owned(), body.to_owned()))
+    let request = request.body(body.to_owned()).map_err(io::Error::other)?;
+    let response = block_on(http_client::send(address, request, http_client::TIMEOUT))?;
+    let (head, body) = response.into_parts();
+    let headers = head.headers.iter();
+    let headers = headers
+        .map(|(name, value)| format!("{name}: {}\n", String::from_utf8_lossy(value.as_bytes())));
+    Ok((head.status.as_u16(), headers.collect(), body))
 }

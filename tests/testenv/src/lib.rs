@@ -54,17 +54,21 @@
 //! # }
 //! ```
 //!
+//! [`ControllerProcess`] runs a controller binary against a control plane, and [`eventually`] polls for a condition.
+//!
 //! Logs are in [`ControlPlane::directory`]. If a test panics, the directory is retained and its
 //! path is printed.
 
 pub mod assets;
 pub mod history;
+pub mod http_client;
 pub mod kubelet;
 
 mod component;
 mod control_plane;
 #[cfg(feature = "controller")]
 mod controller;
+mod controller_process;
 mod error;
 mod kubeconfig;
 mod metrics;
@@ -79,6 +83,7 @@ pub use crate::component::Component;
 pub use crate::control_plane::{ControlPlane, Options, Snapshot};
 #[cfg(feature = "controller")]
 pub use crate::controller::{ControllerError, run_controller};
+pub use crate::controller_process::{Addresses, ControllerProcess};
 pub use crate::error::{Error, Result};
 pub use crate::kubelet::{
     EXIT_CODE, FakeNodes, INIT_EXIT_CODE, INIT_FOR, NodeOptions, REFUSE, RUN_FOR, STOP_AFTER,
@@ -86,4 +91,5 @@ pub use crate::kubelet::{
 pub use crate::metrics::RequestKind;
 pub use crate::page::Page;
 pub use crate::ports::Ports;
-pub use crate::process::{Running, tail};
+pub use crate::process::tail;
+pub use crate::wait::{TimedOut, eventually};

@@ -115,7 +115,7 @@ impl Process {
             return;
         };
         let deadline = Instant::now() + TERMINATE_WITHIN;
-        let _ = running.signal(Signal::TERM);
+        let _ = running.terminate();
         while running.exit_status().is_none() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -123,7 +123,11 @@ impl Process {
 
     /// Sends SIGSTOP and waits until all threads have stopped.
     pub(crate) fn pause(&self) -> Result<()> {
-        self.with(Running::pause)
+        self.with(|running| {
+            // A paused process cannot detect that its parent has exited.
+            running.guard()?;
+            running.pause()
+        })
     }
 
     /// Resumes a paused process with SIGCONT.
@@ -133,7 +137,7 @@ impl Process {
 
     /// Returns the process ID, if the process is running.
     pub(crate) fn id(&self) -> Option<u32> {
-        self.running().as_ref().map(|running| running.child.id())
+        self.running().as_ref().map(Running::id)
     }
 
     fn with(&self, act: impl FnOnce(&mut Running) -> Result<()>) -> Result<()> {
@@ -147,7 +151,7 @@ impl Process {
 }
 
 /// A child process that is killed with SIGKILL on drop.
-pub struct Running {
+pub(crate) struct Running {
     child: Child,
     /// Kills the child when this process exits. Present if the child cannot detect that itself.
     guard: Option<Guard>,
@@ -155,7 +159,7 @@ pub struct Running {
 
 impl Running {
     /// Spawns a command and appends its output to `log`.
-    pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+    fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let open = || {
             let file = File::options().create(true).append(true).open(log);
             file.map_err(Error::io(format!("open {}", log.display())))
@@ -173,10 +177,7 @@ impl Running {
     }
 
     /// Spawns a command that exits with this process, even after SIGKILL, and appends its output to `log`.
-    ///
-    /// # Errors
-    /// When the log cannot be opened, or the command or its guard cannot be spawned.
-    pub fn guarded(command: &mut Command, log: &Path) -> Result<Self> {
+    pub(crate) fn guarded(command: &mut Command, log: &Path) -> Result<Self> {
         let mut running = Self::start(command, log)?;
         running.guard()?;
         Ok(running)
@@ -190,42 +191,46 @@ impl Running {
     }
 
     /// Returns the exit status, if the process has exited.
-    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Sends SIGSTOP and waits until all threads have stopped.
-    ///
-    /// # Errors
-    /// When the process has exited.
-    pub fn pause(&mut self) -> Result<()> {
-        self.guard()?;
+    /// Returns the process ID.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Sends SIGTERM without waiting.
+    pub(crate) fn terminate(&self) -> Result<()> {
+        self.signal(Signal::TERM)
+            .map_err(Error::io("terminate a process"))
+    }
+
+    /// Sends SIGSTOP and waits until all threads have stopped. The process must have a guard.
+    pub(crate) fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
             .and_then(|()| self.wait_until_stopped())
             .map_err(Error::io("pause a process"))
     }
 
     /// Resumes a paused process with SIGCONT.
-    ///
-    /// # Errors
-    /// When the process has exited.
-    pub fn resume(&self) -> Result<()> {
+    pub(crate) fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
             .map_err(Error::io("resume a process"))
     }
 
     fn signal(&self, signal: Signal) -> std::io::Result<()> {
-        Ok(kill_process(self.id()?, signal)?)
+        Ok(kill_process(self.pid()?, signal)?)
     }
 
     fn wait_until_stopped(&self) -> std::io::Result<()> {
         // NOWAIT leaves the result for the standard library, which waits for the same child.
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(self.id()?), options)?;
+        waitid(WaitId::Pid(self.pid()?), options)?;
         Ok(())
     }
 
-    fn id(&self) -> std::io::Result<Pid> {
+    fn pid(&self) -> std::io::Result<Pid> {
         i32::try_from(self.child.id())
             .ok()
             .and_then(Pid::from_raw)
@@ -235,9 +240,9 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // The guard has to go first: once the process is reaped, another process may get its id.
-        drop(self.guard.take());
         let _ = self.child.kill();
+        // The guard must exit before the child is reaped, because the ID can then be reused by another process.
+        drop(self.guard.take());
         let _ = self.child.wait();
     }
 }

@@ -3,8 +3,6 @@
 //!
 //! The test acts as the controller, so it knows exactly which versions to expect.
 
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
@@ -14,10 +12,9 @@ use sluice_checker::{
     Assumptions, History, Invariant, Kind, ObjectRef, Scope, check, check_quiescent,
 };
 use sluice_testenv::history::Recording;
-use sluice_testenv::{Component, ControlPlane, Options};
+use sluice_testenv::{Component, ControlPlane, Options, eventually};
 
-/// Much longer than anything here takes, for busy machines.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::{POLL, TIMEOUT};
 
 /// A test namespace, with the revisions of the writes made through it.
 struct Fixture {
@@ -135,8 +132,17 @@ impl Fixture {
             .delete("p", &DeleteParams::default())
             .await
             .unwrap();
-        let gone = async || self.pods.get_opt("p").await.unwrap().is_none();
-        eventually("the deletion of the pod", gone).await;
+        let gone = async || {
+            self.pods
+                .get_opt("p")
+                .await
+                .unwrap()
+                .is_none()
+                .then_some(())
+        };
+        eventually("the pod to be deleted", TIMEOUT, POLL, gone)
+            .await
+            .unwrap();
     }
 
     /// Returns an object's revisions, and whether each has a value.
@@ -175,17 +181,6 @@ fn assert_pod_history_is_complete(history: &History, fixture: &Fixture, first: &
 
 fn revision(version: Option<String>) -> i64 {
     version.unwrap().parse().unwrap()
-}
-
-async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
-    let looks = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(25)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, looks)
-        .await
-        .unwrap_or_else(|_| panic!("{what} did not happen within {TIMEOUT:?}"));
 }
 
 #[tokio::test]

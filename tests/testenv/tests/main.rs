@@ -9,3 +9,10 @@
 
 mod history;
 mod up;
+
+use std::time::Duration;
+
+/// The timeout for waits. It is generous, for busy machines.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The polling interval for waits.
+const POLL: Duration = Duration::from_millis(25);

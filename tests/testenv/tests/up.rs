@@ -5,30 +5,13 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
-use sluice_testenv::{Component, ControlPlane, Error, Options};
+use sluice_testenv::{Component, ControlPlane, Error, Options, eventually};
 
-/// Much longer than anything here takes, for busy machines.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Waits until `look` gives something.
-async fn eventually<T>(what: &str, look: impl AsyncFn() -> Option<T>) -> T {
-    let looks = async {
-        loop {
-            if let Some(found) = look().await {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(25)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, looks)
-        .await
-        .unwrap_or_else(|_| panic!("{what} did not happen within {TIMEOUT:?}"))
-}
+use crate::{POLL, TIMEOUT};
 
 fn up() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sluice-testenv"));
@@ -62,11 +45,12 @@ fn components(parent: u32) -> Vec<u32> {
 }
 
 async fn all_gone(ids: &[u32]) {
-    eventually("the end of all components", async || {
+    eventually("all components to exit", TIMEOUT, POLL, async || {
         let gone = |id: &u32| !Path::new(&format!("/proc/{id}")).exists();
         ids.iter().all(gone).then_some(())
     })
-    .await;
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -169,10 +153,10 @@ async fn control_plane_uses_loopback_and_cleans_up() {
     let plane = ControlPlane::start(bare()).await.unwrap();
     // Traffic sent to a Service address must not leave this machine.
     let services: Api<Service> = Api::namespaced(plane.client(), "default");
-    let service = eventually("the Service of the API server", async || {
+    let service = eventually("the API server's Service", TIMEOUT, POLL, async || {
         services.get_opt("kubernetes").await.unwrap()
     });
-    let address = service.await.spec.unwrap().cluster_ip.unwrap();
+    let address = service.await.unwrap().spec.unwrap().cluster_ip.unwrap();
     let address: std::net::IpAddr = address.parse().unwrap();
     assert!(address.is_loopback(), "{address}");
 

@@ -186,29 +186,49 @@ impl ControlPlane {
         Ok(name)
     }
 
-    /// Installs the checked-in CRDs of Sluice, and waits until the server serves them.
+    /// Installs Sluice's checked-in CRDs, and waits until the server serves them.
     ///
     /// # Errors
-    /// When a file cannot be read, or the server refuses it.
+    /// When a file cannot be read, or the server rejects it.
     pub async fn install_crds(&self) -> Result<()> {
-        let crds = Api::<CustomResourceDefinition>::all(self.client());
-        let manager = PatchParams::apply("sluice-testenv").force();
+        let mut crds = Vec::new();
         for kind in ["concurrencylimits", "locks", "slotclaims"] {
             let path = format!("{}/../../crds/{kind}.yaml", env!("CARGO_MANIFEST_DIR"));
             let text = std::fs::read_to_string(&path).map_err(Error::io(format!("read {path}")))?;
-            let crd: CustomResourceDefinition = serde_yaml::from_str(&text)
-                .map_err(|error| Error::because(format!("understand {path}"), error))?;
-            crds.patch(&crd.name_any(), &manager, &Patch::Apply(&crd))
+            let crd = serde_yaml::from_str(&text);
+            crds.push(crd.map_err(|error| Error::because(format!("parse {path}"), error))?);
+        }
+        self.apply_crds(&crds).await
+    }
+
+    /// Creates or updates these CRDs, such as those of another Sluice version, and waits until the server serves them.
+    ///
+    /// # Errors
+    /// When the server rejects a CRD, or does not serve it in time.
+    pub async fn apply_crds(&self, crds: &[CustomResourceDefinition]) -> Result<()> {
+        let api = Api::<CustomResourceDefinition>::all(self.client());
+        let manager = PatchParams::apply("sluice-testenv").force();
+        for crd in crds {
+            let name = crd.name_any();
+            api.patch(&name, &manager, &Patch::Apply(crd))
                 .await
-                .map_err(Error::request(format!("install {path}")))?;
-            let list = format!("/apis/sluice.dev/v1alpha1/{kind}?limit=1");
-            wait::until(
-                &format!("the server to serve {kind}"),
-                Duration::from_secs(READY_SECONDS),
-                self.directory(),
-                || async { Ok(self.get(Component::ApiServer, &list).await.is_ok()) },
-            )
-            .await?;
+                .map_err(Error::request(format!("install CRD {name}")))?;
+        }
+        for crd in crds {
+            let (group, plural) = (&crd.spec.group, &crd.spec.names.plural);
+            for version in &crd.spec.versions {
+                if !version.served {
+                    continue;
+                }
+                let list = format!("/apis/{group}/{}/{plural}?limit=1", version.name);
+                wait::until(
+                    &format!("the server to serve {plural}"),
+                    Duration::from_secs(READY_SECONDS),
+                    self.directory(),
+                    || async { Ok(self.get(Component::ApiServer, &list).await.is_ok()) },
+                )
+                .await?;
+            }
         }
         Ok(())
     }

@@ -15,13 +15,13 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::{SinkExt as _, StreamExt as _};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 
 use super::error::Error;
+use crate::http_client;
 
 /// The timeout for reading a whole history, in seconds.
 const DEADLINE_SECONDS: u64 = 120;
@@ -122,17 +122,14 @@ async fn watch(url: &str, prefixes: &[String], from: i64) -> Result<Writes, Erro
     Ok(Writes { writes, revision })
 }
 
-/// Sends one request over plain HTTP/1.0, whose answer ends with the connection.
-async fn post(url: &str, path: &str, body: &str) -> std::io::Result<String> {
-    let host = url.trim_start_matches("http://").trim_end_matches('/');
-    let mut stream = TcpStream::connect(host).await?;
-    let length = body.len();
-    let request = format!("POST {path} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await?;
-    let body = response.split_once("\r\n\r\n").map(|(_, body)| body);
-    Ok(body.unwrap_or_default().to_owned())
+/// Posts a request to the gateway, and returns the response body.
+async fn post(url: &str, path: &str, body: &Value) -> Result<String, Error> {
+    let address = url.trim_start_matches("http://").trim_end_matches('/');
+    let address = address.parse().map_err(|error| failed(url, error))?;
+    let request = http::Request::post(path).body(body.to_string());
+    let request = request.map_err(|error| failed(url, error))?;
+    let response = http_client::send(address, request, Duration::from_secs(DEADLINE_SECONDS)).await;
+    Ok(response.map_err(|error| failed(url, error))?.into_body())
 }
 
 /// Returns the revision of the newest write to an existing key in each range.
@@ -143,8 +140,7 @@ async fn newest_writes(url: &str, prefixes: &[String]) -> Result<Vec<(String, i6
             "key": BASE64.encode(prefix), "range_end": BASE64.encode(end_of(prefix)),
             "sort_order": "DESCEND", "sort_target": "MOD", "limit": "1", "keys_only": true,
         });
-        let response = post(url, "/v3/kv/range", &request.to_string()).await;
-        let response = response.map_err(|error| failed(url, error))?;
+        let response = post(url, "/v3/kv/range", &request).await?;
         let response: Value = serde_json::from_str(&response)
             .map_err(|error| Error::Answer(format!("{error} in a range of keys")))?;
         let revision = response["kvs"][0]["mod_revision"].as_str();
