@@ -18,7 +18,6 @@ use sluice_testenv::{ControlPlane, Options};
 use tokio::sync::OnceCell;
 
 use self::table::{Case, Kind, Verdict, cases, merge, status};
-use crate::support::install_crds;
 use crate::support::tools::{self, run_to_exit};
 
 /// Oldest supported version.
@@ -174,7 +173,7 @@ fn collect_rules(schema: &Value, found: &mut Vec<&'static SchemaRule>) {
 
 async fn check_all_cases(plane: &ControlPlane) {
     let client = plane.client();
-    install_crds(&client).await;
+    plane.install_crds().await.unwrap();
     let namespace = plane.namespace("crds").await.unwrap();
     for (index, case) in cases().iter().enumerate() {
         for kind in &case.kinds {
@@ -291,7 +290,7 @@ fn with_batch(mut status: Value, before: &Value) -> Value {
 async fn set_up(prefix: &str) -> (&'static ControlPlane, Client, String) {
     let plane = ControlPlane::shared().await;
     let client = plane.client();
-    install_crds(&client).await;
+    plane.install_crds().await.unwrap();
     let namespace = plane.namespace(prefix).await.unwrap();
     (plane, client, namespace)
 }

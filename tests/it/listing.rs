@@ -32,7 +32,7 @@ async fn paginated_list_returns_all_objects() {
 /// Checks that a list and a watch's initial list each return every object once, and that the watch then delivers updates.
 async fn assert_lists_all(plane: &ControlPlane) {
     let namespace = plane.namespace("listing").await.unwrap();
-    crate::support::install_crds(&plane.client()).await;
+    plane.install_crds().await.unwrap();
     let claims: Api<SlotClaim> = Api::namespaced(plane.client(), &namespace);
     let create = async |name: String| {
         let claim = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim",

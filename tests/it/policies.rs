@@ -45,6 +45,5 @@ mod least_privilege;
 mod manifests;
 mod older;
 mod replicas;
-mod service_proxy;
 mod termination;
 mod types;

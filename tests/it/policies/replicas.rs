@@ -1,7 +1,7 @@
 //! The controller replicas of a release that gates pods by webhook.
 //!
 //! Each replica is a local process with the arguments and account of the release's pods. API
-//! servers reach them through a [`ServiceProxy`].
+//! servers reach them through a [`Proxy`].
 
 use std::net::SocketAddr;
 
@@ -12,9 +12,9 @@ use serde_json::json;
 use sluice_testenv::ControlPlane;
 
 use super::cluster::{create_dry, is_gated, patch_at, requesting_pod};
-use super::service_proxy::ServiceProxy;
 use crate::chart::helm::{NAMESPACE, eventually};
 use crate::chart::process::{Process, Program};
+use crate::support::Proxy;
 
 /// API path of the webhook configuration.
 pub(super) const CONFIGURATION: &str =
@@ -22,15 +22,15 @@ pub(super) const CONFIGURATION: &str =
 
 /// The replicas and the proxy in front of them.
 pub(super) struct Replicas {
-    proxy: ServiceProxy,
+    proxy: Proxy,
     program: Program,
     running: Vec<Process>,
 }
 
 impl Replicas {
-    /// Replaces the Service with a [`ServiceProxy`], and starts one replica.
+    /// Replaces the Service with a [`Proxy`], and starts one replica.
     pub(super) async fn start(plane: &ControlPlane) -> Self {
-        let proxy = ServiceProxy::new();
+        let proxy = Proxy::new();
         let client = plane.client();
         let service = format!("/api/v1/namespaces/{NAMESPACE}/services/sluice-webhook");
         let outside = json!({"spec": {"type": "ExternalName", "externalName": "localhost"}});
@@ -58,7 +58,7 @@ impl Replicas {
         let mut process = self.program.clone().start(plane.directory());
         process.ready().await;
         self.running.push(process);
-        self.proxy.goes_to(&self.addresses());
+        self.proxy.set_upstreams(&self.addresses());
     }
 
     /// Removes the oldest replica, which the caller must stop. It receives requests until [`Replicas::update_endpoints`].
@@ -68,7 +68,7 @@ impl Replicas {
 
     /// Stops routing requests to the removed replicas.
     pub(super) fn update_endpoints(&self) {
-        self.proxy.goes_to(&self.addresses());
+        self.proxy.set_upstreams(&self.addresses());
     }
 
     /// Kills all replicas.

@@ -8,7 +8,7 @@ use sluice::api::served::DOCUMENT;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use crate::cli::check::findings;
-use crate::support::{Fixture, install_crds};
+use crate::support::Fixture;
 
 /// A watch on a deleted kind retries with exponential backoff, capped at 30 seconds.
 const WATCH_RECOVERY_SECONDS: u64 = 90;
@@ -41,7 +41,7 @@ async fn recovers_after_crds_are_reinstalled() {
         .await;
     fixture.pod("c").slots("gpu").create().await;
 
-    install_crds(&fixture.client()).await;
+    fixture.plane().install_crds().await.unwrap();
     fixture.limit_with("gpu", json!({"slots": 1})).await;
     fixture
         .within(
@@ -90,7 +90,7 @@ async fn outdated_crd_is_reported(fixture: &Fixture) {
     for line in ["crds warning", "crds failed"] {
         assert!(found.iter().any(|it| it == line), "{found:?}");
     }
-    install_crds(&fixture.client()).await;
+    fixture.plane().install_crds().await.unwrap();
     fixture
         .limit_is("gpu", "no longer reporting an outdated CRD", |it| {
             it.holds("Unguarded").is_none()

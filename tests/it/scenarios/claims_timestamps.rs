@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, names};
 use sluice_checker::{Invariant, Kind, ObjectRef};
 
-use crate::support::{Fixture, install_crds, reason_of, repository};
+use crate::support::{Fixture, reason_of, repository};
 
 /// More digits than jiff can parse.
 const LONG: &str = "2026-01-01T00:00:00.0000000001Z";
@@ -100,7 +100,7 @@ async fn claims_with_the_old_schema_can_be_revoked() {
     let limit = ObjectRef::new(Kind::Limit, fixture.namespace(), "gpu");
     fixture.assume(|it| it.except(Invariant::Release, limit));
     // With the current schema, the claim is revoked as well.
-    install_crds(&fixture.client()).await;
+    fixture.plane().install_crds().await.unwrap();
     fixture.claim_is("small", ClaimPhase::Revoked).await;
     fixture.finish().await;
 }

@@ -3,8 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client};
 use sluice::api::{ConcurrencyLimit, Lock, SlotClaim};
 use sluice_checker::Scope;
@@ -13,7 +12,6 @@ use sluice_testenv::{ControlPlane, FakeNodes, eventually};
 use tokio::sync::OnceCell;
 
 use super::{POLL_MILLIS, TIMEOUT_SECONDS};
-use crate::support::repository;
 
 /// The recorded node history of the shared control plane. It is set once the CRDs are served.
 static SHARED_NODES: OnceCell<Recording> = OnceCell::const_new();
@@ -72,24 +70,6 @@ impl TestCluster {
             Self::Own(own) => own.1.as_ref().unwrap(),
         }
     }
-}
-
-/// Installs the checked-in CRDs, and waits until the server serves them.
-pub(crate) async fn install_crds(client: &Client) {
-    let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
-    let manager = PatchParams::apply("sluice-tests").force();
-    for resource in resources() {
-        let file = repository()
-            .join("crds")
-            .join(format!("{}.yaml", resource.plural));
-        let crd: CustomResourceDefinition =
-            serde_yaml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
-        let name = crd.metadata.name.clone().unwrap();
-        crds.patch(&name, &manager, &Patch::Apply(&crd))
-            .await
-            .unwrap();
-    }
-    crds_are_served(client).await;
 }
 
 /// Waits until the server serves Sluice's kinds, which takes a moment after a CRD is installed or the server restarts.

@@ -37,7 +37,7 @@ mod watchdog;
 
 pub(crate) use self::actions::dry_run;
 pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason_of, tokens_of};
-pub(crate) use self::control_plane::{crds_are_served, install_crds};
+pub(crate) use self::control_plane::crds_are_served;
 pub(crate) use self::controller::Fault;
 pub(crate) use self::fixture::{Fixture, FixtureBuilder, TestNamespace};
 pub(crate) use self::listener::Listener;
