@@ -5,6 +5,7 @@
 //! helm.run(&["install", RELEASE, &chart(), "-n", NAMESPACE, "--create-namespace"]).await?;
 //! ```
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use serde_json::Value;
 use sluice_testenv::{ControlPlane, assets};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
+use tokio::sync::Mutex;
 
 use crate::support::repository;
 
@@ -153,16 +155,18 @@ pub(crate) fn chart() -> String {
 /// Polls until `condition` succeeds. Panics with its last error on timeout.
 pub(crate) async fn eventually<T>(
     what: &str,
-    mut condition: impl AsyncFnMut() -> Result<T, String>,
+    condition: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
-    loop {
-        match condition().await {
-            Ok(value) => return value,
-            Err(last) if tokio::time::Instant::now() > deadline => {
-                panic!("timed out after {TIMEOUT_SECONDS} s waiting for {what}; last error: {last}")
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
-    }
+    // The lock lets each attempt borrow the condition mutably.
+    let (condition, last) = (Mutex::new(condition), RefCell::new(String::new()));
+    let attempt = || async {
+        let result = (condition.lock().await)().await;
+        result.map_err(|error| last.replace(error)).ok()
+    };
+    let (timeout, interval) = (
+        Duration::from_secs(TIMEOUT_SECONDS),
+        Duration::from_millis(50),
+    );
+    let result = sluice_testenv::eventually(what, timeout, interval, attempt).await;
+    result.unwrap_or_else(|error| panic!("{error}; last error: {}", last.borrow()))
 }
