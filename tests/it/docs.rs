@@ -64,7 +64,7 @@ fn tests_cited_in_failures_md_exist() {
     );
 }
 
-/// Returns the tests that a document cites by file, as in `crates/core/src/request/termination.rs::the_truth_table`.
+/// Returns the tests that a document cites by file, as in `crates/core/src/request/termination.rs::termination_is_classified_by_the_truth_table`.
 fn tests_by_file(text: &str) -> Vec<(&str, &str)> {
     text.split('`')
         .skip(1)
@@ -158,13 +158,14 @@ fn every_reason_and_metric_is_documented() {
 
 #[test]
 fn missing_cited_test_is_detected() {
-    let text = "| a | `crates/core/src/request/termination.rs::the_truth_table`, `crates/core/src/request/termination.rs::the_truth` and \
-                `crates/core/src/request/terminations.rs::the_truth_table` | `test_of_prefect` |";
+    let text = "| a | `crates/core/src/request/termination.rs::termination_is_classified_by_the_truth_table`, \
+                `crates/core/src/request/termination.rs::termination_is_classified` and \
+                `crates/core/src/request/terminations.rs::termination_is_classified_by_the_truth_table` | `test_of_prefect` |";
     assert_eq!(
         unknown_tests(text, repository()),
         [
-            "crates/core/src/request/termination.rs::the_truth",
-            "crates/core/src/request/terminations.rs::the_truth_table"
+            "crates/core/src/request/termination.rs::termination_is_classified",
+            "crates/core/src/request/terminations.rs::termination_is_classified_by_the_truth_table"
         ]
     );
 }

@@ -2,7 +2,7 @@
 //!
 //! Scrapes run on a different thread from the driver. The driver swaps in a complete
 //! [`GaugeSnapshot`] atomically, so a scrape never misses a series during an update. Tested by
-//! `tests/it/scenarios/visible.rs`.
+//! `tests/it/scenarios/observability.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,7 +1,7 @@
 //! Tests pod-bound claims, which need no renewal, finish with their pod, and are recovered by a
 //! restarted container.
 //!
-//! `tests/it/chart/programs.rs` covers them with pod tokens and the policies that verify those
+//! `tests/it/chart/pod_clients.rs` covers them with pod tokens and the policies that verify those
 //! tokens.
 
 use std::os::linux::net::SocketAddrExt as _;

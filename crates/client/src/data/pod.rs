@@ -9,7 +9,7 @@
 //! container finds the claims that it left behind. `engine/name_lock.rs` ensures that no other
 //! process is still using such a name.
 //!
-//! Tested with pod tokens in `tests/it/sdk/pods.rs` and `tests/it/chart/programs.rs`.
+//! Tested with pod tokens in `tests/it/sdk/pods.rs` and `tests/it/chart/pod_clients.rs`.
 
 use sha2::{Digest as _, Sha256};
 

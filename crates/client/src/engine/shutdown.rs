@@ -1,5 +1,5 @@
 //! Graceful shutdown: rejects new acquisitions and gives those in progress a limited time to
-//! finish. Tested by `tests/sdk_shared/ending.rs` and `tests/it/sdk/shutdown.rs`.
+//! finish. Tested by `tests/sdk_shared/lifecycle.rs` and `tests/it/sdk/shutdown.rs`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

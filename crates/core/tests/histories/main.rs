@@ -72,9 +72,12 @@ fn checker() -> random::EntryCheck {
 }
 
 #[test]
-fn the_judge_finds_slots_freed_while_pods_of_a_deleted_job_run() {
+fn checker_detects_slots_freed_while_pods_of_a_deleted_job_run() {
     let found = random::violation_for_unobserved_pods_of_deleted_job(checker);
-    assert!(found.contains("went while it lives"), "{found}");
+    assert!(
+        found.contains("was removed while its holder is live"),
+        "{found}"
+    );
 }
 
 #[test]

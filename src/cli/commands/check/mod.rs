@@ -3,7 +3,7 @@
 //! Prints one row per check, with a suggested fix unless the result is `ok`. The command is
 //! read-only: pods are created only in dry-run mode. Checks are independent, so a permission error
 //! affects only its own row. Tested against real control planes in `tests/it/cli/check.rs` and
-//! `tests/it/chart/served.rs`.
+//! `tests/it/chart/end_to_end.rs`.
 
 mod admission;
 mod cluster_state;
