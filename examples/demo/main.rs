@@ -11,6 +11,7 @@
 //!
 //! Only the nodes are fake. They start no processes, so an annotation sets how long each pod runs.
 
+mod controller;
 mod page;
 mod picture;
 mod snapshot;
@@ -20,9 +21,9 @@ mod verdict;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use sluice_testenv::run_controller;
 use tokio::sync::watch;
 
+use controller::run_controller;
 use picture::Picture;
 use snapshot::Snapshot;
 use stage::Stage;

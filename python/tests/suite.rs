@@ -5,6 +5,8 @@
 
 #[path = "suite/cluster.rs"]
 mod cluster;
+#[path = "../../examples/demo/controller.rs"]
+mod controller;
 #[path = "suite/environment.rs"]
 mod environment;
 

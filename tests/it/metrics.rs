@@ -150,13 +150,7 @@ fn series_count(at: SocketAddr, query: &str, time: u64) -> Result<usize, String>
     let line = format!("GET /api/v1/query?time={time}&query={encoded}");
     let (_, _, body) =
         http_request(at, &line, &[("Host", "localhost")], "").map_err(|it| it.to_string())?;
-    // The body may use chunked encoding, with chunk lengths around the JSON.
-    let json = body
-        .find('{')
-        .zip(body.rfind('}'))
-        .and_then(|(from, to)| body.get(from..=to));
-    let response: Value =
-        serde_json::from_str(json.unwrap_or_default()).map_err(|_| body.clone())?;
+    let response: Value = serde_json::from_str(&body).map_err(|_| body.clone())?;
     match response["data"]["result"].as_array() {
         Some(found) => Ok(found.len()),
         None => Err(body),

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::docs::files;
 use crate::support::repository;
 use crate::support::tools::{run_to_exit, words};
 
@@ -265,11 +266,59 @@ fn client_feature_excludes_controller_and_cli() {
     }
 }
 
-/// A change to the controller or the CLI must not rebuild the Python module.
+/// A change to the controller or the CLI must not rebuild these.
 #[test]
-fn python_module_does_not_depend_on_root_package() {
-    let tree = crates_of("sluice-python", &[]);
-    assert!(tree.contains("kube-sluice-client "), "{tree}");
-    let found = tree.lines().any(|line| line.starts_with("kube-sluice "));
-    assert!(!found, "{tree}");
+fn sdks_and_testenv_do_not_depend_on_root_package() {
+    for (package, edges) in [
+        ("sluice-python", "normal"),
+        ("kube-sluice-client", "dev"),
+        ("sluice-testenv", "dev"),
+    ] {
+        let tree = crates_of(package, &["--edges", edges]);
+        assert!(tree.contains("kube-client "), "{package}:\n{tree}");
+        let found = tree.lines().any(|line| line.starts_with("kube-sluice "));
+        assert!(!found, "{package}:\n{tree}");
+    }
+}
+
+/// Targets without tests set `test = false` and `doctest = false`, to save an executable. Cargo would silently skip a test
+/// that is added to one.
+#[test]
+fn targets_with_tests_are_tested() {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(words("metadata --offline --no-deps --format-version 1"));
+    let (code, metadata, stderr) = run_to_exit(cargo.current_dir(repository()));
+    assert_eq!(code, Some(0), "{stderr}");
+    let metadata: serde_json::Value = serde_json::from_str(&metadata).unwrap();
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let mut checked = 0;
+    for target in packages.flat_map(|it| it["targets"].as_array().unwrap()) {
+        let root = PathBuf::from(target["src_path"].as_str().unwrap());
+        let mut sources = Vec::new();
+        match target["kind"][0].as_str().unwrap() {
+            "bin" => sources.push(root),
+            "lib" | "cdylib" => files(root.parent().unwrap(), "rs", &mut sources),
+            _ => continue,
+        }
+        for source in sources {
+            let text = std::fs::read_to_string(&source).unwrap();
+            let has_test = text.contains("#[test]") || text.contains("#[tokio::test");
+            assert!(target["test"] == true || !has_test, "{source:?} has a test");
+            let fences = text
+                .lines()
+                .filter_map(|it| it.trim().get(3..)?.strip_prefix(" ```"));
+            let has_doctest = fences
+                .step_by(2)
+                .any(|it| ["", "rust", "no_run"].contains(&it));
+            assert!(
+                target["doctest"] == true || !has_doctest,
+                "{source:?} has a doctest"
+            );
+            checked += usize::from(target["test"] == false);
+        }
+    }
+    assert!(
+        checked > 100,
+        "only {checked} files are in untested targets"
+    );
 }

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use sluice_testenv::{ControlPlane, Options, eventually, run_controller};
+use sluice_testenv::{ControlPlane, Options, eventually};
 use tokio::sync::watch;
+
+use crate::controller::run_controller;
 
 /// The timeout for kubectl to discover new CRDs, which normally takes about a second.
 const TIMEOUT: Duration = Duration::from_secs(60);

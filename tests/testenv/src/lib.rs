@@ -66,8 +66,6 @@ pub mod kubelet;
 
 mod component;
 mod control_plane;
-#[cfg(feature = "controller")]
-mod controller;
 mod controller_process;
 mod error;
 mod kubeconfig;
@@ -81,8 +79,6 @@ mod wait;
 
 pub use crate::component::Component;
 pub use crate::control_plane::{ControlPlane, Options, Snapshot};
-#[cfg(feature = "controller")]
-pub use crate::controller::{ControllerError, run_controller};
 pub use crate::controller_process::{Addresses, ControllerProcess};
 pub use crate::error::{Error, Result};
 pub use crate::kubelet::{

@@ -1,6 +1,4 @@
-//! An in-process controller for demos and tests that do not target the controller itself.
-//!
-//! Requires the `controller` feature, so that the rest of this crate compiles without Sluice.
+//! An in-process controller. The Python tests include this file too.
 
 use std::path::Path;
 
@@ -10,14 +8,14 @@ use sluice::controller::{self, KubeTransport};
 use tokio::sync::watch;
 
 /// The error from a controller that failed to start or exited unexpectedly.
-pub type ControllerError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type ControllerError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Runs a controller for all namespaces, with default settings and no listening ports, until `stop` is true or its sender is
 /// dropped.
 ///
 /// # Errors
 /// When the kubeconfig is invalid, or the controller exits unexpectedly.
-pub async fn run_controller(
+pub(crate) async fn run_controller(
     kubeconfig: &Path,
     stop: watch::Receiver<bool>,
 ) -> Result<(), ControllerError> {
