@@ -10,10 +10,10 @@ use sluice_testenv::{ControlPlane, ControllerProcess, Result, tail};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::fault_log::{FaultKind, FaultLog};
 use crate::flags::{self, Election};
-use crate::plan::{Blow, CONTROLLERS};
-use crate::proxy::{Line, Proxy};
-use crate::tally::{Deed, Tally};
+use crate::plan::{CONTROLLERS, ProcessFault};
+use crate::proxy::{LinkState, Proxy};
 
 /// The interval between checks for controllers that have exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,7 +33,7 @@ pub(crate) struct Fleet {
     program: PathBuf,
     arguments: Vec<String>,
     election: Election,
-    tally: Tally,
+    fault_log: FaultLog,
     findings: Mutex<Vec<String>>,
 }
 
@@ -44,13 +44,13 @@ impl Fleet {
         program: &Path,
         namespace: &str,
         election: Election,
-        tally: &Tally,
+        fault_log: &FaultLog,
         rng: &mut Rng,
     ) -> Result<Self> {
         let mut members = Vec::new();
         for index in 1..=CONTROLLERS {
             let name = format!("controller-{index}");
-            let proxy = Proxy::start(plane, &name, tally.clone(), rng.fork()).await?;
+            let proxy = Proxy::start(plane, &name, fault_log.clone(), rng.fork()).await?;
             members.push(Mutex::new(Member {
                 log: plane.directory().join(format!("{name}.log")),
                 name,
@@ -63,7 +63,7 @@ impl Fleet {
             program: program.to_owned(),
             arguments: flags::arguments(namespace, election),
             election,
-            tally: tally.clone(),
+            fault_log: fault_log.clone(),
             findings: Mutex::default(),
         };
         fleet.start_all().await?;
@@ -94,51 +94,55 @@ impl Fleet {
     }
 
     /// Injects the planned faults. Each starts at its scheduled time, or once the same controller's previous fault is over.
-    pub(crate) async fn suffer(
+    pub(crate) async fn inject(
         self: Arc<Self>,
         started: Instant,
-        blows: Vec<(Duration, usize, Blow)>,
+        faults: Vec<(Duration, usize, ProcessFault)>,
     ) -> Result<()> {
-        let mut lanes: Vec<Vec<(Duration, Blow)>> = vec![Vec::new(); CONTROLLERS];
-        for (at, index, blow) in blows {
+        let mut lanes: Vec<Vec<(Duration, ProcessFault)>> = vec![Vec::new(); CONTROLLERS];
+        for (at, index, fault) in faults {
             if let Some(lane) = lanes.get_mut(index) {
-                lane.push((at, blow));
+                lane.push((at, fault));
             }
         }
         let lanes = self.members.iter().zip(lanes).map(async |(member, lane)| {
-            for (at, blow) in lane {
+            for (at, fault) in lane {
                 sleep_until(started + at).await;
-                self.inject(&mut *member.lock().await, blow).await?;
+                self.inject_one(&mut *member.lock().await, fault).await?;
             }
             Ok(())
         });
         futures::future::try_join_all(lanes).await.map(drop)
     }
 
-    async fn inject(&self, member: &mut Member, blow: Blow) -> Result<()> {
-        let did = |deed, detail: &str| self.tally.did(deed, &member.name, detail);
-        match blow {
-            Blow::Kill { away } => {
-                did(Deed::Kill, &format!("for {away:?}"));
+    async fn inject_one(&self, member: &mut Member, fault: ProcessFault) -> Result<()> {
+        let record = |kind, detail: &str| self.fault_log.record(kind, &member.name, detail);
+        match fault {
+            ProcessFault::Kill { downtime } => {
+                record(FaultKind::Kill, &format!("for {downtime:?}"));
                 member.process = None;
-                sleep(away).await;
+                sleep(downtime).await;
                 self.start_member(member)?;
             }
-            Blow::Stop { time } => {
+            ProcessFault::Stop { time } => {
                 if let Some(process) = &member.process {
-                    did(Deed::Stop, &format!("for {time:?}"));
+                    record(FaultKind::Stop, &format!("for {time:?}"));
                     // If the process has already exited, `supervise` detects that later.
                     let _ = process.pause();
                     sleep(time).await;
                     let _ = process.resume();
                 }
             }
-            Blow::Partition { time, silent } => {
-                let line = if silent { Line::Silent } else { Line::Cut };
-                did(Deed::Partition, &format!("{line:?} for {time:?}"));
-                member.proxy.line(line);
+            ProcessFault::Partition { time, silent } => {
+                let link = if silent {
+                    LinkState::Silent
+                } else {
+                    LinkState::Cut
+                };
+                record(FaultKind::Partition, &format!("{link:?} for {time:?}"));
+                member.proxy.set_link(link);
                 sleep(time).await;
-                member.proxy.line(Line::Open);
+                member.proxy.set_link(LinkState::Open);
             }
         }
         Ok(())
@@ -161,7 +165,7 @@ impl Fleet {
                     continue;
                 };
                 let message = format!("{} exited unexpectedly ({status})", member.name);
-                self.tally.note(&message);
+                self.fault_log.message(&message);
                 if self.election == Election::Off
                     || status.code() != Some(0) && status.code() != Some(1)
                 {
@@ -183,15 +187,15 @@ impl Fleet {
     }
 
     /// Kills all controllers, and starts none until the result is dropped. Their in-flight requests are discarded.
-    pub(crate) async fn away(&self) -> Away<'_> {
+    pub(crate) async fn kill_all(&self) -> Downtime<'_> {
         let mut members = Vec::new();
         for member in &self.members {
             let mut member = member.lock().await;
             member.process = None;
-            member.proxy.new_era();
+            member.proxy.new_generation();
             members.push(member);
         }
-        Away {
+        Downtime {
             fleet: self,
             members,
         }
@@ -207,14 +211,14 @@ impl Fleet {
 }
 
 /// A guard that keeps all controllers down.
-pub(crate) struct Away<'a> {
+pub(crate) struct Downtime<'a> {
     fleet: &'a Fleet,
     members: Vec<MutexGuard<'a, Member>>,
 }
 
-impl Away<'_> {
+impl Downtime<'_> {
     /// Restarts all controllers.
-    pub(crate) fn over(mut self) -> Result<()> {
+    pub(crate) fn restart(mut self) -> Result<()> {
         for member in &mut self.members {
             self.fleet.start_member(member)?;
         }

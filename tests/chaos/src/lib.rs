@@ -33,6 +33,7 @@
 //! `tests/chaos.rs` runs a full round.
 
 mod check;
+mod fault_log;
 mod fixture;
 mod flags;
 mod fleet;
@@ -44,10 +45,9 @@ mod recovery;
 mod round;
 mod sdk_clients;
 mod store;
-mod tally;
 mod users;
 
+pub use crate::fault_log::{Counts, FaultKind};
 pub use crate::flags::{CONTROLLER, Election};
 pub use crate::round::{Report, Settings, run_round};
-pub use crate::tally::{Counts, Deed};
 pub use sluice_testenv::{Error, Result};

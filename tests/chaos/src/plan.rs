@@ -24,9 +24,9 @@ const LEAD: f64 = 0.3;
 
 /// A fault of a controller's process.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Blow {
+pub(crate) enum ProcessFault {
     /// SIGKILL. Another process is started this much later.
-    Kill { away: Duration },
+    Kill { downtime: Duration },
     /// SIGSTOP, for this long.
     Stop { time: Duration },
     /// The controller cannot reach the server for this long. If `silent`, requests hang instead of failing.
@@ -48,30 +48,34 @@ pub(crate) enum StoreFault {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Plan {
     /// The time, the controller's index and the fault.
-    pub(crate) blows: Vec<(Duration, usize, Blow)>,
+    pub(crate) process_faults: Vec<(Duration, usize, ProcessFault)>,
     pub(crate) store_faults: Vec<(Duration, StoreFault)>,
 }
 
 impl Plan {
     /// Draws the faults for a round of this many seconds.
     pub(crate) fn draw(rng: &mut Rng, seconds: f64) -> Self {
-        let mut blows = Vec::new();
+        let mut process_faults = Vec::new();
         for at in moments(rng, seconds, KILL_EVERY) {
-            let away = between(rng, 0.0, 2.0);
-            blows.push((at, rng.usize(..CONTROLLERS), Blow::Kill { away }));
+            let downtime = between(rng, 0.0, 2.0);
+            process_faults.push((
+                at,
+                rng.usize(..CONTROLLERS),
+                ProcessFault::Kill { downtime },
+            ));
         }
         for at in moments(rng, seconds, STOP_EVERY) {
             let lease = LEASE_SECONDS as f64;
             let time = between(rng, lease + 0.5, 2.5 * lease);
-            blows.push((at, rng.usize(..CONTROLLERS), Blow::Stop { time }));
+            process_faults.push((at, rng.usize(..CONTROLLERS), ProcessFault::Stop { time }));
         }
         for at in moments(rng, seconds, PARTITION_EVERY) {
             let time = between(rng, 1.0, 8.0);
             let silent = rng.bool();
-            blows.push((
+            process_faults.push((
                 at,
                 rng.usize(..CONTROLLERS),
-                Blow::Partition { time, silent },
+                ProcessFault::Partition { time, silent },
             ));
         }
         let mut store_faults = Vec::new();
@@ -89,11 +93,11 @@ impl Plan {
                 }
             }
         }
-        blows.sort_by_key(|(at, _, _)| *at);
+        process_faults.sort_by_key(|(at, _, _)| *at);
         // If both are due at the same moment, the backup comes before the restore.
         store_faults.sort_by_key(|(at, fault)| (*at, *fault == StoreFault::Restore));
         Self {
-            blows,
+            process_faults,
             store_faults,
         }
     }
@@ -135,11 +139,11 @@ mod tests {
         assert_eq!(store_faults(StoreFault::Restore), 1);
         assert_eq!(store_faults(StoreFault::Compaction), 24);
         let kills = plan
-            .blows
+            .process_faults
             .iter()
-            .filter(|(_, _, it)| matches!(it, Blow::Kill { .. }));
+            .filter(|(_, _, it)| matches!(it, ProcessFault::Kill { .. }));
         assert_eq!(kills.count(), 22);
-        assert!(plan.blows.is_sorted_by_key(|(at, _, _)| *at));
+        assert!(plan.process_faults.is_sorted_by_key(|(at, _, _)| *at));
     }
 
     #[test]
@@ -151,8 +155,8 @@ mod tests {
                 .iter()
                 .find(|(_, it)| matches!(it, StoreFault::Backup | StoreFault::Restore));
             assert_eq!(first.unwrap().1, StoreFault::Backup);
-            for (_, _, blow) in &plan.blows {
-                if let Blow::Stop { time } = blow {
+            for (_, _, fault) in &plan.process_faults {
+                if let ProcessFault::Stop { time } = fault {
                     assert!(*time > Duration::from_secs(LEASE_SECONDS));
                 }
             }

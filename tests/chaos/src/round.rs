@@ -15,6 +15,7 @@ use tokio::sync::RwLock;
 use tokio::time::Instant;
 
 use crate::check;
+use crate::fault_log::{Counts, FaultLog};
 use crate::fixture::Fixture;
 use crate::flags::{ENDED_CLAIMS_SECONDS, Election};
 use crate::fleet::Fleet;
@@ -23,7 +24,6 @@ use crate::raw_clients::{self, HolderLog};
 use crate::recovery::{Recovery, outage, recover};
 use crate::sdk_clients;
 use crate::store::{Segment, Store, Timeline};
-use crate::tally::{Counts, Tally};
 use crate::users::Users;
 
 /// The settings of a round.
@@ -152,12 +152,12 @@ async fn run_on(
     plan: Plan,
     mut rng: Rng,
 ) -> Result<Report> {
-    let tally = Tally::new(plane.directory())?;
+    let fault_log = FaultLog::new(plane.directory())?;
     let fixture = Fixture {
         client: plane.client(),
         namespace: plane.namespace("chaos").await?,
     };
-    let mut store = Store::new(Arc::clone(plane), &fixture.namespace, &tally).await?;
+    let mut store = Store::new(Arc::clone(plane), &fixture.namespace, &fault_log).await?;
     plane.install_crds().await?;
     fixture.create_limits().await?;
     let Settings {
@@ -168,7 +168,7 @@ async fn run_on(
         program,
         &fixture.namespace,
         *election,
-        &tally,
+        &fault_log,
         &mut rng,
     )
     .await?;
@@ -184,11 +184,11 @@ async fn run_on(
 
     let supervised = async {
         chaos(
-            settings, plan, &fleet, &mut store, &fixture, &mut rng, &intervals, &tally,
+            settings, plan, &fleet, &mut store, &fixture, &mut rng, &intervals, &fault_log,
         )
         .await?;
         fleet.heal().await?;
-        tally.note("all faults have stopped");
+        fault_log.message("all faults have stopped");
         let failed_early = fixture.long_waiter_failed().await;
         let mut recovery = recover(&fixture, &mut store, &assumptions).await?;
         if failed_early {
@@ -216,7 +216,7 @@ async fn run_on(
     let summaries: Vec<_> = segments.iter().map(|it| it.history.summary()).collect();
     let limits = || summaries.iter().flat_map(|it| it.limits.values());
     Ok(Report {
-        counts: tally.counts(),
+        counts: fault_log.counts(),
         grants: summaries.iter().map(|it| it.grants).sum(),
         claims: summaries.iter().map(|it| it.claims).sum(),
         takes: limits().map(|it| it.takes).sum(),
@@ -273,23 +273,23 @@ async fn chaos(
     fixture: &Fixture,
     rng: &mut Rng,
     intervals: &HolderLog,
-    tally: &Tally,
+    fault_log: &FaultLog,
 ) -> Result<()> {
     let timeline = RwLock::new(Timeline::default());
     let started = Instant::now();
-    tally.note(&format!("seed {}: {plan:?}", settings.seed));
+    fault_log.message(&format!("seed {}: {plan:?}", settings.seed));
     let users = Users::new(fixture.clone(), rng.fork());
     let mut raw_rng = rng.fork();
     let raw = raw_clients::run(fixture, &mut raw_rng, &timeline, intervals);
     let mut sdk_rng = rng.fork();
     let sdk = sdk_clients::run(fixture, &mut sdk_rng, &timeline, intervals);
-    let blows = Arc::clone(fleet).suffer(started, plan.blows);
+    let process_faults = Arc::clone(fleet).inject(started, plan.process_faults);
     let store_faults = store.inject(started, plan.store_faults, fleet, &timeline);
     let time = async {
         tokio::time::sleep_until(started + Duration::from_secs_f64(settings.seconds)).await;
         Ok(())
     };
-    let planned = futures::future::try_join3(blows, store_faults, time);
+    let planned = futures::future::try_join3(process_faults, store_faults, time);
     tokio::select! {
         ended = planned => ended.map(drop),
         failed = users.run(&timeline) => failed,

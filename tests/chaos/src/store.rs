@@ -12,10 +12,10 @@ use sluice_testenv::{Component, ControlPlane, Error, FakeNodes, NodeOptions, Res
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until};
 
+use crate::fault_log::{FaultKind, FaultLog};
 use crate::fleet::Fleet;
 use crate::plan::StoreFault;
 use crate::raw_clients::wall_micros;
-use crate::tally::{Deed, Tally};
 
 /// Number of attempts to start a component.
 const STARTS: usize = 3;
@@ -48,14 +48,14 @@ pub(crate) struct Store {
     /// The revision of the last compaction.
     compacted: i64,
     past: Vec<Segment>,
-    tally: Tally,
+    fault_log: FaultLog,
 }
 
 impl Store {
     pub(crate) async fn new(
         plane: Arc<ControlPlane>,
         namespace: &str,
-        tally: &Tally,
+        fault_log: &FaultLog,
     ) -> Result<Self> {
         let nodes = FakeNodes::start(&plane, &NODES, NodeOptions::default()).await?;
         let recording = Recording::new(&plane.etcd_url(), Scope::namespace(namespace));
@@ -67,7 +67,7 @@ impl Store {
             backup: None,
             compacted: 0,
             past: Vec::new(),
-            tally: tally.clone(),
+            fault_log: fault_log.clone(),
         })
     }
 
@@ -83,12 +83,12 @@ impl Store {
             sleep_until(started + at).await;
             match fault {
                 StoreFault::ServerRestart => {
-                    self.did(Deed::ServerRestart, "SIGKILL");
+                    self.record(FaultKind::ServerRestart, "SIGKILL");
                     self.plane.kill(Component::ApiServer)?;
                     self.restart(Component::ApiServer).await?;
                 }
                 StoreFault::EtcdKill => {
-                    self.did(Deed::EtcdKill, "SIGKILL");
+                    self.record(FaultKind::EtcdKill, "SIGKILL");
                     self.plane.kill(Component::Etcd)?;
                     self.restart(Component::Etcd).await?;
                 }
@@ -97,14 +97,14 @@ impl Store {
                     if revision > self.compacted {
                         self.plane.compact(revision).await?;
                         self.compacted = revision;
-                        self.did(Deed::Compaction, &format!("at {revision}"));
+                        self.record(FaultKind::Compaction, &format!("at {revision}"));
                     }
                 }
                 StoreFault::Backup => {
                     if let Some(old) = self.backup.replace(self.plane.snapshot()?) {
                         old.discard();
                     }
-                    self.tally.note("store: a backup was taken");
+                    self.fault_log.message("store: a backup was taken");
                 }
                 StoreFault::Restore => {
                     let mut timeline = timeline.write().await;
@@ -123,7 +123,7 @@ impl Store {
 
     /// Kills the API server, and starts it again after this time.
     pub(crate) async fn outage(&self, time: Duration) -> Result<()> {
-        self.did(Deed::ServerRestart, &format!("SIGKILL, for {time:?}"));
+        self.record(FaultKind::ServerRestart, &format!("SIGKILL, for {time:?}"));
         self.plane.kill(Component::ApiServer)?;
         tokio::time::sleep(time).await;
         self.restart(Component::ApiServer).await
@@ -136,8 +136,8 @@ impl Store {
                 Err(Error::Died {
                     component: other, ..
                 }) => {
-                    self.tally
-                        .note(&format!("store: {other} exited unexpectedly"));
+                    self.fault_log
+                        .message(&format!("store: {other} exited unexpectedly"));
                     self.plane.kill(other)?;
                     if other != component {
                         self.plane.start_component(other).await?;
@@ -155,7 +155,7 @@ impl Store {
         let Some(backup) = self.backup.take() else {
             return Ok(());
         };
-        let away = fleet.away().await;
+        let killed = fleet.kill_all().await;
         // The fake kubelets have also observed writes that the backup lacks.
         self.nodes = None;
         self.plane.kill(Component::ApiServer)?;
@@ -174,8 +174,8 @@ impl Store {
             &NODES,
             NodeOptions::default(),
         )?);
-        self.did(Deed::Restore, &format!("from {read} to {revision}"));
-        away.over()
+        self.record(FaultKind::Restore, &format!("from {read} to {revision}"));
+        killed.restart()
     }
 
     /// Brings the recording up to date and returns the current segment.
@@ -192,7 +192,7 @@ impl Store {
         &self.past
     }
 
-    fn did(&self, deed: Deed, detail: &str) {
-        self.tally.did(deed, "store", detail);
+    fn record(&self, kind: FaultKind, detail: &str) {
+        self.fault_log.record(kind, "store", detail);
     }
 }

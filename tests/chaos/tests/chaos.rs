@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use sluice_chaos::{Deed, Settings, run_round};
+use sluice_chaos::{FaultKind, Settings, run_round};
 
 /// How long the faults last by default, in seconds.
 const SECONDS: f64 = 16.0;
@@ -36,26 +36,26 @@ async fn chaos_round_preserves_safety_and_liveness() {
         report.findings.join("\n\n")
     );
     // The round must have injected these faults and made progress.
-    for deed in [
-        Deed::Kill,
-        Deed::Stop,
-        Deed::Partition,
-        Deed::ServerRestart,
-        Deed::EtcdKill,
-        Deed::Compaction,
-        Deed::Restore,
-        Deed::Delayed,
-        Deed::DroppedBefore,
-        Deed::DroppedAfter,
-        Deed::ExecutedLate,
-        Deed::Duplicated,
-        Deed::Truncated,
-        Deed::WatchEventDropped,
-        Deed::WatchGone,
+    for kind in [
+        FaultKind::Kill,
+        FaultKind::Stop,
+        FaultKind::Partition,
+        FaultKind::ServerRestart,
+        FaultKind::EtcdKill,
+        FaultKind::Compaction,
+        FaultKind::Restore,
+        FaultKind::Delayed,
+        FaultKind::DroppedBefore,
+        FaultKind::DroppedAfter,
+        FaultKind::ExecutedLate,
+        FaultKind::Duplicated,
+        FaultKind::Truncated,
+        FaultKind::WatchEventDropped,
+        FaultKind::WatchGone,
     ] {
         assert!(
-            report.counts.of(deed) > 0,
-            "fault was never injected: {deed}: {}",
+            report.counts.of(kind) > 0,
+            "fault was never injected: {kind}: {}",
             report.counts
         );
     }

@@ -27,10 +27,10 @@ use sluice_testenv::{ControlPlane, Error, Result};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 
-pub(crate) use self::state::Line;
+pub(crate) use self::state::LinkState;
 use self::state::State;
 use self::upstream::{BufferedRequest, Upstream};
-use crate::tally::{Deed, Tally};
+use crate::fault_log::{FaultKind, FaultLog};
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
@@ -62,14 +62,14 @@ impl Proxy {
     pub(crate) async fn start(
         plane: &ControlPlane,
         name: &str,
-        tally: Tally,
+        fault_log: FaultLog,
         rng: Rng,
     ) -> Result<Self> {
         let bind = || Error::io("listen for a proxy");
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.map_err(bind())?;
         let address = listener.local_addr().map_err(bind())?;
         let upstream = Upstream::new(plane, name)?;
-        let state = Arc::new(State::new(name.to_owned(), upstream, tally, rng));
+        let state = Arc::new(State::new(name.to_owned(), upstream, fault_log, rng));
         let kubeconfig = plane.kubeconfig_through(&format!("http://{address}"))?;
         let task = tokio::spawn(accept(listener, Arc::clone(&state)));
         Ok(Self {
@@ -85,12 +85,12 @@ impl Proxy {
     }
 
     /// Cuts the connection to the server, or restores it.
-    pub(crate) fn line(&self, line: Line) {
-        self.state.line.send_replace(line);
+    pub(crate) fn set_link(&self, link: LinkState) {
+        self.state.link.send_replace(link);
     }
 
     /// Drops all in-flight requests.
-    pub(crate) fn new_era(&self) {
+    pub(crate) fn new_generation(&self) {
         self.state
             .generation
             .send_modify(|generation| *generation = generation.saturating_add(1));
@@ -110,7 +110,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.new_era();
+        self.new_generation();
         self.listener.abort();
     }
 }
@@ -122,8 +122,8 @@ async fn accept(listener: TcpListener, state: Arc<State>) {
             tokio::task::yield_now().await;
             continue;
         };
-        if *state.line.borrow() == Line::Cut {
-            state.did(Deed::CutOff, &format!("connection from {from}"));
+        if *state.link.borrow() == LinkState::Cut {
+            state.record(FaultKind::CutOff, &format!("connection from {from}"));
             continue;
         }
         tokio::spawn(serve(stream, Arc::clone(&state)));
@@ -151,7 +151,7 @@ async fn handle(state: Arc<State>, request: Request<Incoming>) -> Result<Respons
         headers: head.headers,
         body: body.collect().await.map_err(|_| Cut)?.to_bytes(),
     };
-    state.tally.request();
+    state.fault_log.request();
     check_link(&state, &sent).await?;
     if sent.is_watch() {
         watch::forward(&state, sent).await
@@ -162,14 +162,14 @@ async fn handle(state: Arc<State>, request: Request<Incoming>) -> Result<Respons
 
 /// Fails if the link is not open. If it is silent, first waits for the silence to end.
 async fn check_link(state: &State, sent: &BufferedRequest) -> Result<(), Cut> {
-    let mut line = state.line.subscribe();
-    let now = *line.borrow_and_update();
-    if now == Line::Open {
+    let mut link = state.link.subscribe();
+    let now = *link.borrow_and_update();
+    if now == LinkState::Open {
         return Ok(());
     }
-    state.did(Deed::CutOff, &sent.describe());
-    if now == Line::Silent {
-        let _ = line.wait_for(|line| *line != Line::Silent).await;
+    state.record(FaultKind::CutOff, &sent.describe());
+    if now == LinkState::Silent {
+        let _ = link.wait_for(|link| *link != LinkState::Silent).await;
     }
     Err(Cut)
 }

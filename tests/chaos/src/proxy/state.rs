@@ -10,11 +10,11 @@ use tokio::sync::watch;
 
 use super::fault::{self, Fault, WatchFault};
 use super::upstream::Upstream;
-use crate::tally::{Deed, Tally};
+use crate::fault_log::{FaultKind, FaultLog};
 
 /// The state of the connection between a controller and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Line {
+pub(crate) enum LinkState {
     /// Everything passes.
     Open,
     /// New connections are refused and open ones are broken.
@@ -26,10 +26,10 @@ pub(crate) enum Line {
 pub(super) struct State {
     pub(super) name: String,
     pub(super) upstream: Upstream,
-    pub(super) tally: Tally,
+    pub(super) fault_log: FaultLog,
     rng: Mutex<Rng>,
     is_faulty: AtomicBool,
-    pub(super) line: watch::Sender<Line>,
+    pub(super) link: watch::Sender<LinkState>,
     /// Incremented when all in-flight requests must be dropped.
     pub(super) generation: watch::Sender<u64>,
     /// Incremented when the faults stop.
@@ -44,14 +44,14 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(name: String, upstream: Upstream, tally: Tally, rng: Rng) -> Self {
+    pub(super) fn new(name: String, upstream: Upstream, fault_log: FaultLog, rng: Rng) -> Self {
         Self {
             name,
             upstream,
-            tally,
+            fault_log,
             rng: Mutex::new(rng),
             is_faulty: AtomicBool::new(true),
-            line: watch::channel(Line::Open).0,
+            link: watch::channel(LinkState::Open).0,
             generation: watch::channel(0).0,
             healed: watch::channel(0).0,
             missed_event: Mutex::default(),
@@ -61,8 +61,8 @@ impl State {
         }
     }
 
-    pub(super) fn did(&self, deed: Deed, detail: &str) {
-        self.tally.did(deed, &self.name, detail);
+    pub(super) fn record(&self, kind: FaultKind, detail: &str) {
+        self.fault_log.record(kind, &self.name, detail);
     }
 
     pub(super) fn is_faulty(&self) -> bool {
@@ -97,7 +97,7 @@ impl State {
     pub(super) fn heal(&self) {
         self.is_faulty.store(false, Ordering::Relaxed);
         lock(&self.relist_due).append(&mut lock(&self.missed_event));
-        self.line.send_replace(Line::Open);
+        self.link.send_replace(LinkState::Open);
         self.healed
             .send_modify(|count| *count = count.saturating_add(1));
     }

@@ -13,8 +13,8 @@ use serde_json::json;
 use sluice_testenv::{ControlPlane, Options};
 
 use super::fault::Fault;
-use super::{Line, Proxy};
-use crate::tally::{Deed, Tally};
+use super::{LinkState, Proxy};
+use crate::fault_log::{FaultKind, FaultLog};
 
 /// The timeout for any operation.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 struct Harness {
     plane: ControlPlane,
     proxy: Proxy,
-    tally: Tally,
+    fault_log: FaultLog,
     proxied: Api<ConfigMap>,
     direct: Api<ConfigMap>,
 }
@@ -33,9 +33,9 @@ impl Harness {
             .without_scheduler()
             .without_controller_manager();
         let plane = ControlPlane::start(bare).await.unwrap();
-        let tally = Tally::new(plane.directory()).unwrap();
+        let fault_log = FaultLog::new(plane.directory()).unwrap();
         let rng = Rng::with_seed(1);
-        let proxy = Proxy::start(&plane, "tester", tally.clone(), rng)
+        let proxy = Proxy::start(&plane, "tester", fault_log.clone(), rng)
             .await
             .unwrap();
         let kubeconfig = Kubeconfig::read_from(proxy.kubeconfig()).unwrap();
@@ -50,7 +50,7 @@ impl Harness {
             direct: Api::namespaced(plane.client(), "default"),
             plane,
             proxy,
-            tally,
+            fault_log,
         }
     }
 
@@ -114,7 +114,7 @@ async fn requests_are_dropped_duplicated_delayed_and_rejected() {
 
     harness.script([]);
     assert!(harness.create("never").await.is_err());
-    harness.proxy.new_era();
+    harness.proxy.new_generation();
     harness.script([
         Some(Fault::Duplicate { second: true }),
         Some(Fault::Duplicate { second: false }),
@@ -128,21 +128,21 @@ async fn requests_are_dropped_duplicated_delayed_and_rejected() {
         assert_eq!(code(harness.create("refused").await), Some(rejected));
     }
     assert!(!harness.exists("refused").await && !harness.exists("never").await);
-    let counts = harness.tally.counts();
-    assert_eq!(counts.of(Deed::Duplicated), 2);
-    assert_eq!(counts.of(Deed::ExecutedLate), 1);
+    let counts = harness.fault_log.counts();
+    assert_eq!(counts.of(FaultKind::Duplicated), 2);
+    assert_eq!(counts.of(FaultKind::ExecutedLate), 1);
     assert_eq!(counts.request_faults(), 13);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_is_cut_and_restored() {
     let harness = Harness::new().await;
-    harness.proxy.line(Line::Cut);
+    harness.proxy.set_link(LinkState::Cut);
     assert!(harness.create("cut").await.is_err());
-    harness.proxy.line(Line::Silent);
+    harness.proxy.set_link(LinkState::Silent);
     let silence = tokio::time::timeout(Duration::from_millis(300), harness.create("silent")).await;
     assert!(silence.is_err(), "the request got a response");
-    harness.proxy.line(Line::Open);
+    harness.proxy.set_link(LinkState::Open);
     harness.script([None]);
     harness.create("mended").await.unwrap();
     assert!(!harness.exists("cut").await && !harness.exists("silent").await);

@@ -15,7 +15,7 @@ use super::fault::Fault;
 use super::state::State;
 use super::upstream::BufferedRequest;
 use super::{Body, Cut, body, reset};
-use crate::tally::Deed;
+use crate::fault_log::FaultKind;
 
 /// The `Retry-After` of a 429 response, in seconds.
 const RETRY_AFTER_SECONDS: &str = "1";
@@ -28,60 +28,60 @@ pub(super) async fn forward(
     sent: BufferedRequest,
 ) -> Result<Response<Body>, Cut> {
     let line = sent.describe();
-    let did = |deed| state.did(deed, &line);
+    let record = |kind| state.record(kind, &line);
     let upstream = &state.upstream;
     let Some(fault) = state.draw(sent.is_write()) else {
         return Ok(upstream.send(&sent).await?.map(body));
     };
     let response = match fault {
         Fault::DelayBefore(time) => {
-            did(Deed::Delayed);
+            record(FaultKind::Delayed);
             tokio::time::sleep(time).await;
             upstream.send(&sent).await?
         }
         Fault::DelayAfter(time) => {
-            did(Deed::Delayed);
+            record(FaultKind::Delayed);
             let response = upstream.send(&sent).await?;
             tokio::time::sleep(time).await;
             response
         }
         Fault::DropBefore => {
-            did(Deed::DroppedBefore);
+            record(FaultKind::DroppedBefore);
             return Err(Cut);
         }
         Fault::DropAfter => {
             upstream.send(&sent).await?;
-            did(Deed::DroppedAfter);
+            record(FaultKind::DroppedAfter);
             return Err(Cut);
         }
         Fault::Late(time) => {
-            later(state, sent, time, Deed::ExecutedLate);
+            later(state, sent, time, FaultKind::ExecutedLate);
             return Err(Cut);
         }
         Fault::Duplicate { second } => {
             let responses = [upstream.send(&sent).await?, upstream.send(&sent).await?];
-            did(Deed::Duplicated);
+            record(FaultKind::Duplicated);
             let [first, other] = responses;
             if second { other } else { first }
         }
         Fault::DuplicateLate(time) => {
             let response = upstream.send(&sent).await?;
-            later(state, sent, time, Deed::DuplicatedLate);
+            later(state, sent, time, FaultKind::DuplicatedLate);
             response
         }
         Fault::Reject(code) => {
-            did(Deed::Rejected(code));
+            record(FaultKind::Rejected(code));
             return rejection(code);
         }
         Fault::WrongDate { ahead } => {
             let mut response = upstream.send(&sent).await?;
-            did(Deed::WrongDate);
+            record(FaultKind::WrongDate);
             response.headers_mut().insert(DATE, date(ahead)?);
             response
         }
         Fault::Truncate => {
             let response = upstream.send(&sent).await?;
-            did(Deed::Truncated);
+            record(FaultKind::Truncated);
             return Ok(truncated(response));
         }
     };
@@ -101,14 +101,14 @@ fn date(ahead: bool) -> Result<HeaderValue, Cut> {
 }
 
 /// Sends a request after this delay, even if its client has died. Drops it if a new generation starts first.
-fn later(state: &Arc<State>, sent: BufferedRequest, time: Duration, deed: Deed) {
+fn later(state: &Arc<State>, sent: BufferedRequest, time: Duration, kind: FaultKind) {
     let state = Arc::clone(state);
     let mut generation = state.generation.subscribe();
     tokio::spawn(async move {
         let send = async {
             tokio::time::sleep(time).await;
             if state.upstream.send(&sent).await.is_ok() {
-                state.did(deed, &sent.describe());
+                state.record(kind, &sent.describe());
             }
         };
         tokio::select! {

@@ -13,11 +13,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::fault::{Fault, WatchFault};
-use super::state::{Line, State};
+use super::state::{LinkState, State};
 use super::unary::rejection;
 use super::upstream::{BufferedRequest, read_body};
 use super::{Body, Cut, body, reset};
-use crate::tally::Deed;
+use crate::fault_log::FaultKind;
 
 /// Maximum number of chunks buffered for a slow client.
 const CHUNKS_MAX: usize = 64;
@@ -42,11 +42,11 @@ pub(super) async fn forward(
     }
     match state.draw(false) {
         Some(Fault::Reject(code)) => {
-            state.did(Deed::Rejected(code), &sent.describe());
+            state.record(FaultKind::Rejected(code), &sent.describe());
             return rejection(code);
         }
         Some(Fault::DropBefore) => {
-            state.did(Deed::DroppedBefore, &sent.describe());
+            state.record(FaultKind::DroppedBefore, &sent.describe());
             return Err(Cut);
         }
         // The other faults apply only to unary requests.
@@ -91,16 +91,16 @@ struct Pump {
 impl Pump {
     async fn run(mut self, mut events: kube::client::Body, mut healed: watch::Receiver<u64>) {
         let mut generation = self.state.generation.subscribe();
-        let mut line = self.state.line.subscribe();
+        let mut link = self.state.link.subscribe();
         let (mut at, mut fault) = self.draw();
         loop {
-            let is_open = *line.borrow() == Line::Open;
+            let is_open = *link.borrow() == LinkState::Open;
             let result = tokio::select! {
                 biased;
                 _ = generation.changed() => self.interrupt().await,
                 () = self.sender.closed() => Err(Closed),
-                _ = line.changed() => {
-                    let now = *line.borrow_and_update();
+                _ = link.changed() => {
+                    let now = *link.borrow_and_update();
                     self.on_link_change(now).await
                 }
                 _ = healed.changed() => self.on_heal().await,
@@ -126,13 +126,13 @@ impl Pump {
         (Instant::now() + delay, fault)
     }
 
-    async fn on_link_change(&self, line: Line) -> Result<(), Closed> {
-        if line != Line::Open {
-            self.state.did(Deed::CutOff, &self.request);
+    async fn on_link_change(&self, link: LinkState) -> Result<(), Closed> {
+        if link != LinkState::Open {
+            self.state.record(FaultKind::CutOff, &self.request);
         }
-        match line {
-            Line::Open | Line::Silent => Ok(()),
-            Line::Cut => self.interrupt().await,
+        match link {
+            LinkState::Open | LinkState::Silent => Ok(()),
+            LinkState::Cut => self.interrupt().await,
         }
     }
 
@@ -144,14 +144,14 @@ impl Pump {
     }
 
     async fn inject(&mut self, fault: WatchFault) -> Result<(), Closed> {
-        let did = |deed| self.state.did(deed, &self.request);
+        let record = |kind| self.state.record(kind, &self.request);
         match fault {
             WatchFault::End => {
-                did(Deed::WatchEnded);
+                record(FaultKind::WatchEnded);
                 Err(Closed)
             }
             WatchFault::Break => {
-                did(Deed::WatchBroken);
+                record(FaultKind::WatchBroken);
                 // Send the part of the next event that has arrived, or else a fabricated prefix.
                 let part = if self.unread.is_empty() {
                     b"{\"type\":\"MOD".to_vec()
@@ -162,7 +162,7 @@ impl Pump {
                 self.interrupt().await
             }
             WatchFault::Pause(time) => {
-                did(Deed::WatchPaused);
+                record(FaultKind::WatchPaused);
                 self.pause(time).await
             }
             WatchFault::DropEvent => {
@@ -170,7 +170,7 @@ impl Pump {
                 Ok(())
             }
             WatchFault::Gone => {
-                did(Deed::WatchGone);
+                record(FaultKind::WatchGone);
                 self.send(GONE.into()).await?;
                 Err(Closed)
             }
@@ -227,7 +227,8 @@ impl Pump {
                 self.state.record_missed_event(&self.path);
                 let event = String::from_utf8_lossy(line);
                 let detail = format!("{} {} {event:.60}", self.request, name(line));
-                self.state.did(Deed::WatchEventDropped, detail.trim_end());
+                self.state
+                    .record(FaultKind::WatchEventDropped, detail.trim_end());
             } else {
                 kept.extend_from_slice(line);
             }

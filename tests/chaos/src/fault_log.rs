@@ -12,7 +12,7 @@ use sluice_testenv::{Error, Result};
 
 /// A kind of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Deed {
+pub enum FaultKind {
     /// A request or its response was delayed.
     Delayed,
     /// A request was dropped before it reached the server.
@@ -59,7 +59,7 @@ pub enum Deed {
     Restore,
 }
 
-impl Deed {
+impl FaultKind {
     /// Whether this is a fault of a single request, response or watch.
     #[must_use]
     pub fn is_request_fault(self) -> bool {
@@ -67,7 +67,7 @@ impl Deed {
     }
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for FaultKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = match self {
             Self::Delayed => "delayed",
@@ -103,31 +103,31 @@ pub struct Counts {
     /// Requests that controllers sent, watches included.
     pub requests: u64,
     /// The number of faults of each kind.
-    pub deeds: BTreeMap<Deed, u64>,
+    pub faults: BTreeMap<FaultKind, u64>,
 }
 
 impl Counts {
     /// How often this fault happened.
     #[must_use]
-    pub fn of(&self, deed: Deed) -> u64 {
-        self.deeds.get(&deed).copied().unwrap_or_default()
+    pub fn of(&self, kind: FaultKind) -> u64 {
+        self.faults.get(&kind).copied().unwrap_or_default()
     }
 
     /// How many requests, responses and watches had a fault.
     #[must_use]
     pub fn request_faults(&self) -> u64 {
         let faults = self
-            .deeds
+            .faults
             .iter()
-            .filter(|(deed, _)| deed.is_request_fault());
+            .filter(|(kind, _)| kind.is_request_fault());
         faults.map(|(_, count)| count).sum()
     }
 
     /// Adds the numbers of another round.
     pub fn add(&mut self, other: &Self) {
         self.requests = self.requests.saturating_add(other.requests);
-        for (deed, count) in &other.deeds {
-            let sum = self.deeds.entry(*deed).or_default();
+        for (kind, count) in &other.faults {
+            let sum = self.faults.entry(*kind).or_default();
             *sum = sum.saturating_add(*count);
         }
     }
@@ -141,8 +141,8 @@ impl fmt::Display for Counts {
             self.requests,
             self.request_faults()
         )?;
-        for (deed, count) in &self.deeds {
-            write!(formatter, "\n  {count:>7}  {deed}")?;
+        for (kind, count) in &self.faults {
+            write!(formatter, "\n  {count:>7}  {kind}")?;
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl fmt::Display for Counts {
 
 /// Counts faults and writes them to a log. Clones share the numbers and the log.
 #[derive(Clone, Debug)]
-pub(crate) struct Tally(Arc<Inner>);
+pub(crate) struct FaultLog(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -164,7 +164,7 @@ struct State {
     log: File,
 }
 
-impl Tally {
+impl FaultLog {
     /// Logs to `chaos.log` in this directory.
     pub(crate) fn new(directory: &Path) -> Result<Self> {
         let path = directory.join("chaos.log");
@@ -183,15 +183,15 @@ impl Tally {
     }
 
     /// Counts and logs a fault, with its target and the request or another detail.
-    pub(crate) fn did(&self, deed: Deed, whom: &str, detail: &str) {
+    pub(crate) fn record(&self, kind: FaultKind, target: &str, detail: &str) {
         let mut state = self.state();
-        let count = state.counts.deeds.entry(deed).or_default();
+        let count = state.counts.faults.entry(kind).or_default();
         *count = count.saturating_add(1);
-        self.write(&mut state, &format!("{whom}: {deed}: {detail}"));
+        self.write(&mut state, &format!("{target}: {kind}: {detail}"));
     }
 
     /// Logs a line without counting a fault.
-    pub(crate) fn note(&self, line: &str) {
+    pub(crate) fn message(&self, line: &str) {
         self.write(&mut self.state(), line);
     }
 
@@ -217,12 +217,15 @@ mod tests {
     #[test]
     fn request_faults_are_counted_separately() {
         let mut counts = Counts::default();
-        counts.deeds.insert(Deed::Rejected(409), 3);
-        counts.deeds.insert(Deed::CutOff, 1);
-        counts.deeds.insert(Deed::Kill, 5);
+        counts.faults.insert(FaultKind::Rejected(409), 3);
+        counts.faults.insert(FaultKind::CutOff, 1);
+        counts.faults.insert(FaultKind::Kill, 5);
         assert_eq!(counts.request_faults(), 4);
         counts.add(&counts.clone());
-        assert_eq!((counts.request_faults(), counts.of(Deed::Kill)), (8, 10));
+        assert_eq!(
+            (counts.request_faults(), counts.of(FaultKind::Kill)),
+            (8, 10)
+        );
         assert!(counts.to_string().contains("6  rejected with 409"));
     }
 }
