@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -19,6 +20,7 @@ use sluice_testenv::history::Recording;
 
 use super::fixture::{Fixture, TestNamespace};
 use super::pod::PodFacts as _;
+use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 
 /// The number of pods or claims that are terminated concurrently.
 pub(super) const TEARDOWN_CONCURRENCY: usize = 16;
@@ -49,8 +51,7 @@ impl Fixture {
             !left
         })
         .await;
-        self.quiescent().await;
-        let history = self.history().await;
+        let history = self.quiescent().await;
         let mut violations = check(&history, &self.shared.assumptions.borrow());
         if !intervals.is_empty() {
             let assumptions = self.shared.assumptions.borrow();
@@ -63,36 +64,46 @@ impl Fixture {
 
     /// Reads the history of the fixture's namespaces from etcd.
     pub(crate) async fn history(&self) -> History {
-        let cached = self.shared.recording.borrow().clone();
-        let is_incremental = cached.is_some();
-        let whole = || Recording::new(&self.plane().etcd_url(), self.scope());
-        let mut recording = cached.unwrap_or_else(whole);
+        let mut recording = self.recording();
         recording.catch_up().await.unwrap();
-        if is_incremental {
-            self.shared.recording.replace(Some(recording.clone()));
-        }
+        self.save_recording(&recording);
         recording.into_history()
     }
 
     /// Waits until no terminated holder is counted, every live holder is counted, and no request is waiting for free slots.
-    pub(crate) async fn quiescent(&self) {
-        let last = std::cell::RefCell::new(String::new());
-        let is_quiescent = async || {
-            let history = self.history().await;
-            let violations = check_quiescent(&history, &self.shared.assumptions.borrow());
-            last.replace(report(&violations, &history));
-            violations.is_empty()
-        };
-        let timeout = std::time::Duration::from_secs(super::TIMEOUT_SECONDS);
-        let deadline = std::time::Instant::now() + timeout;
-        while !is_quiescent().await {
-            if std::time::Instant::now() > deadline {
-                self.fail(&format!(
-                    "timed out waiting for quiescence:\n{}",
-                    last.borrow()
-                ));
+    /// Returns the history up to that state.
+    pub(crate) async fn quiescent(&self) -> History {
+        let deadline = Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
+        let mut recording = self.recording();
+        let mut checked = None;
+        loop {
+            recording.catch_up().await.unwrap();
+            let progress = Some(recording.progress());
+            if std::mem::replace(&mut checked, progress) != progress {
+                let history = recording.clone().into_history();
+                let violations = check_quiescent(&history, &self.shared.assumptions.borrow());
+                if violations.is_empty() {
+                    self.save_recording(&recording);
+                    return history;
+                }
+                if Instant::now() > deadline {
+                    let report = report(&violations, &history);
+                    self.fail(&format!("timed out waiting for quiescence:\n{report}"));
+                }
             }
-            tokio::time::sleep(std::time::Duration::from_millis(super::POLL_MILLIS)).await;
+            tokio::time::sleep(Duration::from_millis(POLL_MILLIS)).await;
+        }
+    }
+
+    fn recording(&self) -> Recording {
+        let saved = self.shared.recording.borrow().clone();
+        saved.unwrap_or_else(|| Recording::new(&self.plane().etcd_url(), self.scope()))
+    }
+
+    /// Lets the next read continue from `recording`, except on a dedicated control plane, whose test may restore a backup.
+    fn save_recording(&self, recording: &Recording) {
+        if let Some(saved) = self.shared.recording.borrow_mut().as_mut() {
+            saved.clone_from(recording);
         }
     }
 }

@@ -69,6 +69,12 @@ impl Recording {
         self.revision
     }
 
+    /// Returns the inputs of a check that can change: the number of writes, and the second of the last read.
+    #[must_use]
+    pub fn progress(&self) -> (usize, Option<i64>) {
+        (self.writes.len(), self.read_seconds)
+    }
+
     /// Continues with other namespaces, which must be empty at this revision. This is faster than a new recording, because etcd
     /// scans every revision in the requested range.
     #[must_use]
