@@ -117,6 +117,7 @@ impl FixtureBuilder {
             !self.everywhere || self.cluster.is_some(),
             "other tests have namespaces on the shared control plane"
         );
+        super::signals::reset_for_children();
         let watchdog = Watchdog::start();
         let cluster = match self.cluster {
             Some(own) => {

@@ -30,6 +30,7 @@ mod policy;
 mod proxy;
 mod random_load;
 mod shell;
+mod signals;
 mod slot_names;
 mod state;
 pub(crate) mod tools;
