@@ -43,7 +43,7 @@ impl Request {
                 let disabled = object.spec.read().map(|spec| spec.mode) == Some(Mode::Disabled);
                 *confirmed && disabled && status.is_some_and(|it| it.open && !it.fenced)
             }
-            (PlanEntry::Lease { amount, .. }, Some(object)) => {
+            (PlanEntry::Lease { planned, .. }, Some(object)) => {
                 // Include `adopted`, because a recount may have moved all leases there.
                 let status = object.status.read().into_iter();
                 let leases = status.flat_map(|status| status.leases.iter().chain(&status.adopted));
@@ -52,7 +52,7 @@ impl Request {
                 leases
                     .filter(|lease| lease.uid == self.view.uid)
                     .filter(|lease| !is_named || lease.slot_names.is_some())
-                    .any(|lease| Some(lease.attempt) == attempt && lease.amount == *amount)
+                    .any(|lease| Some(lease.attempt) == attempt && lease.amount == planned.amount)
             }
             (PlanEntry::Absent { .. }, Some(_))
             | (PlanEntry::Open { .. } | PlanEntry::Lease { .. }, None) => false,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::abort::AbortReason;
 use super::linger::Linger;
 use super::patch_retry::{PatchRetry, PatchState};
-use super::plan::{Plan, PlanEntry};
+use super::plan::{Plan, PlanEntry, PlannedLease};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_FOR, OPEN_GATE_UNANSWERED_FOR};
 use crate::data::{
@@ -47,14 +47,15 @@ impl Request {
                     }
                 }
                 Some(limit) => {
-                    let durable = self.durable(limit, attempt);
+                    let planned = PlannedLease::new(amount, attempt, terms, limit);
+                    let durable = self.durable(planned, limit);
                     if durable.is_some() || limit.may_write(self.uid()) {
                         // This lease was already counted, so more capacity is free than the pass
                         // assumes.
                         actions.push(Action::EnqueueLimit(key.clone()));
                     } else {
                         let lease = Lease {
-                            linger: Linger::for_grant(terms, amount, limit).encode(),
+                            linger: planned.linger,
                             ..self.new_lease(amount, attempt)
                         };
                         let new = NewLease {
@@ -63,7 +64,7 @@ impl Request {
                         };
                         actions.push(Action::QueueLease(key.clone(), new));
                     }
-                    PlanEntry::Lease { amount, durable }
+                    PlanEntry::Lease { planned, durable }
                 }
             };
             entries.insert(key.clone(), entry);
@@ -86,10 +87,9 @@ impl Request {
         }
     }
 
-    /// Returns the limit's UID and the token, if the request has a durable lease for `attempt`.
-    fn durable(&self, limit: &Limit, attempt: Attempt) -> Option<(Uid, Token)> {
-        let lease = limit.lease(self.uid());
-        let lease = lease.filter(|lease| lease.attempt == attempt)?;
+    /// Returns the limit's UID and the token, if the request has the planned lease.
+    fn durable(&self, planned: PlannedLease, limit: &Limit) -> Option<(Uid, Token)> {
+        let lease = planned.find(self.uid(), limit)?;
         Some((limit.object()?.uid.clone(), lease.token))
     }
 
@@ -119,20 +119,17 @@ impl Request {
             return false;
         };
         let terms = self.terms_for(shape, context);
-        let leases_match = self.held.iter().all(|key| {
-            let limit = context.limits.get(key);
-            let lease = limit.and_then(|limit| limit.lease(self.uid()));
-            limit.zip(lease).is_some_and(|(limit, lease)| {
-                // A Job that was started manually and then suspended was never granted its slots,
-                // so it waits like a new one.
-                let was_granted = !self.is_job() || lease.token != Token(0);
-                was_granted
-                    && Some(lease.attempt) == self.view.attempt
-                    && shape.demand.get(key) == Some(&lease.amount)
-                    && limit.has_exclusive_names(lease)
-                    && lease.linger == Linger::for_grant(terms, lease.amount, limit).encode()
-            })
-        });
+        let is_usable = |key: &LimitKey| {
+            let limit = context.limits.get(key)?;
+            let amount = *shape.demand.get(key)?;
+            let planned = PlannedLease::new(amount, self.view.attempt?, terms, limit);
+            let lease = planned.find(self.uid(), limit)?;
+            // A Job that was started manually and then suspended was never granted its slots, so
+            // it waits like a new one.
+            let was_granted = !self.is_job() || lease.token != Token(0);
+            Some(was_granted && limit.has_exclusive_names(lease))
+        };
+        let leases_match = self.held.iter().all(|key| is_usable(key) == Some(true));
         let has_capacity = |(key, amount): (&LimitKey, &Amount)| {
             let limit = context.limits.existing(key);
             self.held.contains(key)
@@ -201,12 +198,10 @@ impl Request {
                 continue;
             };
             match entry {
-                PlanEntry::Lease { amount, durable } if durable.is_none() => {
-                    let lease = limit.lease(&uid).filter(|lease| {
-                        lease.attempt == plan.attempt
-                            && lease.amount == *amount
-                            && !limit.is_releasing(&uid)
-                    });
+                PlanEntry::Lease { planned, durable } if durable.is_none() => {
+                    let lease = planned
+                        .find(&uid, limit)
+                        .filter(|_| !limit.is_releasing(&uid));
                     let limit_uid = limit.object().map(|object| object.uid.clone());
                     *durable = limit_uid.zip(lease.map(|lease| lease.token));
                 }
@@ -298,11 +293,11 @@ impl Request {
             let (amount, limit_uid, token) = match (entry, object) {
                 (
                     PlanEntry::Lease {
-                        amount,
+                        planned,
                         durable: Some((limit_uid, token)),
                     },
                     _,
-                ) => (*amount, limit_uid.clone(), *token),
+                ) => (planned.amount, limit_uid.clone(), *token),
                 // The pod is not counted now. Record the limit anyway, so that the pod is adopted
                 // once the limit is no longer `Disabled`.
                 (PlanEntry::Open { amount, .. }, Some(object)) => {

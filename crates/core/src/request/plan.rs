@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::linger::Linger;
 use super::{Phase, Request};
-use crate::data::{Amount, Attempt, LeaseTerms, LimitKey, Name, RequestText, Token, Uid};
+use crate::data::{
+    Amount, Attempt, Lease, LeaseTerms, LimitKey, Name, RequestText, Span, Token, Uid,
+};
+use crate::limit::Limit;
 use crate::queue::{Context, Shape};
 
 /// The leases that a grant needs, computed from one snapshot of the request.
@@ -23,7 +27,7 @@ pub(super) struct Plan {
 pub(super) enum PlanEntry {
     /// A lease is needed. `durable` holds the limit's UID and the token once the lease is durable.
     Lease {
-        amount: Amount,
+        planned: PlannedLease,
         durable: Option<(Uid, Token)>,
     },
     /// The limit is `Disabled`. `confirmed` is set once a live read has confirmed that, along with
@@ -31,6 +35,39 @@ pub(super) enum PlanEntry {
     Open { amount: Amount, confirmed: bool },
     /// The limit does not exist. `confirmed` is set once a live read has confirmed that.
     Absent { confirmed: bool },
+}
+
+/// The fields of a lease that a grant depends on.
+///
+/// Another controller may write a lease for the same request from an older version of the request
+/// or the limit. The grant can use that lease only if these fields are equal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct PlannedLease {
+    pub(super) amount: Amount,
+    pub(super) attempt: Attempt,
+    pub(super) linger: Option<Span>,
+}
+
+impl PlannedLease {
+    pub(super) fn new(
+        amount: Amount,
+        attempt: Attempt,
+        terms: Option<LeaseTerms>,
+        limit: &Limit,
+    ) -> Self {
+        Self {
+            amount,
+            attempt,
+            linger: Linger::for_grant(terms, amount, limit).encode(),
+        }
+    }
+
+    /// Returns the request's lease on `limit`, if it is the planned one.
+    pub(super) fn find<'a>(self, uid: &Uid, limit: &'a Limit) -> Option<&'a Lease> {
+        limit.lease(uid).filter(|lease| {
+            (lease.amount, lease.attempt, lease.linger) == (self.amount, self.attempt, self.linger)
+        })
+    }
 }
 
 impl Plan {
@@ -44,10 +81,7 @@ impl Plan {
     /// Returns `true` if the plan matches the demand of `shape`.
     pub(super) fn matches(&self, shape: &Shape) -> bool {
         let planned = |(key, amount): (&LimitKey, &Amount)| match self.entries.get(key) {
-            Some(PlanEntry::Lease {
-                amount: planned_amount,
-                ..
-            }) => planned_amount == amount,
+            Some(PlanEntry::Lease { planned, .. }) => planned.amount == *amount,
             Some(PlanEntry::Open { .. } | PlanEntry::Absent { .. }) => true,
             None => false,
         };
@@ -62,21 +96,22 @@ impl Plan {
             };
             match entry {
                 PlanEntry::Lease {
+                    planned,
                     durable: Some((limit_uid, token)),
-                    ..
                 } => {
-                    let lease = limit.lease(uid);
+                    let lease = planned.find(uid, limit);
                     limit
                         .object()
                         .is_some_and(|object| object.uid == *limit_uid)
                         && lease.is_some_and(|lease| {
-                            lease.token == *token
-                                && lease.attempt == self.attempt
-                                && limit.has_exclusive_names(lease)
+                            lease.token == *token && limit.has_exclusive_names(lease)
                         })
                 }
-                PlanEntry::Lease { durable: None, .. } => {
-                    limit.lease(uid).is_some()
+                PlanEntry::Lease {
+                    planned,
+                    durable: None,
+                } => {
+                    planned.find(uid, limit).is_some()
                         || limit.may_write(uid)
                         || limit.has_queued(uid) && limit.still_grants()
                 }

@@ -7,6 +7,7 @@ mod copies;
 mod downtime;
 mod fair_sharing;
 mod fault_isolation;
+mod foreign_leases;
 mod history;
 mod holds;
 mod isolation;
