@@ -3,10 +3,10 @@
 use crate::testing::claim_helpers::{claim, release};
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
-    add_mention, create, follower, harness, harness_with_specs, holders, terminate,
+    add_mention, create, edit, follower, harness, harness_with_specs, holders, status, terminate,
 };
 use crate::testing::server::limit;
-use crate::testing::{limit_spec, lock, pod};
+use crate::testing::{limit_spec, lock, named_spec, pod};
 use crate::*;
 
 /// Delivers all messages, and returns a summary of each new entry.
@@ -128,6 +128,52 @@ fn recreated_limit_adopts_its_holders_without_their_wait() {
         "Released(Confirmed) a=1 gpu 1/1",
     ];
     assert_eq!(lines(&mut harness), expected);
+}
+
+#[test]
+fn corrected_lease_is_not_adopted_again() {
+    let corrections: [fn(&mut Lease); 2] = [
+        |it| it.attempt = Attempt::Number(7),
+        |it| it.amount = Amount::Slots(2),
+    ];
+    for corrupt in corrections {
+        let mut harness = harness(&[("gpu", 2)]);
+        let a = create(&mut harness, pod("a", "gpu=1"));
+        assert_eq!(lines(&mut harness).len(), 1);
+        let granted = status(&harness, "gpu").leases[0].clone();
+        let mut corrupted = status(&harness, "gpu").clone();
+        corrupt(&mut corrupted.leases[0]);
+        let mut object = harness.server.limits[&limit("gpu")].clone();
+        object.status = Parsed::Read(corrupted.into());
+        harness.server.put_limit(object);
+        harness.settle(5);
+        let lease = &status(&harness, "gpu").entries().next().unwrap();
+        assert_eq!(
+            (lease.attempt, lease.amount),
+            (granted.attempt, granted.amount)
+        );
+        assert_eq!(lines(&mut harness), [""; 0]);
+        terminate(&mut harness, &a);
+        assert_eq!(
+            lines(&mut harness),
+            ["Released(Confirmed) a=1 gpu 0/2 waited 0"]
+        );
+    }
+}
+
+#[test]
+fn lease_that_regains_its_names_is_not_adopted_again() {
+    let mut harness = harness_with_specs([("env", named_spec("red"))]);
+    create(&mut harness, pod("a", "env=1"));
+    harness.drain();
+    harness.server.delete_limit(&limit("env"));
+    harness.server.create_limit(limit("env"), limit_spec(1));
+    harness.settle(2);
+    assert_eq!(lines(&mut harness).last().unwrap(), "Adopted a=1 env 1/1");
+    edit(&mut harness, "env", |spec| *spec = named_spec("red"));
+    harness.settle(2);
+    assert!(status(&harness, "env").leases[0].slot_names.is_some());
+    assert_eq!(lines(&mut harness), [""; 0]);
 }
 
 /// The holder gives up after each message of its grant in turn.
