@@ -12,9 +12,7 @@ use sluice_sim::bugs::catch::as_listed;
 use sluice_sim::bugs::list::{Check, Entry, entries};
 use sluice_sim::{bugs, directed, scenarios, thread_pool};
 
-fn threads() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-}
+use crate::seeds::threads;
 
 #[test]
 fn every_directed_run_passes_without_a_bug() {

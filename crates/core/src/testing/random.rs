@@ -4,6 +4,7 @@
 //! `crates/core/tests/histories` runs them. A failure reports its seed.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::*;
 use super::actors::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
@@ -23,13 +24,13 @@ const STEPS: u64 = 1_500;
 const FROZEN: usize = super::super::bounds::RECOUNT_RAISES_IN_FLIGHT + 1;
 
 /// Runs one history. Returns its coverage counts, or the violation that the checker found.
-fn run(seed: u64, judge: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage, String> {
+fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage, String> {
     let controllers = 1 + (seed % 2) as usize;
     let mut harness = Harness::with_bug(bug, seed, 12, controllers);
     if seed.is_multiple_of(3) {
         harness.server.rules = Rules::None;
     }
-    let mut reader = LogReader::new(judge);
+    let mut reader = LogReader::new(check);
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
         harness.server.create_limit(limit(name), limit_spec(slots));
     }
@@ -70,7 +71,7 @@ fn run(seed: u64, judge: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
             return Err(format!("seed {seed} step {step}: {violation}\n{log}"));
         }
     }
-    heal(seed, &mut harness, &mut reader)?;
+    converge(seed, &mut harness, &mut reader)?;
     let mut coverage = reader.coverage;
     for controller in &mut harness.controllers {
         let stats = controller.ledger.take_stats();
@@ -132,7 +133,7 @@ fn freeze_a_tenant(harness: &mut Harness) {
 
 /// Stops all faults and terminates all running holders, then checks that every waiting request runs
 /// and no lease is leaked.
-fn heal(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<(), String> {
+fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<(), String> {
     harness.faults = 0;
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
         if !harness.server.limits.contains_key(&limit(name)) {
@@ -213,7 +214,7 @@ fn terminate_all(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Re
         harness.settle(20);
         reader.read(&harness.server).map_err(|violation| {
             let log = harness.server.format_log(60);
-            format!("seed {seed} healing: {violation}\n{log}")
+            format!("seed {seed} after the faults: {violation}\n{log}")
         })?;
         let left: Vec<Uid> = harness.server.left_pods.keys().cloned().collect();
         left.iter()
@@ -250,7 +251,7 @@ fn assert_all_counted(seed: u64, harness: &Harness) {
             let spec = |key: &LimitKey| harness.server.limits.get(key)?.spec.read();
             let family = spec(&mention.limit).and_then(|spec| spec.family.as_ref());
             let worker = family.and_then(|family| pod.labels.get(&family.label));
-            let place = worker.map_or_else(
+            let key = worker.map_or_else(
                 || mention.limit.clone(),
                 |worker| mention.limit.child(worker),
             );
@@ -266,7 +267,7 @@ fn assert_all_counted(seed: u64, harness: &Harness) {
             if !unrecorded && !moved {
                 continue;
             }
-            let Some(limit) = harness.server.limits.get(&place) else {
+            let Some(limit) = harness.server.limits.get(&key) else {
                 continue;
             };
             let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {
@@ -276,7 +277,7 @@ fn assert_all_counted(seed: u64, harness: &Harness) {
             let counted = status.entries().any(|it| it.uid == pod.uid);
             assert!(
                 !counts || counted || limit.released.contains(&pod.uid),
-                "seed {seed}: {} is running but not counted by {place}\n{}",
+                "seed {seed}: {} is running but not counted by {key}\n{}",
                 pod.name,
                 harness.server.format_log(40)
             );
@@ -284,20 +285,44 @@ fn assert_all_counted(seed: u64, harness: &Harness) {
     }
 }
 
+/// Runs the histories for seeds `0..seeds` on all cores. A failed seed does not stop the others.
+fn run_all(seeds: u64, new_check: fn() -> EntryCheck) -> Vec<(u64, Result<Coverage, String>)> {
+    let next = AtomicU64::new(0);
+    let run_next = || {
+        let seed = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|it| *it < seeds)?;
+        let result = std::panic::catch_unwind(|| run(seed, new_check(), None));
+        Some((seed, result.unwrap_or_else(|_| Err("see its panic".into()))))
+    };
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        let spawn = |_| scope.spawn(|| std::iter::from_fn(run_next).collect::<Vec<_>>());
+        let threads: Vec<_> = (0..threads).map(spawn).collect();
+        threads
+            .into_iter()
+            .flat_map(|it| it.join().unwrap())
+            .collect()
+    })
+}
+
 /// Runs the histories for the first 150 seeds, the first `SLUICE_SEEDS` seeds, or only
 /// `SLUICE_SEED`, each with a new checker.
-pub fn random_histories_are_safe_and_converge(judge: fn() -> EntryCheck) {
+pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
     if let Ok(seed) = std::env::var("SLUICE_SEED") {
-        run(seed.parse().unwrap(), judge(), None).unwrap();
+        run(seed.parse().unwrap(), new_check(), None)
+            .unwrap_or_else(|violation| panic!("{violation}"));
         return;
     }
-    let seeds: u64 = std::env::var("SLUICE_SEEDS")
-        .ok()
-        .and_then(|it| it.parse().ok())
-        .unwrap_or(150);
-    let mut total = BTreeMap::new();
-    for seed in 0..seeds {
-        let coverage = run(seed, judge(), None).unwrap_or_else(|violation| panic!("{violation}"));
+    let seeds = std::env::var("SLUICE_SEEDS").map_or(150, |it| it.parse().unwrap());
+    let (mut total, mut failures) = (BTreeMap::new(), Vec::new());
+    for (seed, result) in run_all(seeds, new_check) {
+        let coverage = match result {
+            Ok(coverage) => coverage,
+            Err(violation) => {
+                let summary = violation.lines().next().unwrap_or_default();
+                failures.push(format!("SLUICE_SEED={seed}: {summary}"));
+                continue;
+            }
+        };
         for (what, count) in [
             ("open_gates", coverage.open_gates),
             ("named grants", coverage.named_grants),
@@ -312,6 +337,7 @@ pub fn random_histories_are_safe_and_converge(judge: fn() -> EntryCheck) {
             *total.entry(what).or_insert(0_u64) += count;
         }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     println!("{seeds} seeds: {total:?}");
     for (what, count) in &total {
         assert!(
@@ -323,16 +349,16 @@ pub fn random_histories_are_safe_and_converge(judge: fn() -> EntryCheck) {
 
 /// Runs histories with each seeded bug until the checker detects it. Returns the violation reported
 /// for the pods of a deleted Job.
-pub fn violation_for_unobserved_pods_of_deleted_job(judge: fn() -> EntryCheck) -> String {
+pub fn violation_for_unobserved_pods_of_deleted_job(new_check: fn() -> EntryCheck) -> String {
     for (bug, reason) in SeededBug::OTHERS {
-        let found = found(bug, judge);
+        let found = first_violation(bug, new_check);
         assert!(found.contains(reason), "{bug:?}: {found}");
     }
-    found(SeededBug::OrphanedPodsIgnored, judge)
+    first_violation(SeededBug::OrphanedPodsIgnored, new_check)
 }
 
 /// Returns the first violation that the checker reports in histories with this bug.
-fn found(bug: SeededBug, judge: fn() -> EntryCheck) -> String {
-    let mut found = (0..150).filter_map(|seed| run(seed, judge(), Some(bug)).err());
+fn first_violation(bug: SeededBug, new_check: fn() -> EntryCheck) -> String {
+    let mut found = (0..150).filter_map(|seed| run(seed, new_check(), Some(bug)).err());
     found.next().expect("no history exposed the seeded bug")
 }
