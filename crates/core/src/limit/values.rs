@@ -145,7 +145,7 @@ pub(crate) enum WriteFollowUp {
 pub(crate) struct Applied {
     /// Holders to reconcile, such as those whose leases were added, changed or removed.
     pub(crate) holders: Vec<Uid>,
-    /// The running holders that the write adopted, without those whose lease it only corrected.
+    /// The running holders that the write adopted.
     pub(crate) adopted: Vec<Uid>,
     pub(crate) purpose: WritePurpose,
     /// Whether pods may now be let through uncounted.

@@ -34,8 +34,6 @@ pub(super) struct InFlightWrite {
     pub(super) base: Version,
     pub(super) adds: BTreeMap<Uid, Box<NewLease>>,
     pub(super) removes: BTreeMap<Uid, PendingRelease>,
-    /// The running holders in `adds` whose lease already existed, and is only corrected.
-    pub(super) corrected: BTreeSet<Uid>,
     pub(super) purpose: WritePurpose,
     pub(super) resends: u32,
     /// Whether the response was lost and a live read must determine the outcome.
@@ -47,7 +45,6 @@ pub(super) struct InFlightWrite {
 struct WriteDraft {
     adds: BTreeSet<Uid>,
     removes: BTreeSet<Uid>,
-    corrected: BTreeSet<Uid>,
     /// Requests whose queued leases cannot be written.
     dropped: Vec<Uid>,
 }
@@ -139,7 +136,6 @@ impl Limit {
             base: version,
             adds: move_out(&mut self.adds, draft.adds),
             removes: move_out(&mut self.removes, draft.removes),
-            corrected: draft.corrected,
             purpose: context.purpose,
             resends: 0,
             in_doubt: false,
@@ -215,9 +211,6 @@ impl Limit {
             }
             let token = token.if_plausible(context.latest);
             floor = floor.max(token);
-            if self.lease(uid).is_some_and(|it| it.token == token) {
-                draft.corrected.insert(uid.clone());
-            }
             next.leases.retain(|other| other.uid != *uid);
             next.adopted.retain(|other| other.uid != *uid);
             adopted.push(Lease {

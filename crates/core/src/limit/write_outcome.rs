@@ -78,11 +78,10 @@ impl Limit {
             new.is_some_and(|new| new.running_token.is_some())
         };
         let adopted = in_flight.adds.keys().filter(|uid| is_adopted(uid));
-        let mut adopted: Vec<Uid> = adopted.cloned().collect();
+        let adopted: Vec<Uid> = adopted.cloned().collect();
         // An adoption may free a name that its holder was listed with, or take the name of a pooled
         // claim, so it affects the queue and the other holders.
         let adopts_names = self.is_named() && !adopted.is_empty();
-        adopted.retain(|uid| !in_flight.corrected.contains(uid));
         let (mut holders, mut conflicts) = (Vec::new(), Vec::new());
         if adopts_names {
             holders.extend(self.holders().cloned());

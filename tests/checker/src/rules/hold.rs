@@ -114,5 +114,7 @@ pub(crate) fn linger_ms(
     let whole = written.map_or(claim.linger_ms(), |it| it.saturating_mul(1000));
     // `lingerSeconds` is the expiry plus this limit's lock delay, rounded up to seconds.
     let lock_delay = whole.saturating_sub(claim.expiry_ms()).max(0) / 1000 * 1000;
+    // An adoption writes the limit's current delay, but only the delay at grant time is promised.
+    let lock_delay = lock_delay.min(claim.lock_delay_seconds.saturating_mul(1000));
     Some(whole.min(end.saturating_add(lock_delay).saturating_sub(since)))
 }
