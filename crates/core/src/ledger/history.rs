@@ -70,6 +70,13 @@ impl Ledger {
         }
     }
 
+    /// Records the leases of holders that were found running.
+    pub(super) fn record_adoptions(&mut self, key: &LimitKey, uids: &[Uid]) {
+        for uid in uids {
+            self.record_transition(TransitionKind::Adopted, key, uid);
+        }
+    }
+
     /// Records the release of a lease, unless its holder was never granted the lease.
     pub(super) fn record_release(&mut self, key: &LimitKey, uid: &Uid, release: Release) {
         let cause = match release.reason {
@@ -93,7 +100,7 @@ impl Ledger {
     }
 
     /// Records a transition of the durable lease of `uid`, unless the lease is for a rate.
-    pub(super) fn record_transition(&mut self, kind: TransitionKind, key: &LimitKey, uid: &Uid) {
+    fn record_transition(&mut self, kind: TransitionKind, key: &LimitKey, uid: &Uid) {
         let Some(history) = &mut self.history else {
             return;
         };

@@ -11,7 +11,7 @@ use super::timers::Timer;
 use crate::data::bounds::OPEN_GATE_REFUSED_PARK;
 use crate::data::{
     Admits, Batch, ChildOutcome, Effect, Found, Lease, LimitKey, LimitKind, LimitObject, Mode,
-    Name, TransitionKind, Uid, WriteOutcome,
+    Name, Uid, WriteOutcome,
 };
 use crate::limit::{
     ConfirmedState, Limit, LimitDelta, ReadResult, RecountPhase, StaleReason, Tombstone,
@@ -82,6 +82,7 @@ impl Ledger {
             self.on_lease_added(key, &lease);
             self.work_queue.request(&lease.uid);
         }
+        self.record_adoptions(key, &delta.adopted);
         for uid in delta.shrunk {
             if let Some(request) = self.requests.get_mut(&uid) {
                 request.require_live_read(self.context.now.tick);
@@ -355,9 +356,7 @@ impl Ledger {
             self.enqueue_requests_of(key);
         }
         self.apply_newer(object);
-        for uid in &applied.adopted {
-            self.record_transition(TransitionKind::Adopted, key, uid);
-        }
+        self.record_adoptions(key, &applied.adopted);
         for conflict in applied.conflicts {
             self.emit_for_limit(key, EventMessage::NameConflict(conflict));
         }

@@ -25,6 +25,18 @@ pub(super) struct PendingRelease {
 }
 
 impl PendingRelease {
+    /// Applies this release to a new version of its lease, and returns `true`, if the decision
+    /// still holds: the lease has the same amount, attempt and token, and lingers no longer.
+    pub(super) fn retarget(&mut self, current: &Arc<Lease>) -> bool {
+        let identity = |it: &Lease| (it.amount, it.attempt, it.token, it.linger.is_some());
+        let applies =
+            identity(current) == identity(&self.lease) && current.linger <= self.lease.linger;
+        if applies {
+            self.lease = Arc::clone(current);
+        }
+        applies
+    }
+
     /// Returns the number of units being released.
     pub(super) fn units(&self) -> Units {
         let retained = self.retained.map_or(0, Amount::units);

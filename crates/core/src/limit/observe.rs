@@ -122,6 +122,9 @@ impl Limit {
         let Some(status) = object.status.read() else {
             return;
         };
+        if let Some(write) = &self.in_flight {
+            delta.adopted = self.new_adoptions(write, status);
+        }
         let mut held = BTreeMap::new();
         for lease in status.entries() {
             if !self.held.contains_key(&lease.uid) {
@@ -138,7 +141,7 @@ impl Limit {
             !new.is_unconfirmed || self.held.get(uid).is_none_or(differs)
         });
         self.removes
-            .retain(|uid, release| self.held.get(uid) == Some(&release.lease));
+            .retain(|uid, release| self.held.get(uid).is_some_and(|it| release.retarget(it)));
         for (uid, previous) in old {
             match self.held.get(&uid) {
                 None => {

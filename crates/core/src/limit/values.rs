@@ -145,7 +145,7 @@ pub(crate) enum WriteFollowUp {
 pub(crate) struct Applied {
     /// Holders to reconcile, such as those whose leases were added, changed or removed.
     pub(crate) holders: Vec<Uid>,
-    /// The running holders that the write adopted.
+    /// The running holders that the write adopted, unless the watch has already delivered them.
     pub(crate) adopted: Vec<Uid>,
     pub(crate) purpose: WritePurpose,
     /// Whether pods may now be let through uncounted.
@@ -161,6 +161,8 @@ pub(crate) struct Applied {
 pub(crate) struct LimitDelta {
     /// Leases that were added.
     pub(crate) added: Vec<Lease>,
+    /// The running holders that the write in flight has adopted.
+    pub(crate) adopted: Vec<Uid>,
     /// Holders whose leases were removed.
     pub(crate) removed: Vec<Uid>,
     /// Holders whose leases shrank.

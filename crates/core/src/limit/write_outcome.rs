@@ -13,10 +13,12 @@
 //! A missing response is a distinct outcome. The write may have been applied or may be applied
 //! later, so nothing can be inferred from it.
 
-use super::{Applied, Limit, StaleReason, WriteFollowUp, WritePurpose, names};
+use super::{
+    Applied, InFlightWrite, Limit, NewLease, StaleReason, WriteFollowUp, WritePurpose, names,
+};
 use crate::data::backoff::{back_off, back_off_after_timeout};
 use crate::data::bounds::{BACKOFF_MIN, BATCH_CHANGES_MAX, UNKNOWN_RESENDS_MAX};
-use crate::data::{Batch, LimitObject, Tick, Uid, WriteOutcome};
+use crate::data::{Batch, LimitObject, LimitState, Tick, Uid, WriteOutcome};
 
 impl Limit {
     /// Handles the outcome of the status write for `batch`.
@@ -77,11 +79,10 @@ impl Limit {
             let new = in_flight.adds.get(uid);
             new.is_some_and(|new| new.running_token.is_some())
         };
-        let adopted = in_flight.adds.keys().filter(|uid| is_adopted(uid));
-        let adopted: Vec<Uid> = adopted.cloned().collect();
+        let adopted = self.new_adoptions(&in_flight, &in_flight.write.status);
         // An adoption may free a name that its holder was listed with, or take the name of a pooled
         // claim, so it affects the queue and the other holders.
-        let adopts_names = self.is_named() && !adopted.is_empty();
+        let adopts_names = self.is_named() && in_flight.adds.keys().any(is_adopted);
         let (mut holders, mut conflicts) = (Vec::new(), Vec::new());
         if adopts_names {
             holders.extend(self.holders().cloned());
@@ -108,6 +109,27 @@ impl Limit {
             adopted,
             conflicts,
         })
+    }
+
+    /// Returns the holders that `write` adopts, whose lease is in `status` but has not been observed
+    /// yet.
+    ///
+    /// Either the response or the watch delivers such a lease first. A lease that keeps its token
+    /// is only being corrected.
+    pub(super) fn new_adoptions(&self, write: &InFlightWrite, status: &LimitState) -> Vec<Uid> {
+        let is_running = |new: &NewLease| new.running_token.is_some();
+        if !write.adds.values().any(|new| is_running(new)) {
+            return Vec::new();
+        }
+        let adopted = status.entries().filter(|lease| {
+            let observed = self.lease(&lease.uid);
+            write
+                .adds
+                .get(&lease.uid)
+                .is_some_and(|new| is_running(new))
+                && observed.is_none_or(|it| it.token != lease.token)
+        });
+        adopted.map(|lease| lease.uid.clone()).collect()
     }
 
     fn resend(&mut self) -> WriteFollowUp {
@@ -188,7 +210,7 @@ impl Limit {
 
     /// Returns `true` if the limit needs no reconcile before the next event: the server stored the
     /// status exactly as sent, nothing is queued, and no status field depends on time.
-    fn is_confirmed_by(&self, in_flight: &super::InFlightWrite, object: &LimitObject) -> bool {
+    fn is_confirmed_by(&self, in_flight: &InFlightWrite, object: &LimitObject) -> bool {
         let status = &in_flight.write.status;
         let sent = object.status.read() == Some(status);
         let is_plain = !self.reconcile_deferred

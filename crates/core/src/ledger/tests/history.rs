@@ -5,6 +5,7 @@ use crate::testing::harness::Harness;
 use crate::testing::helpers::{
     add_mention, create, edit, follower, harness, harness_with_specs, holders, status, terminate,
 };
+use crate::testing::rng::Rng;
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, lock, named_spec, pod};
 use crate::*;
@@ -174,6 +175,56 @@ fn lease_that_regains_its_names_is_not_adopted_again() {
     harness.settle(2);
     assert!(status(&harness, "env").leases[0].slot_names.is_some());
     assert_eq!(lines(&mut harness), [""; 0]);
+}
+
+/// The watch may deliver the adoption, and then the termination, before the write's response.
+#[test]
+fn adoption_is_recorded_before_the_release() {
+    let mut adoptions = 0;
+    for (seed, steps) in (0..20).flat_map(|seed| (0..16).map(move |steps| (seed, steps))) {
+        let mut harness = harness(&[("gpu", 1)]);
+        let uid = create(&mut harness, pod("a", "gpu=1"));
+        harness.drain();
+        harness.server.delete_limit(&limit("gpu"));
+        lines(&mut harness);
+        harness.rng = Rng::new(seed);
+        harness.server.create_limit(limit("gpu"), limit_spec(1));
+        for _ in 0..steps {
+            harness.step();
+        }
+        terminate(&mut harness, &uid);
+        // A holder from an outdated list counts until it is polled.
+        harness.settle(30);
+        let lines = lines(&mut harness);
+        let kinds: Vec<_> = lines.iter().filter_map(|it| it.split(' ').next()).collect();
+        let is_adopted = kinds == ["Adopted", "Released(Confirmed)"];
+        assert!(
+            is_adopted || kinds.is_empty(),
+            "seed {seed}, {steps} steps: {lines:?}"
+        );
+        adoptions += usize::from(is_adopted);
+    }
+    assert!(adoptions > 0);
+}
+
+/// The settling time may elapse while the write of its last checkpoint is in flight.
+#[test]
+fn release_during_a_checkpoint_is_recorded_once() {
+    for latency_ms in (100..2_000).step_by(100) {
+        let mut harness = harness(&[("gpu", 1)]);
+        let uid = create(&mut harness, pod("a", "gpu=1"));
+        harness.drain();
+        harness.controllers.clear();
+        harness.server.delete_pod(&uid);
+        let controller = harness.start();
+        harness.controllers.push(controller);
+        for _ in 0..30_000 / latency_ms {
+            harness.step();
+            harness.advance(latency_ms);
+        }
+        let lines = lines(&mut harness);
+        assert_eq!(lines, ["Released(Presumed) a=1 gpu 0/1"], "{latency_ms} ms");
+    }
 }
 
 /// The holder gives up after each message of its grant in turn.
