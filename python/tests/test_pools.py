@@ -67,6 +67,11 @@ def server(cluster: Cluster, path: Path, *command: str) -> Iterator[subprocess.P
 def test_gunicorn_workers_respect_the_limit(cluster: Cluster, tmp_path: Path) -> None:
     path = tmp_path / "socket"
 
+    def is_listening() -> bool:
+        # The socket's file exists before the server listens on it.
+        with socket.socket(socket.AF_UNIX) as connection:
+            return connection.connect_ex(str(path)) == 0
+
     def get(_: int) -> bytes:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(2 * TIMEOUT)
@@ -76,7 +81,7 @@ def test_gunicorn_workers_respect_the_limit(cluster: Cluster, tmp_path: Path) ->
 
     with server(cluster, tmp_path, "gunicorn", "--preload", "-w", "3", "-b", f"unix:{path}", "wsgi_app:app") as running:
         deadline = time.monotonic() + TIMEOUT
-        while not path.exists():
+        while not is_listening():
             assert running.poll() is None
             assert time.monotonic() < deadline
             time.sleep(0.01)
