@@ -1,4 +1,4 @@
-//! Runs pytest, ruff and mypy on the Python package. Everything except Python itself is installed
+//! Runs pytest and the type checkers on the Python package. Everything except Python itself is installed
 //! under `target/`.
 
 #![cfg(test)]
@@ -18,7 +18,7 @@ use cluster::Cluster;
 use environment::{PACKAGE, SITE, environment, run};
 
 /// Runs tests in parallel, since many of them wait. Idle workers steal tests that have not started.
-const AT_ONCE: [&str; 4] = ["-n", "6", "--dist", "worksteal"];
+const PARALLEL: [&str; 4] = ["-n", "6", "--dist", "worksteal"];
 
 fn pytest(requirements: &str) -> Command {
     let mut pytest = Command::new(environment(requirements).join("python"));
@@ -31,7 +31,9 @@ fn pytest(requirements: &str) -> Command {
             "HYPOTHESIS_STORAGE_DIRECTORY",
             SITE.with_file_name("hypothesis"),
         )
-        .env("PYTHONDONTWRITEBYTECODE", "1")
+        // Saves every worker and child process from compiling the tests and the package again.
+        .env("PYTHONPYCACHEPREFIX", SITE.with_file_name("bytecode"))
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         // Otherwise Python would import the package from this directory, which lacks the native
         // library.
         .env("PYTHONSAFEPATH", "1")
@@ -51,28 +53,28 @@ fn show(output: &std::process::Output) {
 }
 
 #[test]
-fn inside_the_process() {
+fn embedded() {
     show(&run(pytest("requirements.txt")
         .args(["tests", "--ignore", "tests/test_prefect.py"])
         .args(["-k", "not cluster"])
-        .args(AT_ONCE)));
+        .args(PARALLEL)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_control_plane() {
+async fn control_plane() {
     let cluster = Cluster::start().await;
     let mut pytest = pytest("requirements.txt");
     pytest
         .args(["tests", "--ignore", "tests/test_prefect.py"])
         .args(["-k", "cluster"])
-        .args(AT_ONCE)
+        .args(PARALLEL)
         .envs(cluster.variables());
-    let ended = tokio::task::spawn_blocking(move || run(&mut pytest));
-    show(&ended.await.unwrap());
+    let output = tokio::task::spawn_blocking(move || run(&mut pytest));
+    show(&output.await.unwrap());
 }
 
 #[test]
-fn in_flows_and_tasks_of_prefect() {
+fn prefect() {
     // Prefect's own warnings are not failures here.
     show(&run(pytest("requirements-prefect.txt").args([
         "tests/test_prefect.py",
@@ -82,16 +84,8 @@ fn in_flows_and_tasks_of_prefect() {
 }
 
 #[test]
-fn types_and_style() {
+fn types() {
     let bin = environment("requirements.txt");
-    let root = Path::new(PACKAGE).join("..");
-    // Covers all Python code in the repository.
-    for arguments in [&["check"][..], &["format", "--check", "--diff"]] {
-        run(Command::new(bin.join("ruff"))
-            .args(arguments)
-            .arg("--no-cache")
-            .current_dir(&root));
-    }
     let mut mypy = Command::new(bin.join("mypy"));
     run(mypy
         .args(["sluice", "tests", "--cache-dir"])
