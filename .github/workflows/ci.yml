@@ -27,8 +27,8 @@ jobs:
     - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
     - run: rustup toolchain install
     - run: .ci/run
-  # What the job above has no time for: a thousand seeds of the simulation, the core and the SDK, two minutes of chaos, a
-  # minute without the API server, and the integration tests that take long. `.ci/long` lists them.
+  # What the job above has no time for: two minutes of chaos, a minute without the API server, the integration tests that take
+  # long, and the large models. `.ci/long` lists them.
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
