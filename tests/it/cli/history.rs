@@ -82,6 +82,10 @@ async fn history_spans_a_controller_crash() {
     fixture.pod("second").slots("db").create().await;
     fixture.waiting("db", 1).await;
     let previous = log_with(&fixture, 1).await;
+    // A new controller's clock starts at a `Date` header, in whole seconds. Within the same second, the two terms would overlap.
+    let second = jiff::Timestamp::now().as_second();
+    let has_passed = async || jiff::Timestamp::now().as_second() > second;
+    fixture.eventually("the next second", has_passed).await;
     fixture.restart_controller().await;
     fixture.end("first").await;
     fixture.running("second").await;
