@@ -66,7 +66,7 @@ TEST_TOOLS = [
     Tool(["ps", "pgrep"], ["procps"]),
     Tool(["kill"], ["procps"], probe="-l"),
     Tool(["script"], ["bsdutils"]),
-    Tool(["setpriv", "setsid", "unshare"], ["util-linux"]),
+    Tool(["chrt", "setpriv", "setsid", "unshare"], ["util-linux"]),
 ]
 REHEARSAL_TOOLS = [
     Tool(["docker-registry"], ["docker-registry"]),

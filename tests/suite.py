@@ -31,7 +31,7 @@ class Kind(enum.Enum):
     EXCLUSIVE = enum.auto()
     # Other tests with deadlines. They follow, REAL_TIME_JOBS at a time.
     REAL_TIME = enum.auto()
-    # CPU-bound tests without deadlines. They run throughout, one after another, at the lowest priority.
+    # CPU-bound tests without deadlines. They run throughout, one after another, only while a core is idle.
     BACKGROUND = enum.auto()
 
 
@@ -76,11 +76,22 @@ OFFLINE_INTEGRATION_TESTS = (
     "sdk_docs::",
     "support::",
 )
+# These assert a latency or a rate, which an API server that serves ten other tests cannot guarantee.
+LATENCY_TESTS = (
+    "faults::hung::",
+    "scenarios::fault_isolation::unpatchable_pods",
+    "sdk::dead_process::idle_claim_of_a_stopped_process",
+    "sdk::reuse::busy_client",
+    "sdk::reuse::pooled_claim_serves",
+    "sdk::reuse_rate::clients_use_the_full_rate",
+    "sdk::reuse_rate::two_rates",
+)
 DOCTESTS = "doctests"
 # Jobs of one kind start in this order, so the slow ones come first. An executable that is not listed is a real-time job
 # without a control plane.
 JOBS = [
     Job("it", Kind.EXCLUSIVE, control_plane=ALL),
+    Job("it", Kind.EXCLUSIVE, control_plane=ALL, prefixes=LATENCY_TESTS, label="latency"),
     Job("chaos", Kind.EXCLUSIVE, control_plane=ALL),
     Job("python", Kind.REAL_TIME, control_plane=("control_plane",)),
     Job("testenv", Kind.REAL_TIME, control_plane=ALL),
@@ -157,7 +168,7 @@ OUTPUT_LOCK = threading.Lock()
 
 def run(job: Job, executable: Executable, arguments: list[str], environment: dict[str, str]) -> Result:
     """Runs a job as Cargo would, and prints its output in one piece when it exits."""
-    priority = ["nice", "-n", "19"] if job.kind is Kind.BACKGROUND else []
+    priority = ["chrt", "--idle", "0"] if job.kind is Kind.BACKGROUND else []
     command = [*priority, *executable.command, *arguments]
     started = time.monotonic()
     with tempfile.TemporaryFile() as output:
