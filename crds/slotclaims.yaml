@@ -79,10 +79,11 @@ spec:
                 type: string
               kind:
                 default: Concurrency
-                description: Type of the request. With `Concurrency` (default), slots are held until they are released or lost. With `RateLimit`, slots are consumed from limits with `decay` and refill over time.
+                description: Type of the request. With `Concurrency` (default), slots are held until they are released or lost. With `RateLimit`, slots are consumed from limits with `decay` and refill over time. `BackOff` suspends such limits for as long as the claim is granted.
                 enum:
                 - Concurrency
                 - RateLimit
+                - BackOff
                 type: string
               leaseDurationSeconds:
                 description: Seconds that a grant lasts without a renewal, up to the maximum that its limits and locks allow. Defaults to their shortest `leaseDurationSeconds`, or 60 if none is set.
@@ -201,6 +202,12 @@ spec:
                       maxLength: 317
                       minLength: 1
                       type: string
+                    minSlots:
+                      description: Fewest slots that a `RateLimit` claim accepts. If the limit can never have all of `slots` free beside its current holders, the claim takes as many as it can have, but at least this number. `status.grants` reports the amount. Not allowed with `reusable`.
+                      format: int32
+                      maximum: 1000000.0
+                      minimum: 1.0
+                      type: integer
                     slots:
                       default: 1
                       description: Number of slots.
@@ -246,7 +253,7 @@ spec:
                 minimum: 0.0
                 type: integer
               allowedCopies:
-                description: Number of copies that the client can retain. Set when another request is waiting for the slots, or when the limit has stopped granting. After its current acquisitions finish, the client lowers `spec.copies` to this number, or releases the claim if it is 0. Set only for a claim with `spec.reusable`.
+                description: Number of copies that the client can retain. Set when another request is waiting for the slots, or when a limit has changed. After its current acquisitions finish, the client lowers `spec.copies` to this number, or releases the claim if it is 0. For a share of a rate, 1 asks the client to release it unless it uses it. Set only for a claim with `spec.reusable`.
                 format: int32
                 maximum: 10000.0
                 minimum: 0.0
@@ -415,6 +422,10 @@ spec:
           rule: self.spec.kind != 'RateLimit' || self.spec.locks.size() == 0
         - message: spec.copies requires spec.reusable, kind Concurrency and no locks
           rule: '!has(self.spec.copies) || (self.spec.?reusable.orValue(false) && self.spec.kind == ''Concurrency'' && self.spec.locks.size() == 0)'
+        - message: minSlots must not exceed slots, and requires kind RateLimit without spec.reusable
+          rule: self.spec.slots.all(s, !has(s.minSlots) || (s.minSlots <= s.slots && self.spec.kind == 'RateLimit' && !self.spec.?reusable.orValue(false)))
+        - message: a claim of kind BackOff must not specify locks, spec.reusable, spec.podRef or spec.renew.until
+          rule: self.spec.kind != 'BackOff' || (self.spec.locks.size() == 0 && !self.spec.?reusable.orValue(false) && !has(self.spec.podRef) && !has(self.spec.renew.until))
         - message: a change to spec.renew must increase spec.renew.seq by 1 to 1000; spec.session may change only with such a renewal and not with a release; both are immutable once the claim is released or in a final phase
           rule: (self.spec.renew == oldSelf.spec.renew && self.spec.session == oldSelf.spec.session) || (self.spec.renew.seq > oldSelf.spec.renew.seq && self.spec.renew.seq <= oldSelf.spec.renew.seq + 1000 && !oldSelf.spec.release && (!self.spec.release || self.spec.session == oldSelf.spec.session) && (!has(oldSelf.status) || oldSelf.status.phase in ['Pending', 'Granted']))
         - message: spec.release must not be changed back to false

@@ -74,6 +74,19 @@
 - {story: a rate limit and a lock, rule: claim-rate-has-no-locks, verdict: refused,
    spec: {kind: RateLimit, slots: [{limit: api}], locks: [{lock: deploy}]}}
 
+- {story: a flexible take, rule: claim-min-slots, verdict: accepted,
+   spec: {kind: RateLimit, slots: [{limit: api, slots: 3, minSlots: 3}]}}
+- {story: a minimum above the slots, rule: claim-min-slots, verdict: refused,
+   spec: {kind: RateLimit, slots: [{limit: api, slots: 3, minSlots: 4}]}}
+- {story: a minimum for held slots, rule: claim-min-slots, verdict: refused, spec: {slots: [{limit: gpu, minSlots: 1}]}}
+- {story: a minimum for an allotment, rule: claim-min-slots, verdict: refused,
+   spec: {kind: RateLimit, reusable: true, slots: [{limit: api, minSlots: 1}]}}
+- {story: a back-off, rule: claim-back-off, verdict: accepted, spec: {kind: BackOff, slots: [{limit: api}]}}
+- {story: a back-off of a lock, rule: claim-back-off, verdict: refused, spec: {kind: BackOff, locks: [{lock: deploy}]}}
+- {story: a reusable back-off, rule: claim-back-off, verdict: refused, spec: {kind: BackOff, reusable: true, slots: [{limit: api}]}}
+- {story: a back-off that is never renewed, rule: claim-back-off, verdict: refused,
+   spec: {kind: BackOff, slots: [{limit: api}], renew: {seq: 0, until: "2030-01-01T00:00:00Z"}}}
+
 # === several acquisitions at once ===
 - {story: copies of a reusable claim, rule: claim-copies-reusable, verdict: accepted,
    spec: {slots: [{limit: gpu}], reusable: true, copies: 8}}

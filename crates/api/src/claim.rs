@@ -25,6 +25,7 @@ use crate::slot_names::{MAX_GRANTED_NAMES, MAX_SLOT_NAME_LENGTH};
 use crate::spec::{Decay, MAX_SECONDS};
 use crate::status::{LockMode, MAX_LEASE_SLOTS, MAX_TOKEN, MAX_UID_LENGTH, MAX_USES};
 
+pub use crate::claim_extension::{ClaimSlotsExtension, ClaimSpecExtension};
 pub use crate::spec::MIN_LEASE_DURATION_SECONDS;
 
 /// The default `leaseDurationSeconds`, used if neither the claim nor its limits set one.
@@ -91,6 +92,8 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
     validation = &rules::CLAIM_ASKS,
     validation = &rules::CLAIM_RATE_HAS_NO_LOCKS,
     validation = &rules::CLAIM_COPIES_REUSABLE,
+    validation = &rules::CLAIM_MIN_SLOTS,
+    validation = &rules::CLAIM_BACK_OFF,
     validation = &rules::CLAIM_RENEWS_FORWARD,
     validation = &rules::CLAIM_RELEASED_FOR_GOOD,
     validation = &rules::CLAIM_FINAL,
@@ -111,6 +114,7 @@ pub struct SlotClaimSpec {
     pub locks: Vec<ClaimLock>,
     /// Type of the request. With `Concurrency` (default), slots are held until they are released or
     /// lost. With `RateLimit`, slots are consumed from limits with `decay` and refill over time.
+    /// `BackOff` suspends such limits for as long as the claim is granted.
     pub kind: ClaimKind,
     /// Queue priority; higher values go first. As for pods, values above 0 are capped at the
     /// maximum that the operator allows.
@@ -241,6 +245,7 @@ pub struct ClaimLock {
 pub enum ClaimKind {
     /// Slots are held until they are released or lost.
     #[default]
+    #[serde(alias = "BackOff")]
     Concurrency,
     /// Slots are consumed once and refill over time.
     RateLimit,
@@ -335,9 +340,9 @@ pub struct SlotClaimStatus {
     #[schemars(range(min = 1, max = MAX_COPIES))]
     pub copies: Option<i32>,
     /// Number of copies that the client can retain. Set when another request is waiting for the
-    /// slots, or when the limit has stopped granting. After its current acquisitions finish, the
-    /// client lowers `spec.copies` to this number, or releases the claim if it is 0. Set only for a
-    /// claim with `spec.reusable`.
+    /// slots, or when a limit has changed. After its current acquisitions finish, the client lowers
+    /// `spec.copies` to this number, or releases the claim if it is 0. For a share of a rate, 1
+    /// asks the client to release it unless it uses it. Set only for a claim with `spec.reusable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_COPIES))]
     pub allowed_copies: Option<i32>,
@@ -489,10 +494,13 @@ pub fn crd() -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         let schema = version.schema.as_mut();
         let root = schema.and_then(|schema| schema.open_api_v3_schema.as_mut());
-        let status = root
-            .and_then(|root| root.properties.as_mut())
-            .and_then(|properties| properties.get_mut("status"));
-        if let Some(status) = status {
+        let Some(parts) = root.and_then(|root| root.properties.as_mut()) else {
+            continue;
+        };
+        if let Some(spec) = parts.get_mut("spec") {
+            crate::claim_extension::extend_schema(spec);
+        }
+        if let Some(status) = parts.get_mut("status") {
             status.default = Some(JSON(serde_json::json!({})));
             status.nullable = None;
             let fields = status.properties.get_or_insert_default();

@@ -41,7 +41,7 @@ pub struct SchemaRule {
 }
 
 /// All rules. Each kind's definition lists the ones that apply to it.
-pub const ALL: [&SchemaRule; 32] = [
+pub const ALL: [&SchemaRule; 34] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
     &SELECTOR_GIVEN,
@@ -70,6 +70,8 @@ pub const ALL: [&SchemaRule; 32] = [
     &CLAIM_ASKS,
     &CLAIM_RATE_HAS_NO_LOCKS,
     &CLAIM_COPIES_REUSABLE,
+    &CLAIM_MIN_SLOTS,
+    &CLAIM_BACK_OFF,
     &CLAIM_RENEWS_FORWARD,
     &CLAIM_RELEASED_FOR_GOOD,
     &CLAIM_FINAL,
@@ -263,6 +265,22 @@ pub const CLAIM_COPIES_REUSABLE: SchemaRule = SchemaRule {
     message: "spec.copies requires spec.reusable, kind Concurrency and no locks",
     cel: "!has(self.spec.copies) || (self.spec.?reusable.orValue(false) && self.spec.kind == 'Concurrency' \
           && self.spec.locks.size() == 0)",
+};
+
+/// Claims: only a single take has a flexible amount.
+pub const CLAIM_MIN_SLOTS: SchemaRule = SchemaRule {
+    name: "claim-min-slots",
+    message: "minSlots must not exceed slots, and requires kind RateLimit without spec.reusable",
+    cel: "self.spec.slots.all(s, !has(s.minSlots) || (s.minSlots <= s.slots && self.spec.kind == 'RateLimit' \
+          && !self.spec.?reusable.orValue(false)))",
+};
+
+/// Claims: a back-off lasts only while a process renews it.
+pub const CLAIM_BACK_OFF: SchemaRule = SchemaRule {
+    name: "claim-back-off",
+    message: "a claim of kind BackOff must not specify locks, spec.reusable, spec.podRef or spec.renew.until",
+    cel: "self.spec.kind != 'BackOff' || (self.spec.locks.size() == 0 && !self.spec.?reusable.orValue(false) \
+          && !has(self.spec.podRef) && !has(self.spec.renew.until))",
 };
 
 /// Claims: the renewal sequence number only increases, and not after the claim is released or in a

@@ -93,6 +93,8 @@ pub mod server;
 #[doc(hidden)]
 pub mod testing;
 
+#[doc(hidden)]
+pub use data::LedgerBug;
 pub use data::{
     About, Admits, Amount, Ask, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction,
     ClaimDeletion, ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay,

@@ -21,6 +21,10 @@ pub struct Claim {
     pub ignores_missing: bool,
     /// Whether it requests a rate. Such a claim holds nothing.
     pub rate: bool,
+    /// Whether it suspends its limits. Such a claim is granted no slots.
+    pub is_back_off: bool,
+    /// The request entries with the fewest slots that each accepts.
+    pub least: Result<Vec<Mention>, String>,
     /// Higher priorities go first.
     pub priority: i64,
     pub created: String,
@@ -100,6 +104,8 @@ impl Claim {
             mentions: claim_mentions(namespace, spec),
             ignores_missing: spec["ifMissing"] == "Ignore",
             rate: spec["kind"] == "RateLimit",
+            is_back_off: spec["kind"] == "BackOff",
+            least: claim_mentions(namespace, &with_min_slots(spec)),
             // A priority above 0 needs the operator's permission, which no test gives.
             priority: spec["priority"].as_i64().unwrap_or(0).min(0),
             created: text(&metadata["creationTimestamp"]),
@@ -145,6 +151,18 @@ impl Claim {
     pub(super) fn has_expired(&self) -> bool {
         self.phase == Phase::Revoked && matches!(self.reason.as_str(), "Expired" | "PodEnded")
     }
+}
+
+/// Returns the spec with each entry's `minSlots`, if it has one, as its `slots`.
+fn with_min_slots(spec: &Value) -> Value {
+    let mut spec = spec.clone();
+    let entries = spec.get_mut("slots").and_then(Value::as_array_mut);
+    for entry in entries.into_iter().flatten() {
+        if let Some(least) = entry.get("minSlots").cloned() {
+            entry["slots"] = least;
+        }
+    }
+    spec
 }
 
 /// Reads `renew.until`, unless the claim is of a kind that ignores it. An invalid time never arrives.

@@ -40,7 +40,20 @@ pub(super) fn claim_wants(
     cluster: &ClusterState,
     claim: &Claim,
 ) -> Result<BTreeMap<ObjectRef, Want>, String> {
-    resolved(cluster, &BTreeMap::new(), claim.mentions.clone()?)
+    if claim.is_back_off {
+        return Ok(BTreeMap::new());
+    }
+    let mut wants = resolved(cluster, &BTreeMap::new(), claim.mentions.clone()?)?;
+    // A take with `minSlots` requests whatever it was granted within its range.
+    let least = resolved(cluster, &BTreeMap::new(), claim.least.clone()?)?;
+    for ((object_ref, want), least) in wants.iter_mut().zip(least.values()) {
+        let granted = claim.record().and_then(|it| it.lease_on(object_ref));
+        let range = least.amount.slots()..want.amount.slots();
+        if let Some(lease) = granted.filter(|it| range.contains(&it.amount.slots())) {
+            want.amount = lease.amount;
+        }
+    }
+    Ok(wants)
 }
 
 fn resolved(

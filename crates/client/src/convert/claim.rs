@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use sluice_api::claim::{ClaimGrant, ClaimIfMissing, ClaimKind, SlotClaimSpec};
-use sluice_api::claim::{ClaimPhase as ApiPhase, SlotClaimStatus};
+use sluice_api::claim::{ClaimPhase as ApiPhase, ClaimSpecExtension, SlotClaimStatus};
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
 use sluice_api::status::LockMode;
 use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, ParsedRequest, Span};
+use sluice_core::{Ask, RequestView};
 use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Micros, Reuse, ReusePurpose, RevokeReason};
 
 /// Converts the fields that are specific to claims. Omits the description and the user, on which
@@ -42,6 +43,8 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
         until: spec.is_hold().then(|| until(spec)),
         description: None,
         user: None,
+        is_back_off: false,
+        min_slots: Vec::new(),
         reuse: (spec.reusable && !is_taken(spec)).then(|| Reuse {
             // A session may be copied into another namespace, where it counts as a different
             // client.
@@ -57,6 +60,26 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
             },
             comes_back: status.comes_back.and_then(|it| super::decay(it).ok()),
         }),
+    }
+}
+
+/// Adds the extension of a claim's spec to the view that was converted from `spec`.
+pub fn extend_view(view: &mut RequestView, spec: &SlotClaimSpec, extension: &ClaimSpecExtension) {
+    let (Some(claim), Ask::Wants(wants)) = (&mut view.claim, &mut view.ask) else {
+        return;
+    };
+    if extension.is_back_off {
+        claim.is_back_off = true;
+        // The ledger checks on arrival that a take of one slot would be valid.
+        let take = |mention: &Mention| Mention {
+            limit: mention.limit.clone(),
+            amount: Amount::Rate(1),
+        };
+        wants.mentions = wants.mentions.iter().map(take).collect();
+    } else if is_taken(spec) {
+        let entries = spec.slots.iter().zip(&extension.slots);
+        let least = entries.map(|(entry, it)| it.min_slots.unwrap_or(entry.slots.unsigned_abs()));
+        claim.min_slots = least.collect();
     }
 }
 

@@ -190,9 +190,14 @@ pub const RECALL_TURN: Span = Span(100);
 /// How long a client has to release a recalled slot before slots are also recalled from other
 /// clients.
 pub const RECALL_TIMEOUT: Span = Span::seconds(1);
-/// How long the ledger remembers that it recalled a client's claim because the limit had stopped
-/// granting.
-pub const RECALL_FORGOTTEN_AFTER: Span = Span::seconds(10);
+/// How long a request is blocked before all pooled claims of its limit are recalled, and how old
+/// such a claim must be.
+pub const REUSE_QUANTUM: Span = Span::seconds(2);
+/// The age at which such a claim is recalled, per pooled copy of its limit, if that is longer than
+/// [`REUSE_QUANTUM`]. Granting hundreds of slots again takes seconds.
+pub const REUSE_QUANTUM_PER_COPY: Span = Span(10);
+/// A claim whose timeout is at most this long is told that it is blocked before the timeout expires.
+pub const SHORT_TIMEOUT_MAX: Span = Span::seconds(5);
 /// How long a request may wait for a refill before rate allotments are recalled from clients.
 pub const RATE_PATIENCE: Span = Span::seconds(2);
 /// Minimum interval between two transfers of a limit's slots from one client to another.
@@ -227,3 +232,6 @@ pub const RECALLS_AT_ONCE: usize = RECALLS_PER_PASS_MAX;
 /// The previous name of [`BLOCKED_RESERVATION_MAX`].
 #[deprecated(note = "renamed to `BLOCKED_RESERVATION_MAX`")]
 pub const RESERVE_IN_VAIN_MAX: Span = BLOCKED_RESERVATION_MAX;
+/// No longer used.
+#[deprecated(note = "recalls are no longer staggered")]
+pub const RECALL_FORGOTTEN_AFTER: Span = Span::seconds(10);

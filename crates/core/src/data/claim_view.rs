@@ -111,6 +111,11 @@ pub struct ClaimView {
     pub description: Option<Name>,
     /// The user that owns the claim.
     pub user: Option<Name>,
+    /// Whether the claim suspends its rate limits instead of taking slots from them.
+    pub is_back_off: bool,
+    /// For a take that the ledger sizes, the fewest slots that each mention accepts. Otherwise
+    /// empty.
+    pub min_slots: Vec<u32>,
 }
 
 impl ClaimView {

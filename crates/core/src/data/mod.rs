@@ -17,6 +17,7 @@ mod named_slots;
 mod options;
 mod request_view;
 mod schema_version;
+mod seeded_bug;
 mod selector;
 mod stats;
 mod time;
@@ -46,6 +47,7 @@ pub use request_view::{
     RequestText, RequestView, Stall,
 };
 pub use schema_version::{NAMES_SCHEMA, later_format};
+pub use seeded_bug::LedgerBug;
 pub(crate) use selector::NamespaceLabels;
 pub use selector::{Admits, Operator, Requirement};
 pub use stats::Stats;

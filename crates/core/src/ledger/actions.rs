@@ -79,7 +79,6 @@ impl Ledger {
             }
             Action::References(limits) => self.index_references(uid, limits),
             Action::Patch(action) => self.patch(uid, action),
-            Action::Recall => self.recall_claim(uid),
             Action::Read => self.reads.enqueue(uid),
             Action::ReadNode(node) => self.check_node(node),
             Action::Effect(effect) => self.work_queue.effect(effect),
@@ -323,6 +322,7 @@ impl Ledger {
     pub(super) fn drop_request(&mut self, uid: &Uid) {
         self.context.only_latest.remove(uid);
         self.context.holder_details.remove(uid);
+        self.end_back_off(uid);
         if let Some(request) = self.requests.remove(uid) {
             let namespace = &request.view().namespace;
             self.memory_quota.update(namespace, request.weight(), 0);

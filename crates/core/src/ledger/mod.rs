@@ -12,6 +12,7 @@
 //! | `status_writes` | polls a limit for its next status |
 //! | `recount` | counts the running holders of a new limit before it grants |
 //! | `recall` | asks clients to release pooled slots that other requests are waiting for |
+//! | `back_off` | suspends rate limits for back-off claims |
 //! | `family` | decides which workers of a family have a limit |
 //! | `only_latest` | finds waiting requests that a newer request supersedes |
 //! | `leadership` | tracks whether this process may make decisions |
@@ -24,6 +25,7 @@
 
 mod actions;
 pub mod audit;
+mod back_off;
 mod event_recorder;
 mod family;
 mod history;
@@ -52,11 +54,12 @@ use std::sync::Arc;
 pub use queries::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
 
 use crate::data::{
-    Command, Effect, HistoryEntry, LimitKey, Micros, Name, Now, Options, Span, Stats, Tick, Uid,
+    Command, Effect, HistoryEntry, LedgerBug, LimitKey, Micros, Name, Now, Options, Span, Stats,
+    Tick, Uid,
 };
 use crate::limit::Limits;
 use crate::queue::{
-    Context, OnlyLatestIndex, Pass, PassOutcome, PooledClaims, Queues, ReplacementCredits,
+    BackOffs, Context, OnlyLatestIndex, Pass, PassOutcome, PooledClaims, Queues, ReplacementCredits,
 };
 use crate::request::{Actions, Request};
 use event_recorder::EventRecorder;
@@ -117,11 +120,13 @@ impl Ledger {
                 limits: Limits::default(),
                 queues: Queues::default(),
                 pooled: PooledClaims::default(),
+                back_offs: BackOffs::default(),
                 replacement_credits: ReplacementCredits::default(),
                 only_latest: OnlyLatestIndex::default(),
                 holder_details: BTreeMap::new(),
                 namespaces: BTreeMap::new(),
                 claims: options.claims,
+                seeded_bug: LedgerBug::of(&options.process),
             },
             options,
             requests: BTreeMap::new(),
@@ -270,6 +275,7 @@ impl Ledger {
         self.update_only_latest(uid);
         self.update_holder_details(uid);
         self.update_pooled(uid);
+        self.update_back_off(uid);
     }
 
     /// Calls `decide` on a request and applies the resulting actions.
@@ -315,6 +321,12 @@ impl Ledger {
                     if request.mark_tried() {
                         let soon = self.context.now.tick.after(Span(1));
                         self.work_queue.wake(soon, Timer::Request(head.uid.clone()));
+                    }
+                    // Both depend on other holders, whose changes trigger only a pass.
+                    if request.has_outdated_size(&self.context)
+                        || request.allotment_denial(&self.context).is_some()
+                    {
+                        self.work_queue.request(&head.uid);
                     }
                     self.context.queues.record_blocked(&head);
                     blocked.push(head);

@@ -4,17 +4,19 @@
 //! A claim with [`Reuse`](crate::data::Reuse) serves successive acquisitions. When a queue pass
 //! finds a request blocked by insufficient capacity, the controller patches such a claim to ask its
 //! client to release slots after the current use. Recall is cooperative: the slots become free only
-//! once the client releases them. `queue/pooled_claims.rs` chooses the claim, and
-//! `request/claim_expiry.rs` recalls claims on limits that have stopped granting.
+//! once the client releases them.
 //!
-//! Each pass recalls on behalf of a bounded number of requests. Tested in `ledger/tests/reuse.rs`.
+//! Progress depends on two rules: a request that has been blocked for a quantum recalls all pooled
+//! claims of its limit, and any change to a limit recalls them too (`request/reuse.rs`). Earlier
+//! recalls, for a bounded number of requests per pass, only shorten the wait. Tested in
+//! `ledger/tests/reuse.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::bounds::{RATE_PATIENCE, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX};
-use crate::data::{ClaimPhase, LimitKey, Name, Uid, Units};
+use crate::data::bounds::{RATE_PATIENCE, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX, REUSE_QUANTUM};
+use crate::data::{ClaimPhase, LedgerBug, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum};
 use crate::limit::Limit;
 use crate::queue::{Blocked, PooledClaim, RecallChoice, RecallRequester, Shortfall};
 
@@ -37,7 +39,7 @@ impl Ledger {
             return;
         }
         let granted = view.granted.iter().flat_map(|it| it.leases.iter());
-        let mut usable = reuse.usable();
+        let mut allowed = reuse.allowed;
         for key in request.held() {
             let limit = self.context.limits.get(key);
             let Some(lease) = limit.and_then(|limit| limit.lease(uid)) else {
@@ -54,6 +56,7 @@ impl Ledger {
                 client: reuse.program.clone(),
                 namespace: view.namespace.clone(),
                 priority: view.priority,
+                is_allotment: reuse.purpose == ReusePurpose::Rate,
                 units_per_copy: each.unwrap_or(units),
                 copies: reuse.copies,
                 allowed: reuse.allowed,
@@ -65,45 +68,11 @@ impl Ledger {
                 // Other requests may have been waiting since before this claim became recallable.
                 self.work_queue.pass(key);
             }
-            usable = usable.min(self.context.pooled.usable(key, uid).unwrap_or(usable));
+            allowed = allowed.min(self.context.pooled.allowed(key, uid).unwrap_or(allowed));
         }
         self.with_request(uid, |request, context, actions| {
-            request.recall(usable, context, actions);
+            request.recall(allowed, context, actions);
         });
-    }
-
-    /// Recalls a claim because one of its limits would no longer grant it.
-    ///
-    /// If a client has several such claims, only one is recalled at first. The client then reads
-    /// its limits and releases the others unprompted. Any that remain after a delay are recalled
-    /// individually. Clients do not check slot names, so a claim with an unusable name is recalled
-    /// immediately.
-    pub(super) fn recall_claim(&mut self, uid: &Uid) {
-        self.update_pooled(uid);
-        let now = self.context.now.tick;
-        let Some(request) = self.requests.get(uid) else {
-            return;
-        };
-        let Some(reuse) = request.view().reuse() else {
-            return;
-        };
-        let mut limits = request
-            .held()
-            .iter()
-            .filter_map(|key| self.context.limits.get(key));
-        let is_staggered = !limits.any(|limit| limit.has_unusable_names(uid));
-        for key in request.held().iter().filter(|_| is_staggered) {
-            if let Some(at) = self
-                .context
-                .pooled
-                .stagger_recall(key, uid, &reuse.program, now)
-            {
-                return self.work_queue.wake(at, Timer::Request(uid.clone()));
-            }
-        }
-        for key in request.held() {
-            self.context.pooled.allow(key, uid, 0, now);
-        }
     }
 
     /// Recalls slots after a pass over the queues of `limits`. `blocked` lists the requests blocked
@@ -126,10 +95,65 @@ impl Ledger {
                 self.recall_units(key, excess, limit_itself);
             }
         }
+        self.recall_overdue(blocked);
+        if self.context.has_bug(LedgerBug::NoEarlyRecall) {
+            return;
+        }
         let mut highest = BTreeMap::new();
         for head in blocked.iter().take(RECALLS_PER_PASS_MAX) {
             self.recall_for(head, &mut needed, &mut highest);
         }
+    }
+
+    /// Recalls the pooled claims of every limit on which a request has been blocked for a quantum,
+    /// regardless of their client, count and priority.
+    fn recall_overdue(&mut self, blocked: &[Blocked]) {
+        let mut earliest: BTreeMap<(&LimitKey, Option<Name>), Tick> = BTreeMap::new();
+        for head in blocked {
+            let Some(request) = self.requests.get(&head.uid) else {
+                continue;
+            };
+            let due = request.first_seen().after(REUSE_QUANTUM);
+            for shortfall in &head.shortfalls {
+                let within = shortfall.of_share.then(|| request.view().namespace.clone());
+                let at = earliest.entry((&shortfall.limit, within)).or_insert(due);
+                *at = due.min(*at);
+            }
+        }
+        let now = self.context.now.tick;
+        for ((key, within), due) in earliest {
+            let next = match due <= now {
+                true => self.recall_all(key, within.as_ref()),
+                false => Some(due),
+            };
+            if let Some(at) = next {
+                self.work_queue.wake(at, Timer::Level(key.clone()));
+            }
+        }
+    }
+
+    /// Recalls the pooled claims of a limit that are old enough. Returns when to repeat that.
+    fn recall_all(&mut self, key: &LimitKey, within: Option<&Name>) -> Option<Tick> {
+        let now = self.context.now.tick;
+        let (claims, mut next) = self.context.pooled.overdue(key, within, now);
+        for (uid, allowed) in claims {
+            let bug = match allowed {
+                0 => LedgerBug::WaitNotRecalled,
+                _ => LedgerBug::AllotmentsNotMarked,
+            };
+            if self.context.has_bug(bug) {
+                continue;
+            }
+            let held = self.requests.get(&uid).into_iter().flat_map(|it| it.held());
+            for key in held {
+                self.context.pooled.allow(key, &uid, allowed, now);
+            }
+            self.work_queue.request(&uid);
+            // The patch may fail.
+            let retry = now.after(RECALL_TIMEOUT);
+            next = Some(next.map_or(retry, |next| next.min(retry)));
+        }
+        next
     }
 
     /// Recalls enough slots for a blocked request and the requests behind it in its queue.
@@ -171,7 +195,10 @@ impl Ledger {
         let is_recallable = |shortfall: &Shortfall| {
             let (key, requester) = (&shortfall.limit, requester_for(shortfall));
             let recallable = self.context.pooled.recallable_units(key, requester);
-            self.soon_free(key, requester).saturating_add(recallable) >= units(key)
+            // Allotments may leave the limit no rate at which its level could drain.
+            let limit = self.context.limits.get(key).filter(|_| !shortfall.of_share);
+            let unrefilled = limit.map_or(0, |it| it.unrefilled(self.context.now.tick));
+            sum([self.soon_free(key, requester), recallable, unrefilled].into_iter()) >= units(key)
         };
         if !head.shortfalls.iter().all(is_recallable) {
             return;

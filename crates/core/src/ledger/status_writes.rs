@@ -22,6 +22,9 @@ impl Ledger {
         if !limit.is_free_to_write() {
             return;
         }
+        if limit.fill_level(now) {
+            self.work_queue.pass(key);
+        }
         let is_writable = limit.is_writable();
         self.delete_if_idle(key);
         if is_writable {

@@ -28,8 +28,8 @@ use std::sync::Arc;
 
 use crate::data::bounds::{BATCH_CHANGES_MAX, LEASES_MAX};
 use crate::data::{
-    Batch, ExternalUsage, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Name,
-    ReusePurpose, Tick, Token, Uid, Units, Version,
+    Batch, ExternalUsage, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Name, Tick,
+    Token, Uid, Units, Version,
 };
 use crate::messages::Conditions;
 
@@ -84,6 +84,8 @@ pub(crate) struct Limit {
     usage: Usage,
     /// The level of used slots, timed by this process's clock.
     bucket: LeakyBucket,
+    /// Whether a back-off has ended, and the level has yet to be raised to fill the free slots.
+    is_fill_pending: bool,
     /// The batch of the last status computed here, and the time to which its level refers.
     last_computed: Option<(Batch, Tick)>,
     /// When the last write was applied.
@@ -151,6 +153,7 @@ impl Limit {
             in_flight: None,
             usage: Usage::default(),
             bucket: LeakyBucket::EMPTY,
+            is_fill_pending: false,
             last_computed: None,
             written_at: Tick(0),
             paced_write_at: None,
@@ -333,23 +336,15 @@ impl Limit {
         self.usage.units.saturating_sub(self.usable_capacity())
     }
 
-    /// Returns `true` if a client must not reuse its lease for another acquisition, because a new
-    /// request would have to wait.
-    pub(crate) fn forbids_reuse(&self, uid: &Uid, purpose: ReusePurpose) -> bool {
-        let lease = self.held.get(uid);
-        let is_outdated = lease.is_some_and(|lease| match purpose {
-            ReusePurpose::Hold => self.decay().is_some(),
-            ReusePurpose::Takeover => false,
-            ReusePurpose::Rate => {
-                lease.comes_back.is_none()
-                    || lease.comes_back != self.allotment_rate(lease.amount.units())
-            }
-        });
-        self.mode() != Some(Mode::Active)
-            || is_outdated
-            || self.has_unusable_names(uid)
-            || self.is_deleting()
-            || self.quarantine().is_some()
+    /// Returns the UID and generation of the object, which change with every edit of its spec.
+    pub(crate) fn revision(&self) -> Option<(&Uid, i64)> {
+        let cached = self.cached.as_ref()?;
+        Some((&cached.uid, cached.generation))
+    }
+
+    /// Returns `true` if something outside the spec prevents a client from reusing its lease.
+    pub(crate) fn forbids_reuse(&self, uid: &Uid) -> bool {
+        self.has_unusable_names(uid) || self.is_deleting() || self.quarantine().is_some()
     }
 
     /// Requests a status write that sets `open`. Pods are let through uncounted only after that

@@ -173,6 +173,7 @@ impl Limit {
         self.conflict_base = None;
         self.recount = RecountPhase::Needed;
         self.open_wanted = false;
+        self.is_fill_pending = false;
         self.family_has_names = false;
         self.rejections = 0;
         self.last_rejection = None;

@@ -20,7 +20,7 @@
 
 use super::Limit;
 use crate::data::bounds::{LEVEL_PARTS_MAX, LEVEL_SHOWN_STEPS};
-use crate::data::{Decay, Lease, Level, LimitObject, LimitState, Span, Tick, Units};
+use crate::data::{Decay, Lease, Level, LimitObject, LimitState, Span, Tick, Units, sum};
 
 /// A level, the local time at which it was measured, and its drain rate.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -199,8 +199,43 @@ impl Limit {
         self.bucket.drains_to(0)
     }
 
+    /// Returns the most slots that one take can get while the current holders remain. Allotments do
+    /// not count, because they are recalled.
+    pub(crate) fn largest_take(&self) -> Units {
+        let is_allotment = |uid| self.lease(uid).is_some_and(|it| it.comes_back.is_some());
+        let holders = self.retained().filter(|(uid, _)| !is_allotment(uid));
+        let held = sum(holders.map(|(_, amount)| amount.held()));
+        self.capacity().saturating_sub(held)
+    }
+
+    /// Makes the limit refill from empty, because a back-off has ended. It grants nothing until
+    /// [`Self::fill_level`] has run.
+    pub(crate) fn request_fill(&mut self) {
+        self.is_fill_pending = true;
+    }
+
+    /// Returns `true` if the level has yet to be raised after a back-off.
+    pub(crate) fn is_fill_pending(&self) -> bool {
+        self.is_fill_pending
+    }
+
+    /// Raises the level to fill the free slots, if that was requested. Returns `true` if it did.
+    ///
+    /// No write may be in flight, because its response would restore the previous level.
+    pub(crate) fn fill_level(&mut self, now: Tick) -> bool {
+        if !std::mem::take(&mut self.is_fill_pending) {
+            return false;
+        }
+        self.bucket = LeakyBucket {
+            level: self.bucket.level_at(now).with(self.free(now)),
+            at: now,
+            ..self.bucket
+        };
+        true
+    }
+
     /// Returns the refill rate for an allotment of `slots`: its proportional share of the decay.
-    pub(super) fn allotment_rate(&self, slots: Units) -> Option<Decay> {
+    fn allotment_rate(&self, slots: Units) -> Option<Decay> {
         let decay = self.decay()?;
         let all = u64::from(decay.slots).saturating_mul(slots);
         let part = all.checked_div(self.capacity())?;

@@ -30,7 +30,8 @@ impl Limit {
         self.free(now).min(self.share_left(namespace))
     }
 
-    fn share(&self) -> Option<Units> {
+    /// Returns the most units that one namespace may hold, if there is such a bound.
+    pub(crate) fn share(&self) -> Option<Units> {
         self.spec().and_then(|spec| spec.namespace_max)
     }
 

@@ -31,6 +31,8 @@ pub enum Cause {
     NoDecay(LimitKey),
     /// The limit is paused.
     Paused(LimitKey),
+    /// A client's back-off suspends the rate limit.
+    BackingOff(LimitKey),
     /// The request needs more slots than the limit has unpaused names.
     NamesPaused(LimitKey),
     /// The limit has slot names, but a holder has none, so any name may be in use.
@@ -113,6 +115,7 @@ impl Cause {
             }
             Self::NoDecay(_) => (Reason::NoDecay, true),
             Self::Paused(_) => (Reason::LimitPaused, false),
+            Self::BackingOff(_) => (Reason::BackingOff, false),
             Self::NamesPaused(_) => (Reason::NamesPaused, false),
             Self::UnnamedHolders(_) => (Reason::UnnamedHolders, false),
             Self::NamesMissing(_) => (Reason::NamesMissing, true),
@@ -149,6 +152,7 @@ impl Cause {
             | Self::ExceedsShare(limit)
             | Self::NoDecay(limit)
             | Self::Paused(limit)
+            | Self::BackingOff(limit)
             | Self::NamesPaused(limit)
             | Self::UnnamedHolders(limit)
             | Self::NamesMissing(limit)
@@ -207,6 +211,9 @@ impl Cause {
                 "{limit} has no spec.decay, so its slots would never refill; add spec.decay, or use sluice.dev/slots"
             ),
             Self::Paused(limit) => format!("{limit} is paused"),
+            Self::BackingOff(limit) => {
+                format!("{limit} is suspended until a client's back-off ends")
+            }
             Self::NamesPaused(limit) => format!(
                 "requested more slots than {limit} has unpaused names; resume a name, or request fewer"
             ),

@@ -47,6 +47,8 @@ reasons! {
     NoDecay,
     /// The limit is paused.
     LimitPaused,
+    /// A client has suspended the rate limit with a back-off.
+    BackingOff,
     /// The request needs more slots than the limit has unpaused names.
     NamesPaused,
     /// The limit has slot names, but a holder has none, so any name may be in use.

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::data::{ClaimOptions, LimitKey, Micros, Name, NamespaceLabels, Now, Uid};
+use crate::data::{ClaimOptions, LedgerBug, LimitKey, Micros, Name, NamespaceLabels, Now, Uid};
 use crate::limit::{Limit, Limits};
 use crate::messages::HolderDetails;
 
-use super::{OnlyLatestIndex, PooledClaims, Queues, ReplacementCredits};
+use super::{BackOffs, OnlyLatestIndex, PooledClaims, Queues, ReplacementCredits};
 
 /// The limits, the queues and the current time.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,6 +20,8 @@ pub(crate) struct Context {
     pub(crate) queues: Queues,
     /// Claims that clients have pooled for reuse.
     pub(crate) pooled: PooledClaims,
+    /// Claims that suspend rate limits.
+    pub(crate) back_offs: BackOffs,
     /// Slots that workloads have released and that their replacement pods may take.
     pub(crate) replacement_credits: ReplacementCredits,
     /// Requests that use `sluice.dev/only-latest`.
@@ -29,9 +31,15 @@ pub(crate) struct Context {
     pub(crate) namespaces: NamespaceLabels,
     /// Options that apply to all claims.
     pub(crate) claims: ClaimOptions,
+    pub(crate) seeded_bug: Option<LedgerBug>,
 }
 
 impl Context {
+    /// Returns `true` if a test has enabled this seeded bug.
+    pub(crate) fn has_bug(&self, bug: LedgerBug) -> bool {
+        cfg!(feature = "testing") && self.seeded_bug == Some(bug)
+    }
+
     /// Returns `true` if a limit serves requests from `namespace` (`spec.allowedNamespaces`). This
     /// is the only implementation of that check.
     ///

@@ -88,6 +88,11 @@ impl Context {
         if amount.units() > spec.capacity {
             return Some(Cause::ExceedsLimit(key.clone()));
         }
+        let is_backing_off =
+            limit.is_fill_pending() || self.back_off_of(key, &shape.namespace).is_some();
+        if is_backing_off && !has_lease {
+            return Some(Cause::BackingOff(key.clone()));
+        }
         match limit.names_obstacle(amount, has_lease) {
             Some(Cause::NamesMissing(_)) => Some(self.missing_names_cause(key)),
             Some(cause) => Some(cause),
@@ -299,6 +304,16 @@ impl Context {
             && let Some(suggestion) = self.suggestion(key, namespace)
         {
             return format!("{key} does not exist; {suggestion}").into();
+        }
+        if let Cause::BackingOff(key) = cause
+            && let Some(back_off) = self.back_off_of(key, namespace)
+        {
+            // The names of another namespace's claims are not disclosed.
+            let claim = match back_off.namespace == *namespace {
+                true => format!("claim {}", back_off.name),
+                false => "a claim in another namespace".to_owned(),
+            };
+            return format!("{} ({claim})", cause.sentence()).into();
         }
         let holders = self.holders(cause, namespace).suffix();
         if let Cause::NamespaceFull(_) = cause {

@@ -13,6 +13,7 @@
 //! | `reservation.rs` | when a blocked request reserves, and against which priorities |
 //! | `overtaking.rs` | whether a waiting request can be overtaken, and until when |
 //! | `pooled_claims.rs` | claims that clients have pooled, and which to recall |
+//! | `back_offs.rs` | the back-offs that suspend each rate limit |
 //! | `only_latest.rs` | the newest request for each `only-latest` key |
 //! | `replacement_credit.rs` | replacement pods that may bypass a reservation |
 //! | `explain.rs` | why a request is waiting |
@@ -25,6 +26,7 @@ use std::sync::Arc;
 
 use crate::data::{LimitKey, Micros};
 
+mod back_offs;
 mod context;
 mod explain;
 mod only_latest;
@@ -36,6 +38,7 @@ mod replacement_credit;
 mod reservation;
 mod values;
 
+pub(crate) use back_offs::{BackOff, BackOffScope, BackOffs};
 pub(crate) use context::Context;
 pub(crate) use only_latest::{CreationOrder, OnlyLatestIndex, OnlyLatestKey};
 pub(crate) use order::{Rank, SortKey};

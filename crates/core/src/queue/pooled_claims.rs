@@ -1,18 +1,24 @@
 //! Index of pooled claims by limit, and the policy for choosing which one to recall.
 //!
-//! The ledger records every claim with [`Reuse`](crate::data::Reuse) here. Claims of lower priority
-//! than the waiting request are recalled first. Otherwise, recalls spread slots evenly across
-//! clients: a client is chosen only if it has pooled more than the waiting client, and each recall
-//! covers the slots of one acquisition. A client's last slots are recalled only if the waiting
-//! client has none, and only after a minimum hold time. A recall frees nothing; the slots are free
-//! once the client releases them. Tested in `ledger/tests/reuse.rs` and `ledger/tests/priority.rs`.
+//! The ledger records every claim with [`Reuse`](crate::data::Reuse) here. Progress depends only on
+//! [`PooledClaims::overdue`], which selects every claim that is old enough.
+//!
+//! [`PooledClaims::choose`] is an optimisation that recalls one copy earlier. Claims of lower
+//! priority than the waiting request are recalled first. Otherwise, recalls spread slots evenly
+//! across clients: a client is chosen only if it has pooled more than the waiting client. A client's
+//! last slots are recalled only if the waiting client has none, and only after a minimum hold time.
+//!
+//! A recall frees nothing; the slots are free once the client releases them. Tested in
+//! `ledger/tests/reuse.rs` and `ledger/tests/priority.rs`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{PooledClaim, RecallRequester};
-use crate::data::bounds::{RECALL_FORGOTTEN_AFTER, RECALL_TIMEOUT, RECALL_TURN, RECALLS_PAUSE};
-use crate::data::{LimitKey, Name, Tick, Uid, Units, sum};
+use crate::data::bounds::{
+    RECALL_TIMEOUT, RECALL_TURN, RECALLS_PAUSE, REUSE_QUANTUM, REUSE_QUANTUM_PER_COPY,
+};
+use crate::data::{LimitKey, Name, Span, Tick, Uid, Units, sum};
 
 /// The pooled claims of all limits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,9 +32,6 @@ struct LimitPool {
     copies_by_client: BTreeMap<Name, u32>,
     /// The earliest time for the next recall on behalf of another client.
     next_transfer_at: Tick,
-    /// For each client, the first claim recalled because the limit stopped granting, and the time
-    /// of that recall.
-    first_recalled: BTreeMap<Name, (Uid, Tick)>,
 }
 
 /// The result of choosing a claim to recall.
@@ -84,10 +87,9 @@ impl PooledClaims {
         count.copied().unwrap_or(0)
     }
 
-    /// Returns the number of usable copies of a claim.
-    pub(crate) fn usable(&self, key: &LimitKey, uid: &Uid) -> Option<u32> {
-        let claim = self.0.get(key)?.claims.get(uid)?;
-        Some(claim.usable())
+    /// Returns the number of copies that a claim's client may retain.
+    pub(crate) fn allowed(&self, key: &LimitKey, uid: &Uid) -> Option<u32> {
+        Some(self.0.get(key)?.claims.get(uid)?.allowed)
     }
 
     /// Returns the units that are being released, or were recalled recently enough to be expected,
@@ -162,27 +164,34 @@ impl PooledClaims {
         }
     }
 
-    /// Staggers recalls from a limit that has stopped granting: at first, only one claim per client
-    /// is recalled. If that is a different claim, returns the time until which this one is
-    /// deferred.
-    pub(crate) fn stagger_recall(
-        &mut self,
+    /// Returns the claims to recall for a request that has been blocked for a quantum, each with
+    /// the number of copies that its client may retain, and when the next claim is old enough.
+    /// `within` restricts them to one namespace.
+    ///
+    /// An allotment retains its copy. That marks it as contended, and its client releases it unless
+    /// it uses it.
+    pub(crate) fn overdue(
+        &self,
         key: &LimitKey,
-        uid: &Uid,
-        client: &Name,
+        within: Option<&Name>,
         now: Tick,
-    ) -> Option<Tick> {
-        let pool = self.0.get_mut(key)?;
-        let first = pool
-            .first_recalled
-            .entry(client.clone())
-            .or_insert_with(|| (uid.clone(), now));
-        if now >= first.1.after(RECALL_FORGOTTEN_AFTER) {
-            // The entry is left over from an earlier period in which the limit granted nothing.
-            *first = (uid.clone(), now);
+    ) -> (Vec<(Uid, u32)>, Option<Tick>) {
+        let holds = self.claims(key).filter(|claim| !claim.is_allotment);
+        let copies = sum(holds.map(|claim| Units::from(claim.copies)));
+        let age = Span(REUSE_QUANTUM_PER_COPY.0.saturating_mul(copies)).max(REUSE_QUANTUM);
+        let (mut due, mut next) = (Vec::new(), None::<Tick>);
+        for (uid, claim) in self.0.get(key).into_iter().flat_map(|pool| &pool.claims) {
+            let retained = u32::from(claim.is_allotment);
+            let is_within = within.is_none_or(|it| *it == claim.namespace);
+            if !is_within || claim.is_releasing || claim.allowed <= retained {
+                continue;
+            }
+            match claim.since.after(age) {
+                at if at <= now => due.push((uid.clone(), retained)),
+                at => next = Some(next.map_or(at, |next| next.min(at))),
+            }
         }
-        let others_at = first.1.after(RECALL_TIMEOUT);
-        (first.0 != *uid && now < others_at).then_some(others_at)
+        (due, next)
     }
 
     /// Records a recall of one copy of this claim on behalf of the requester.
@@ -193,7 +202,8 @@ impl PooledClaims {
         requester: RecallRequester<'_>,
         now: Tick,
     ) {
-        let usable = self.usable(key, uid).unwrap_or(0);
+        let claim = self.0.get(key).and_then(|pool| pool.claims.get(uid));
+        let usable = claim.map_or(0, PooledClaim::usable);
         self.allow(key, uid, usable.saturating_sub(1), now);
         if let Some(pool) = self.0.get_mut(key).filter(|_| requester.client.is_some()) {
             pool.next_transfer_at = now.after(RECALLS_PAUSE);
@@ -205,7 +215,8 @@ impl PooledClaims {
         let Some(pool) = self.0.get_mut(key) else {
             return;
         };
-        let claim = pool.claims.get(uid).filter(|it| allowed < it.usable());
+        let claim = pool.claims.get(uid);
+        let claim = claim.filter(|it| allowed < it.allowed && !it.is_releasing);
         if let Some(claim) = claim.cloned() {
             let recalled = PooledClaim {
                 allowed,
@@ -236,7 +247,6 @@ impl LimitPool {
             *count = count.saturating_sub(copies);
             if *count == 0 {
                 self.copies_by_client.remove(&client);
-                self.first_recalled.remove(&client);
             }
         }
     }

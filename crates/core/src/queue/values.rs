@@ -83,6 +83,7 @@ pub(crate) struct PooledClaim {
     pub(crate) client: Name,
     pub(crate) namespace: Name,
     pub(crate) priority: i32,
+    pub(crate) is_allotment: bool,
     /// The units held by one copy.
     pub(crate) units_per_copy: Units,
     /// The number of acquisitions that may use the claim concurrently.

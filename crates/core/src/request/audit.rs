@@ -54,6 +54,7 @@ impl Request {
                     .filter(|lease| !is_named || lease.slot_names.is_some())
                     .any(|lease| Some(lease.attempt) == attempt && lease.amount == planned.amount)
             }
+            (PlanEntry::BackOff, _) => true,
             (PlanEntry::Absent { .. }, Some(_))
             | (PlanEntry::Open { .. } | PlanEntry::Lease { .. }, None) => false,
         }

@@ -7,7 +7,7 @@
 //!
 //! Tested in `ledger/tests/claims.rs`, `tests/scenarios` and the simulation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::live_read::LiveRead;
@@ -16,7 +16,7 @@ use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, HOLD_LEASE_MAX, RECHECK_EVERY};
 use crate::data::{
     Admits, Ask, Attempt, ClaimAction, ClaimDeletion, ClaimPhase, ClaimView, Effect, End,
-    LeaseTerms, LimitKey, PatchOutcome, RequestAction, Span, Tick,
+    LeaseTerms, LimitKey, PatchOutcome, RequestAction, Span, Tick, Uid,
 };
 use crate::limit::Limit;
 use crate::messages::{Cause, WaitMessage};
@@ -34,6 +34,13 @@ pub(super) struct ClaimObservations {
     pub(super) tried: bool,
     /// The number of copies requested, once decided.
     pub(super) copies: Option<u32>,
+    /// For a reusable claim, the UID and generation of each limit when this process queued its
+    /// lease.
+    pub(super) planned_for: BTreeMap<LimitKey, (Uid, i64)>,
+    /// The attempt whose status reports that the claim is blocked.
+    pub(super) block_reported: Option<Attempt>,
+    /// The attempt whose status reports that a limit was deleted.
+    pub(super) missing_reported: Option<Attempt>,
     /// Whether the claim had waited for more than half its lease duration when its grant was first
     /// sent.
     waited_long: Option<bool>,
@@ -212,7 +219,8 @@ impl Request {
     /// renew, lose or release.
     pub(super) fn is_rate_claim(&self) -> bool {
         let mentions = self.parsed().map_or(&[][..], |wants| &wants.mentions);
-        self.is_claim() && !mentions.is_empty() && mentions.iter().all(|it| it.amount.is_rate())
+        let is_take = !mentions.is_empty() && mentions.iter().all(|it| it.amount.is_rate());
+        self.is_claim() && is_take && !self.is_back_off()
     }
 
     /// Returns how long a limit retains the slots of a claim that finished without being released.

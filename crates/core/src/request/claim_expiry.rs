@@ -10,8 +10,7 @@
 use super::{Action, Actions, Request};
 use crate::data::bounds::{CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, REVOKES_REFUSED_MAX};
 use crate::data::{
-    ClaimAction, ClaimPhase, Effect, End, Found, LimitKey, PatchOutcome, RequestAction,
-    RevokeReason, Tick,
+    ClaimAction, Effect, End, Found, LimitKey, PatchOutcome, RequestAction, RevokeReason, Tick,
 };
 use crate::queue::Context;
 
@@ -42,7 +41,7 @@ impl Request {
         }
         let Some(revocation) = self.reason_to_revoke(context) else {
             if self.must_be_recalled(context) {
-                actions.push(Action::Recall);
+                self.recall(0, context, actions);
             }
             self.schedule_expiry_check(context, actions);
             return;
@@ -90,34 +89,6 @@ impl Request {
         }
     }
 
-    /// Returns `true` if claim reuse is disabled, or one of the claim's limits would not grant a
-    /// new request.
-    fn must_be_recalled(&self, context: &Context) -> bool {
-        let Some(reuse) = self.view.reuse() else {
-            return false;
-        };
-        self.held.iter().any(|key| {
-            let limit = context.limits.existing(key);
-            !context.claims.reuse
-                || limit.is_some_and(|limit| limit.forbids_reuse(self.uid(), reuse.purpose))
-                || !context.serves(key, &self.view.namespace)
-        })
-    }
-
-    /// Asks the client to retain at most `allowed` copies, and to release the rest once their
-    /// current acquisitions finish.
-    pub(crate) fn recall(&mut self, allowed: u32, context: &Context, actions: &mut Actions) {
-        let is_held = self
-            .view
-            .claim
-            .as_ref()
-            .is_some_and(|claim| claim.phase == ClaimPhase::Granted && !claim.release);
-        if is_held && self.view.reuse().is_some_and(|it| allowed < it.usable()) {
-            let action = RequestAction::Claim(ClaimAction::Recall { allowed });
-            self.side_patch(action, context, actions);
-        }
-    }
-
     /// Returns the reason to revoke the claim now, if any.
     fn reason_to_revoke(&self, context: &Context) -> Option<Revocation> {
         let claim = self.view.claim.as_ref()?;
@@ -129,7 +100,12 @@ impl Request {
         // Also check the limits in the grant record, because the slots may have been freed before
         // the claim could be revoked.
         let granted = self.view.granted.iter().flat_map(|it| it.leases.iter());
-        let mut keys = self.held.iter().chain(granted.map(|it| &it.limit));
+        let granted = granted.map(|it| &it.limit);
+        let mut keys = self
+            .held
+            .iter()
+            .chain(granted)
+            .chain(self.back_off_limits());
         if let Some(key) = keys.find(is_released) {
             return Some(Revocation {
                 reason: RevokeReason::ReleasedByOperator,

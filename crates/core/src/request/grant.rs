@@ -32,9 +32,11 @@ impl Request {
         let purpose = self.view.claim.as_ref().and_then(ClaimView::purpose);
         let purpose = purpose.filter(|it| *it == ReusePurpose::Takeover || context.claims.reuse);
         let mut entries = BTreeMap::new();
+        self.claim.planned_for.clear();
         for (key, amount) in &shape.demand {
             let amount = *amount;
             let entry = match context.limits.existing(key) {
+                _ if self.is_back_off() => PlanEntry::BackOff,
                 None => {
                     actions.push(Action::ConfirmFresh(key.clone()));
                     PlanEntry::Absent { confirmed: false }
@@ -62,6 +64,7 @@ impl Request {
                             reuse: purpose,
                             ..NewLease::of(lease)
                         };
+                        self.record_revision(key, limit);
                         actions.push(Action::QueueLease(key.clone(), new));
                     }
                     PlanEntry::Lease { planned, durable }
@@ -213,7 +216,10 @@ impl Request {
                 {
                     actions.push(Action::ConfirmOnce(key.clone()));
                 }
-                PlanEntry::Lease { .. } | PlanEntry::Open { .. } | PlanEntry::Absent { .. } => {}
+                PlanEntry::Lease { .. }
+                | PlanEntry::Open { .. }
+                | PlanEntry::Absent { .. }
+                | PlanEntry::BackOff => {}
             }
         }
     }
@@ -304,7 +310,10 @@ impl Request {
                     (*amount, object.uid.clone(), Token(0))
                 }
                 (
-                    PlanEntry::Lease { .. } | PlanEntry::Open { .. } | PlanEntry::Absent { .. },
+                    PlanEntry::Lease { .. }
+                    | PlanEntry::Open { .. }
+                    | PlanEntry::Absent { .. }
+                    | PlanEntry::BackOff,
                     _,
                 ) => continue,
             };

@@ -21,6 +21,10 @@
 //! | `claim_expiry.rs` | lease expiry and revocation of claims |
 //! | `hold.rs` | claims that end at a given time |
 //! | `copies.rs` | concurrent use of one claim |
+//! | `reuse.rs` | when a pooled claim or an allotment is recalled |
+//! | `take_size.rs` | takes that accept fewer slots |
+//! | `back_off.rs` | claims that suspend rate limits |
+//! | `prompt_status.rs` | causes that a claim's client needs immediately |
 //! | `job.rs` | whole Jobs |
 
 use std::collections::BTreeSet;
@@ -36,6 +40,7 @@ use crate::queue::{Context, QueueState, Rank};
 mod abort;
 mod adopt;
 mod audit;
+mod back_off;
 mod claim;
 mod claim_expiry;
 mod copies;
@@ -49,9 +54,12 @@ mod only_latest;
 mod patch_retry;
 mod plan;
 mod presence;
+mod prompt_status;
 mod reconcile;
 mod release;
 mod resolve;
+mod reuse;
+mod take_size;
 mod termination;
 mod timeout;
 mod uncounted;

@@ -35,6 +35,8 @@ pub(super) enum PlanEntry {
     Open { amount: Amount, confirmed: bool },
     /// The limit does not exist. `confirmed` is set once a live read has confirmed that.
     Absent { confirmed: bool },
+    /// The request is a back-off, which needs nothing from the limit.
+    BackOff,
 }
 
 /// The fields of a lease that a grant depends on.
@@ -75,6 +77,7 @@ impl Plan {
         self.entries.values().all(|entry| match entry {
             PlanEntry::Lease { durable, .. } => durable.is_some(),
             PlanEntry::Open { confirmed, .. } | PlanEntry::Absent { confirmed } => *confirmed,
+            PlanEntry::BackOff => true,
         })
     }
 
@@ -82,7 +85,7 @@ impl Plan {
     pub(super) fn matches(&self, shape: &Shape) -> bool {
         let planned = |(key, amount): (&LimitKey, &Amount)| match self.entries.get(key) {
             Some(PlanEntry::Lease { planned, .. }) => planned.amount == *amount,
-            Some(PlanEntry::Open { .. } | PlanEntry::Absent { .. }) => true,
+            Some(PlanEntry::Open { .. } | PlanEntry::Absent { .. } | PlanEntry::BackOff) => true,
             None => false,
         };
         shape.demand.len() == self.entries.len() && shape.demand.iter().all(planned)
@@ -92,7 +95,7 @@ impl Plan {
     pub(super) fn is_backed(&self, uid: &Uid, context: &Context) -> bool {
         self.entries.iter().all(|(key, entry)| {
             let Some(limit) = context.limits.get(key) else {
-                return matches!(entry, PlanEntry::Absent { .. });
+                return matches!(entry, PlanEntry::Absent { .. } | PlanEntry::BackOff);
             };
             match entry {
                 PlanEntry::Lease {
@@ -117,6 +120,7 @@ impl Plan {
                 }
                 PlanEntry::Open { .. } => limit.lets_through(),
                 PlanEntry::Absent { .. } => !limit.exists(),
+                PlanEntry::BackOff => true,
             }
         })
     }

@@ -35,7 +35,7 @@ enum Situation {
     /// The request must stop waiting: it was denied on arrival, timed out or was superseded.
     GivesUp(AbortReason),
     /// The request has some or all leases of its current attempt, and there is capacity for the
-    /// rest.
+    /// rest. A back-off needs none.
     Resumable(ShapeId),
     /// The request has leases of its current attempt, but the grant cannot be completed.
     Unresumable(AbortReason),
@@ -79,6 +79,7 @@ impl Request {
                 self.check_deadlines(context, actions);
             }
             Situation::NoLease(state) => {
+                self.report_promptly(&state, context, actions);
                 actions.push(Action::SetQueueState(state));
                 self.check_deadlines(context, actions);
             }
@@ -116,6 +117,9 @@ impl Request {
                 Situation::GivesUp(AbortReason::Denied(cause))
             });
         }
+        if let Some(cause) = self.allotment_denial(context) {
+            return Situation::GivesUp(AbortReason::Denied(cause));
+        }
         let cause = self.ineligibility(context);
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
         if !is_final_attempt && self.timed_out(context) {
@@ -127,6 +131,7 @@ impl Request {
             return Situation::GivesUp(AbortReason::Denied(Cause::Superseded));
         }
         match (self.queue_state.shape(), is_current, cause) {
+            (Some(id), false, None) if self.is_back_off() => Situation::Resumable(id),
             (Some(id), true, None) if self.fits(id, context) => Situation::Resumable(id),
             (Some(_), true, _) => Situation::Unresumable(AbortReason::NoLongerFits),
             (None, true, _) => Situation::Unresumable(AbortReason::Edited),

@@ -193,6 +193,11 @@ impl Request {
         } else {
             self.free_if_released(context, actions);
         }
+        if self.is_back_off() {
+            // An operator can revoke it through an annotation on one of these limits.
+            let limits = self.back_off_limits().cloned().collect();
+            return actions.push(Action::References(limits));
+        }
         self.adopt_if_uncounted(context, actions);
     }
 

@@ -63,13 +63,15 @@ impl Request {
         }
         let (text, labels) = (&self.view.text, &self.view.labels);
         let known = self.resolved_from.as_ref();
-        if known.is_some_and(|known| known.0 == *text && known.1 == *labels) {
+        let is_resolved = known.is_some_and(|known| known.0 == *text && known.1 == *labels);
+        if is_resolved && !self.has_outdated_size(context) {
             return None;
         }
         self.resolved_from = Some((Arc::clone(text), Arc::clone(labels)));
         let mut resolved = resolve(&self.view, context);
         self.worker_labels = std::mem::take(&mut resolved.labels);
         if let Ok(shape) = &mut resolved.shape {
+            self.size_take(shape, context);
             let copies = self.copies_to_request(shape, context);
             shape.has_extra_copies = copies > 1;
             for amount in shape.demand.values_mut() {

@@ -42,7 +42,7 @@ impl Request {
 
     /// Returns `true` if a claim has timed out. A claim gets a grace period while its grant is in
     /// progress or its cause is transient. A claim with a zero timeout is tried once.
-    fn claim_timed_out(&self, timeout: Span, context: &Context) -> bool {
+    pub(super) fn claim_timed_out(&self, timeout: Span, context: &Context) -> bool {
         // A client may be about to release pooled slots.
         let may_be_released = |key: &LimitKey, within| {
             let requester = RecallRequester {
@@ -67,6 +67,10 @@ impl Request {
             // There is capacity, and only a scheduling pass can determine whether it is reserved
             // for other requests.
             Some(Cause::Reserved(_)) => !self.claim.tried,
+            // Only the write that ends the back-off is outstanding.
+            Some(Cause::BackingOff(key)) => {
+                context.back_off_of(&key, &self.view.namespace).is_none()
+            }
             Some(Cause::NoRoom(key)) => may_be_released(&key, None),
             Some(Cause::NamespaceFull(key)) => may_be_released(&key, Some(&self.view.namespace)),
             Some(_) => false,
@@ -191,7 +195,7 @@ impl Request {
     }
 
     /// Returns how long to sleep before checking `timeout` again, or zero if it has elapsed.
-    fn time_remaining(&self, timeout: Span, now: Now) -> Span {
+    pub(super) fn time_remaining(&self, timeout: Span, now: Now) -> Span {
         let remaining = timeout.minus(self.waited(now));
         let observed = now.tick.since(self.first_seen);
         if self.waited_before.is_some() && observed < CLOCK_SETTLES_AFTER {

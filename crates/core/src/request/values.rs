@@ -47,8 +47,6 @@ pub(crate) enum Action {
 
     /// Patches the request's object.
     Patch(RequestAction),
-    /// Recalls a pooled claim, because one of its limits would no longer grant it.
-    Recall,
     /// Reads the request's object live.
     Read,
     /// Checks whether this node is out of service.

@@ -75,6 +75,8 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
         mentions: mentions(view, false),
         ignores_missing: ignores_missing(view),
         rate: false,
+        is_back_off: false,
+        least: mentions(view, false),
         priority: view.priority.into(),
         created: view.arrival.0.to_string(),
         follows_pod: claim.pod.is_some(),

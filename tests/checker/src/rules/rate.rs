@@ -4,14 +4,15 @@
 //! The bucket drains at the rate of the fastest permitted controller clock
 //! (docs/internals/design.md 5.6), so its level never exceeds that of a correct controller. A grant
 //! that does not fit is a violation. The level in a status may rise only by the amount removed from
-//! the entries in the same write.
+//! the entries in the same write, or up to the capacity after a back-off.
 
 use std::collections::BTreeMap;
 
 use super::Rule;
-use crate::candidate::Candidate;
+use crate::candidate::{Candidate, Claimant};
 use crate::change::{Change, LimitChange};
 use crate::checker::Report;
+
 use crate::cluster_state::ClusterState;
 use crate::limit::{Decay, Level, Limit};
 use crate::request::Entry;
@@ -118,7 +119,9 @@ impl Rule for Rate {
         let old = change.old.as_deref().filter(|old| old.uid == new.uid);
         if let Some(old) = old.filter(|old| old.status != new.status) {
             let mut faults = Vec::new();
-            faults.extend(risen(cluster, old, new));
+            if !is_filled_after_back_off(cluster, &change.object_ref, new) {
+                faults.extend(risen(cluster, old, new));
+            }
             faults.extend(misplaced(cluster, change, old, new));
             faults.extend(bucket.check(cluster, old, new));
             for fault in faults {
@@ -174,6 +177,21 @@ fn removed_slots<'a>(old: &'a Limit, new: &'a Limit) -> impl Iterator<Item = (&'
         (entry, entry.amount.slots().saturating_sub(kept))
     });
     slots.filter(|(_, slots)| *slots > 0)
+}
+
+/// Returns `true` if a back-off of this limit was granted and has ended, and the level does not exceed the capacity.
+fn is_filled_after_back_off(cluster: &ClusterState, object_ref: &ObjectRef, new: &Limit) -> bool {
+    let level = new.status.level.unwrap_or(Level::EMPTY);
+    let has_ended = |claimant: &Claimant| {
+        let claim = &claimant.last;
+        let mut mentions = claim.mentions.iter().flatten();
+        claim.is_back_off
+            && claim.record.is_some()
+            && (claimant.gone || claim.release || !claim.is_granted())
+            && mentions.any(|(limit, _)| limit == object_ref)
+    };
+    level.units <= level.units_per_slot.saturating_mul(new.slots)
+        && cluster.claims.values().any(has_ended)
 }
 
 /// Reports a level that rises by more than what was used.

@@ -2,7 +2,9 @@
 //! independent implementation of the CRD validation rules (`CLAIM_*` in `crates/api/src/rules.rs`).
 
 use serde_json::{Value, json};
-use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimSpec, SlotClaimStatus};
+use sluice::api::claim::{
+    ClaimKind, ClaimPhase, ClaimSpecExtension, SlotClaimSpec, SlotClaimStatus,
+};
 use sluice::controller::translate;
 use sluice::controller::transport::{Object, PatchOperation};
 use sluice::ledger::{Micros, Name, RequestView, Uid};
@@ -28,6 +30,8 @@ pub struct Claim {
     pub created: Micros,
     /// The spec, written by the holder.
     pub spec: SlotClaimSpec,
+    /// The parts of the spec that its type cannot represent.
+    pub extension: ClaimSpecExtension,
     /// The holder's `renew.time`, if the API type cannot represent it.
     pub unparsable_time: Option<String>,
     /// The status, written by controllers.
@@ -119,6 +123,7 @@ impl Claim {
             "spec": self.spec,
             "status": self.status,
         });
+        self.extension.write(&mut object["spec"]);
         if let (Some(time), Some(renew)) =
             (&self.unparsable_time, object.pointer_mut("/spec/renew"))
         {

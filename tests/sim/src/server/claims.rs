@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sluice::api::claim::{SlotClaimSpec, SlotClaimStatus};
+use sluice::api::claim::{ClaimSpecExtension, SlotClaimSpec, SlotClaimStatus};
 use sluice::controller::transport::{Address, Failure, PatchOperation, Subresource};
 use sluice::ledger::{ClaimDeletion, Name, Uid};
 
@@ -48,6 +48,18 @@ impl Server {
         name: &Name,
         spec: &SlotClaimSpec,
     ) -> Result<Arc<SeenClaim>, Failure> {
+        self.create_extended_claim(by, namespace, name, spec, &ClaimSpecExtension::default())
+    }
+
+    /// Like [`Server::create_claim`], for a back-off or a take with `minSlots`.
+    pub fn create_extended_claim(
+        &mut self,
+        by: Writer,
+        namespace: &Name,
+        name: &Name,
+        spec: &SlotClaimSpec,
+        extension: &ClaimSpecExtension,
+    ) -> Result<Arc<SeenClaim>, Failure> {
         if self.claim_at(namespace, name).is_some() {
             return Err(Failure::Conflict(format!("claim {name} already exists")));
         }
@@ -58,6 +70,7 @@ impl Server {
             version: 0,
             created: self.clock(),
             spec: spec.clone(),
+            extension: extension.clone(),
             unparsable_time: None,
             status: SlotClaimStatus::default(),
         };

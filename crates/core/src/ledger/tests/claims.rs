@@ -163,6 +163,24 @@ fn missing_or_small_limit_denies_only_new_claims() {
 }
 
 #[test]
+fn cause_is_reported_promptly_if_the_client_depends_on_it() {
+    let mut harness = harness(&[("gpu", 1)]);
+    create(&mut harness, pod("holder", "gpu=1"));
+    let long = create(&mut harness, claim_with_timeout("long", 60));
+    let short = create(&mut harness, claim_with_timeout("short", 1));
+    let explained = |harness: &Harness| {
+        [&short, &long].map(|uid| harness.server.pods[uid].claim.as_ref().unwrap().explained)
+    };
+    harness.drain();
+    harness.advance(bounds::CLAIM_TIMEOUT_LOOK_EVERY.0);
+    harness.drain();
+    assert_eq!(explained(&harness), [true, false]);
+    harness.server.delete_limit(&limit("gpu"));
+    harness.drain();
+    assert_eq!(explained(&harness), [true, true]);
+}
+
+#[test]
 fn zero_timeout_request_is_tried_once() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim_with_timeout("one", 0));

@@ -603,18 +603,18 @@ fn reusable_claim_gets_one_copy_and_many_uses() {
 
 #[test]
 fn claims_with_paused_retired_or_shared_names_are_recalled_immediately() {
-    let mut harness = named("a,b,c,d,e");
-    let claims = ["1", "2", "3", "4", "5"].map(|it| submit(&mut harness, reusable(it, "env=1", 1)));
-    let recalled = |harness: &Harness| claims.each_ref().map(|uid| is_recalled(harness, uid));
-    change(&mut harness, "env", |spec| {
-        set_paused(spec, "a", Some(""));
-        set_paused(spec, "b", Some(""));
-    });
-    assert_eq!(recalled(&harness), [true, true, false, false, false]);
-    change(&mut harness, "env", |it| it.capacity = 4);
-    assert_eq!(recalled(&harness), [true, true, false, false, true]);
-    submit(&mut harness, running("late", "c"));
-    assert_eq!(recalled(&harness), [true, true, true, false, true]);
+    let recalled_after = |event: fn(&mut Harness)| {
+        let mut harness = named("a,b,c");
+        let claims = ["1", "2", "3"].map(|it| submit(&mut harness, reusable(it, "env=1", 1)));
+        event(&mut harness);
+        claims.each_ref().map(|uid| is_recalled(&harness, uid))
+    };
+    let pause = |harness: &mut _| change(harness, "env", |it| set_paused(it, "a", Some("")));
+    assert_eq!(recalled_after(pause), [true; 3]);
+    let retire = |harness: &mut _| change(harness, "env", |it| it.capacity = 2);
+    assert_eq!(recalled_after(retire), [true; 3]);
+    let share = |harness: &mut _| drop(submit(harness, running("late", "c")));
+    assert!(recalled_after(share)[2]);
 }
 
 #[test]

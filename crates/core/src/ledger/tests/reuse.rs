@@ -91,7 +91,7 @@ fn request_without_slots_precedes_a_client_with_some() {
 }
 
 #[test]
-fn client_shares_converge_and_stay_stable() {
+fn client_shares_converge_and_stay_stable_for_a_quantum() {
     let mut harness = harness(&[("api", 6)]);
     for program in ["a", "b", "c"] {
         for number in 0..6 {
@@ -104,11 +104,11 @@ fn client_shares_converge_and_stay_stable() {
         }
         run(&mut harness, 200);
     }
-    run(&mut harness, 2_000);
+    run(&mut harness, 600);
     let even = ["a", "b", "c"].map(|program| (program.to_owned(), 2));
     assert_eq!(shares(&harness), even);
     let before = harness.server.log.len();
-    run(&mut harness, 3_000);
+    run(&mut harness, 700);
     let moved = harness.server.log.len() - before;
     assert!(moved <= 2, "{moved} writes although shares are even");
 }
@@ -137,41 +137,44 @@ fn clients_alternate_on_a_single_slot() {
 }
 
 #[test]
-fn paused_or_shrunk_limit_recalls_excess_claims() {
+fn any_change_to_a_limit_recalls_its_pooled_claims() {
+    let changes: [fn(&mut Harness); 6] = [
+        |harness| edit(harness, "api", |spec| spec.capacity = 2),
+        |harness| edit(harness, "api", |spec| spec.capacity = 9),
+        |harness| edit(harness, "api", |spec| spec.mode = Mode::Paused),
+        |harness| edit(harness, "api", |spec| spec.order = Order::Strict),
+        |harness| drop(harness.server.delete_limit(&limit("api"))),
+        // A new leader does not know the revision for which a claim was granted.
+        |harness| harness.crash(0),
+    ];
+    for (index, change) in changes.into_iter().enumerate() {
+        let mut harness = harness(&[("api", 3), ("other", 1)]);
+        for name in ["a1", "a2", "b1"] {
+            create_reusable(&mut harness, &name[..1], name, "api=1");
+        }
+        harness.settle(1);
+        edit(&mut harness, "other", |spec| spec.capacity = 2);
+        harness.drain();
+        assert_eq!(recalled(&harness), [""; 0]);
+        change(&mut harness);
+        harness.drain();
+        assert_eq!(recalled(&harness), ["a1", "a2", "b1"], "change {index}");
+    }
+}
+
+#[test]
+fn request_blocked_for_a_quantum_recalls_all_pooled_claims() {
     let mut harness = harness(&[("api", 3)]);
     for name in ["a1", "a2", "a3"] {
         create_reusable(&mut harness, "a", name, "api=1");
     }
+    harness.settle(3);
+    // No early recall takes slots from the client that is waiting.
+    create_reusable(&mut harness, "a", "large", "api=2");
     harness.settle(1);
-    edit(&mut harness, "api", |spec| spec.capacity = 2);
-    harness.drain();
-    assert_eq!(recalled(&harness).len(), 1);
-    edit(&mut harness, "api", |spec| spec.mode = Mode::Paused);
-    harness.drain();
-    // The controller first recalls one claim, which notifies the client. If the client does not
-    // react, it recalls all of them.
-    assert_eq!(recalled(&harness).len(), 1);
+    assert_eq!(recalled(&harness), [""; 0]);
     harness.settle(2);
-    assert_eq!(recalled(&harness).len(), 3);
-}
-
-#[test]
-fn pausing_recalls_one_claim_per_client_first() {
-    let mut harness = harness(&[("api", 9)]);
-    for number in 0..3 {
-        for program in ["a", "b", "c"] {
-            create_reusable(
-                &mut harness,
-                program,
-                &format!("{program}{number}"),
-                "api=1",
-            );
-        }
-    }
-    harness.settle(1);
-    edit(&mut harness, "api", |spec| spec.mode = Mode::Paused);
-    harness.drain();
-    assert_eq!(recalled(&harness), ["a0", "b0", "c0"]);
+    assert_eq!(recalled(&harness), ["a1", "a2", "a3"]);
 }
 
 #[test]
@@ -222,13 +225,13 @@ fn tokens_increase_after_another_controller_recounts_a_recreated_limit() {
 }
 
 #[test]
-fn slot_is_not_recalled_while_another_limit_is_full() {
+fn slot_is_not_recalled_early_while_another_limit_is_full() {
     let mut harness = harness(&[("api", 1), ("db", 1)]);
     create_reusable(&mut harness, "a", "a1", "api=1");
     let other = create(&mut harness, claim("other", "db=1"));
     harness.settle(1);
     let both = create(&mut harness, pod("both", "api=1, db=1"));
-    harness.settle(2);
+    harness.settle(1);
     assert_eq!(recalled(&harness), [""; 0]);
     release(&mut harness, &other);
     run(&mut harness, 100);

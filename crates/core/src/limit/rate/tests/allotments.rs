@@ -95,6 +95,36 @@ fn allotment_is_recalled_on_rate_change_or_long_waits() {
     assert_eq!(recalled(&harness), 9);
 }
 
+#[test]
+fn allotments_are_marked_while_a_request_waits() {
+    let mut harness = harness(100, decay(50, 1));
+    let uids = ["one", "two"].map(|name| create(&mut harness, allotment(name, name, 50)));
+    harness.settle(5);
+    let allowed = |harness: &Harness| {
+        uids.each_ref()
+            .map(|it| reuse(harness, it).unwrap().allowed)
+    };
+    assert!(allowed(&harness).iter().all(|it| *it > 1));
+    create(&mut harness, allotment("one", "more", 10));
+    harness.settle(3);
+    assert_eq!(allowed(&harness), [1, 1]);
+}
+
+#[test]
+fn allotment_beyond_its_namespace_share_is_denied() {
+    let mut harness = harness(100, decay(50, 1));
+    crate::testing::helpers::edit(&mut harness, "api", |spec| {
+        (spec.admits, spec.namespace_max) = (Admits::All, Some(15));
+    });
+    let phases = ["one", "two"].map(|name| {
+        let mut view = allotment("one", name, 10);
+        view.namespace = "team".into();
+        let uid = create(&mut harness, view);
+        phase(&harness, &uid).unwrap()
+    });
+    assert_eq!(phases, [ClaimPhase::Granted, ClaimPhase::Denied]);
+}
+
 /// Takes as many slots as the client's allotment allows now. `used` is the client's local level, in
 /// parts, and the tick at which it was measured.
 fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {

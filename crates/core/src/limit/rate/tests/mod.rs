@@ -13,9 +13,11 @@ use crate::*;
 
 mod allotments;
 mod arithmetic;
+mod back_off;
 mod grant_rate;
 mod random;
 mod requests;
+mod take_size;
 
 /// Returns a refill rate of `slots` per `seconds`.
 fn decay(slots: u32, seconds: u64) -> Decay {

@@ -1,0 +1,46 @@
+//! Bugs that `tests/workloads` enables in a ledger to prove that its checks can fail.
+
+use super::ids::Name;
+
+/// A deliberate bug in the ledger. It has no effect without the `testing` feature.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LedgerBug {
+    /// A pooled claim is not recalled when its limit is edited or deleted.
+    ChangeNotRecalled,
+    /// Pooled claims are not recalled for a request that has been blocked for a quantum.
+    WaitNotRecalled,
+    /// Allotments are not marked as contended.
+    AllotmentsNotMarked,
+    /// A take with `minSlots` waits for all of its `slots`.
+    TakeNotSized,
+    /// A back-off is granted, but suspends nothing.
+    BackOffIgnored,
+    /// An allotment that exceeds its namespace's share waits instead of being denied.
+    AllotmentWaitsForShare,
+    /// No claim is chosen for an early recall. Progress must not depend on that optimisation.
+    NoEarlyRecall,
+}
+
+impl LedgerBug {
+    const ALL: [Self; 7] = [
+        Self::ChangeNotRecalled,
+        Self::WaitNotRecalled,
+        Self::AllotmentsNotMarked,
+        Self::TakeNotSized,
+        Self::BackOffIgnored,
+        Self::AllotmentWaitsForShare,
+        Self::NoEarlyRecall,
+    ];
+
+    /// Returns the process ID that enables this bug, so that no public configuration needs a field
+    /// for it.
+    pub fn process(self) -> String {
+        format!("bug{self:?}")
+    }
+
+    /// Returns the bug that this process ID enables.
+    pub(crate) fn of(process: &Name) -> Option<Self> {
+        let mut bugs = Self::ALL.into_iter();
+        bugs.find(|bug| cfg!(feature = "testing") && bug.process() == process.as_str())
+    }
+}

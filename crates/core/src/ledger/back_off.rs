@@ -1,0 +1,44 @@
+//! Starts and ends the suspension of rate limits by back-off claims (docs/internals/design.md 5.6).
+//!
+//! `queue/back_offs.rs` decides which requests a back-off suspends. Tested in
+//! `limit/rate/tests/back_off.rs`.
+
+use super::Ledger;
+use crate::data::Uid;
+use crate::queue::BackOffScope;
+
+impl Ledger {
+    /// Updates the index of back-offs after a request was reconciled.
+    pub(super) fn update_back_off(&mut self, uid: &Uid) {
+        let Some(back_off) = self.requests.get(uid).and_then(|it| it.granted_back_off()) else {
+            return self.end_back_off(uid);
+        };
+        if self.context.back_offs.contains(uid) {
+            return;
+        }
+        for key in &back_off.limits {
+            // The holders include the allotments, which are recalled.
+            let holders = self.context.limits.get(key).into_iter();
+            let holders = holders.flat_map(|limit| limit.holders().cloned());
+            self.work_queue.requests(holders);
+        }
+        self.context.back_offs.insert(uid, back_off);
+    }
+
+    /// Resumes the limits that this claim suspended, if any.
+    pub(super) fn end_back_off(&mut self, uid: &Uid) {
+        let Some(back_off) = self.context.back_offs.remove(uid) else {
+            return;
+        };
+        for key in &back_off.limits {
+            // A burst could trigger the next back-off. But the level is shared by all namespaces,
+            // so a back-off within one share leaves it unchanged.
+            if self.context.back_off_scope(key, &back_off.namespace) == BackOffScope::All
+                && let Some(limit) = self.context.limits.get_mut(key)
+            {
+                limit.request_fill();
+            }
+            self.work_queue.limit(key);
+        }
+    }
+}

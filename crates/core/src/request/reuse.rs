@@ -1,0 +1,69 @@
+//! When a claim stops being reusable, and the patch that recalls it (docs/internals/design.md 5.8
+//! and 5.9).
+//!
+//! A reused grant skips every check of a new request. It is therefore valid only for the revisions
+//! of the limits for which it was planned, which needs no knowledge of what an edit means. Tested
+//! in `ledger/tests/reuse.rs`.
+
+use super::{Actions, Request};
+use crate::data::{ClaimAction, ClaimPhase, LedgerBug, LimitKey, RequestAction, ReusePurpose};
+use crate::limit::Limit;
+use crate::messages::Cause;
+use crate::queue::Context;
+
+impl Request {
+    /// Records the revision of a limit on which a lease for a reusable claim was just queued.
+    pub(super) fn record_revision(&mut self, key: &LimitKey, limit: &Limit) {
+        if let Some((uid, generation)) = limit.revision().filter(|_| self.view.reuse().is_some()) {
+            let revision = (uid.clone(), generation);
+            self.claim.planned_for.insert(key.clone(), revision);
+        }
+    }
+
+    /// Returns `true` if a granted claim must not serve another acquisition. That includes every
+    /// claim whose leases another controller wrote.
+    pub(super) fn must_be_recalled(&self, context: &Context) -> bool {
+        let (Some(granted), Some(_)) = (&self.view.granted, self.view.reuse()) else {
+            return false;
+        };
+        let namespace = &self.view.namespace;
+        let is_reusable = |key: &LimitKey| {
+            let limit = context.limits.existing(key);
+            let planned = self.claim.planned_for.get(key);
+            let is_unchanged = planned.is_some_and(|(uid, generation)| {
+                limit.and_then(Limit::revision) == Some((uid, *generation))
+            });
+            (is_unchanged || context.has_bug(LedgerBug::ChangeNotRecalled))
+                && !limit.is_some_and(|limit| limit.forbids_reuse(self.uid()))
+                && context.serves(key, namespace)
+                && context.back_off_of(key, namespace).is_none()
+        };
+        !context.claims.reuse || !granted.leases.iter().all(|it| is_reusable(&it.limit))
+    }
+
+    /// Asks the client to retain at most `allowed` copies, and to release the rest once their
+    /// current acquisitions finish. Allowing an allotment its only copy marks it as contended.
+    pub(crate) fn recall(&mut self, allowed: u32, context: &Context, actions: &mut Actions) {
+        let claim = self.view.claim.as_ref();
+        let held = claim.filter(|claim| claim.phase == ClaimPhase::Granted && !claim.release);
+        let is_lower = held
+            .and_then(|claim| claim.reuse.as_ref())
+            .is_some_and(|it| {
+                allowed < it.allowed && (allowed < it.copies || it.purpose == ReusePurpose::Rate)
+            });
+        if is_lower {
+            let action = RequestAction::Claim(ClaimAction::Recall { allowed });
+            self.side_patch(action, context, actions);
+        }
+    }
+
+    /// Returns the cause for denying an allotment that does not fit its namespace's share. Takes
+    /// are not subject to the share, so its client must not wait for it.
+    pub(crate) fn allotment_denial(&self, context: &Context) -> Option<Cause> {
+        let shape = context.queues.shape(self.queue_state.shape()?)?;
+        let applies = shape.is_allotment
+            && self.held.is_empty()
+            && !context.has_bug(LedgerBug::AllotmentWaitsForShare);
+        applies.then(|| context.share_exhausted(shape))?
+    }
+}
