@@ -171,7 +171,7 @@ class Client:
         )
 
     async def take(self, tokens: int) -> None:
-        """Takes tokens as the OpenAI example of `docs/rates.md` does."""
+        """Takes tokens as a debt, so that they may exceed the limit's slots."""
         sluice.spent(self.tokens, tokens - 1)
         await sluice.arate_limit([self.calls, self.tokens], priority=-1)
 

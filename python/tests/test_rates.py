@@ -33,7 +33,7 @@ def test_next_request_settles_reported_usage(backend: Backend, client: sluice.Cl
 
     async def main() -> None:
         client.spent({"llm": 100, "calls": 1})
-        with pytest.raises(sluice.AcquireTimeout, match="llm=10 "):
+        with pytest.raises(sluice.AcquireTimeout, match="llm=102 "):
             await sluice.arate_limit({"llm": 1, "calls": 1}, timeout=0.3)
         sluice.spent(["llm"], -96)
         waiting = asyncio.create_task(sluice.arate_limit("llm", 4))
@@ -183,6 +183,14 @@ def run_example(marker: str) -> dict[str, Any]:
     return names
 
 
+def example_with_back_off(library: str) -> dict[str, Any]:
+    """Returns the globals of a library's example, with its client from the section on back-offs."""
+    marker, name = {"openai": ("MAX_TOKENS", "gpt"), "anthropic": ("GUESS", "claude")}[library]
+    example = run_example(marker)
+    example["model"] = run_example("def back_off")[name]
+    return example
+
+
 def ask(example: dict[str, Any], prompt: str) -> None:
     """Makes one call with an example's `ask`, and closes its client."""
     messages = [{"role": "user", "content": prompt}]
@@ -206,6 +214,14 @@ def test_documented_limits_match_with_and_without_a_cluster() -> None:
     assert set(created) == set(re.findall(r"llm-[a-z]+", PAGE.read_text()))
 
 
+def is_backing_off(client: sluice.Client) -> bool:
+    try:
+        client.rate_limit("llm-calls", wait=False)
+    except sluice.NotFree as error:
+        return "back-off" in str(error)
+    return False
+
+
 @pytest.mark.parametrize("tokens", [30_000, 1_000_000])
 @pytest.mark.parametrize("library", ["openai", "anthropic"])
 def test_all_workers_wait_for_retry_after(
@@ -217,10 +233,9 @@ def test_all_workers_wait_for_retry_after(
     with pytest.raises(sluice.Denied, match="ExceedsLimit"):
         other.rate_limit("llm-tokens", tokens // 20 + 1)
     with ThreadPoolExecutor() as threads:
-        # The prompt alone exceeds the burst of the small account.
-        call = threads.submit(ask, run_example(f"import {library}"), "word " * 1300)
+        call = threads.submit(ask, example_with_back_off(library), "Why?")
         deadline = time.monotonic() + TIMEOUT
-        while not (limit := other.look("llm-calls")) or limit.held != limit.slots:
+        while not (provider.rejected_at and is_backing_off(other)):
             assert time.monotonic() < deadline, "the back-off never started"
             assert not call.done(), call.exception()
             time.sleep(0.03)
@@ -235,7 +250,7 @@ def test_back_offs_stop_queued_calls_and_overlap(backend: Backend, client: sluic
 
     def work() -> None:
         while not done.is_set():
-            busy.rate_limit("calls", priority=-1, timeout=TIMEOUT)
+            busy.rate_limit("calls", timeout=TIMEOUT)
             granted.append(time.monotonic())
 
     def wait_for_grants(after: float) -> None:
@@ -262,21 +277,18 @@ def test_examples_charge_the_reported_usage(provider: type[Provider]) -> None:
     kinds = ("llm-tokens", "llm-input", "llm-output")
     limits = {"llm-calls": "1000/s", **{kind: {"slots": 100_000, "decay": NEVER} for kind in kinds}}
     with sluice.embedded(limits) as client:  # type: ignore[arg-type]
-        # The first call is rejected once. For the second, the prompt is larger than the usage.
-        ask(run_example("import openai"), "Why?")
-        prompt = "word " * 2000
-        ask(run_example("import openai"), prompt)
-        ask(run_example("import anthropic"), "Why?")
+        # The first call of each library is rejected once.
+        for library in ("openai", "openai", "anthropic"):
+            ask(example_with_back_off(library), "Why?")
         sluice.rate_limit(kinds)
         used = {kind: limit.coming_back for kind in kinds if (limit := client.look(kind))}
-    estimate = len(str([{"role": "user", "content": prompt}])) // 4
-    # Each sum has the usage, the penalty for the rejection, and one for the settling request.
-    assert used == {"llm-tokens": 1843 + estimate + 3000 + 1, "llm-input": 4800 + 500 + 1, "llm-output": 300 + 200 + 1}
+    # Each sum has the usage, the estimate for the retry, and one for the settling request.
+    assert used == {"llm-tokens": 2 * 1843 + 1000 + 1, "llm-input": 4800 + 500 + 1, "llm-output": 300 + 200 + 1}
 
 
 def test_last_chunk_of_a_stream_has_the_usage(provider: type[Provider]) -> None:
     async def usage() -> list[int | None]:
-        async with run_example("import openai")["model"] as model:
+        async with run_example("MAX_TOKENS")["model"] as model:
             options = {"stream": True, "stream_options": {"include_usage": True}}
             stream = await model.chat.completions.create(model="any", messages=[], **options)
             return [chunk.usage and chunk.usage.total_tokens async for chunk in stream]

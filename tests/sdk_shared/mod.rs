@@ -127,6 +127,8 @@ macro_rules! all_sdk_tests {
             released_rate_limit_slots_refill_gradually, blocking_code_uses_rate_limits,
             next_request_settles_spent_slots,
             debt_above_capacity_is_settled_over_several_requests,
+            debt_does_not_wait_for_holders,
+            back_off_suspends_every_client_until_its_own_closes,
             blocking_code_acquires_within_a_runtime, blocking_code_acquires_without_a_runtime,
             blocking_bodies_and_scopes_release_their_slots, callbacks_run_on_the_waiting_thread,
             threads_never_hold_more_slots_than_the_limit_has,

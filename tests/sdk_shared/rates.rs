@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use sluice::api::claim::ClaimIfMissing;
+use sluice::api::{ConcurrencyLimitSpec, Decay};
 use sluice::client::{AcquireError, CancellationToken, TryAcquireError, Wait as _};
 
 use super::{Backend, TIMEOUT};
@@ -128,7 +129,7 @@ pub(crate) async fn next_request_settles_spent_slots(backend: &impl Backend) {
     client.spent("llm", 100);
     let short = Duration::from_millis(300);
     let late = request(1).timeout(short).acquire().await.unwrap_err();
-    assert!(late.to_string().contains("llm=10 "), "{late}");
+    assert!(late.to_string().contains("llm=99 "), "{late}");
     // The failed request consumed nothing, so the whole debt remains. So do two of the three refunded slots.
     client.spent("llm", -100);
     request(3).acquire().await.unwrap();
@@ -156,5 +157,47 @@ pub(crate) async fn debt_above_capacity_is_settled_over_several_requests(backend
         .await
         .unwrap();
     assert!(started.elapsed() < TIMEOUT);
+    backend.empty("llm").await;
+}
+
+pub(crate) async fn debt_does_not_wait_for_holders(backend: &impl Backend) {
+    backend.rate("llm", 10, NEVER).await;
+    let client = backend.client().await;
+    let holder = client.concurrency("llm").occupy(4).own_claim();
+    let holder = holder.acquire().await.unwrap();
+    client.spent("llm", 500);
+    let take = client.rate_limit("llm").timeout(TIMEOUT).acquire().await;
+    take.unwrap();
+    backend.wait_for_usage("llm", 4, 0).await;
+    let limit = client.look("llm").await.remove(0);
+    assert_eq!(limit.found.unwrap().coming_back, 6);
+    holder.release().await.unwrap();
+    backend.empty("llm").await;
+}
+
+pub(crate) async fn back_off_suspends_every_client_until_its_own_closes(backend: &impl Backend) {
+    let mut spec = ConcurrencyLimitSpec::with_slots(1_000);
+    spec.decay = Some(Decay {
+        slots: 1_000,
+        per_seconds: 1,
+    });
+    backend.limit_from("llm", &spec).await;
+    let (client, other) = (backend.client().await, backend.client().await);
+    client.back_off("llm", Duration::from_secs(3_600));
+    let own = client.rate_limit("llm").try_acquire().await.unwrap_err();
+    assert!(own.to_string().contains("back-off"), "{own}");
+    let started = Instant::now();
+    let full = loop {
+        assert!(started.elapsed() < TIMEOUT, "the back-off never started");
+        if let Err(error) = other.rate_limit("llm").try_acquire().await {
+            break error;
+        }
+    };
+    assert!(full.to_string().contains("back-off"), "{full}");
+    let waiting = tokio::spawn(other.rate_limit("llm").timeout(TIMEOUT).acquire());
+    backend.wait_for_usage("llm", 0, 1).await;
+    client.close(TIMEOUT).await;
+    waiting.await.unwrap().unwrap();
+    other.close(TIMEOUT).await;
     backend.empty("llm").await;
 }

@@ -5,6 +5,7 @@ mod on_demand;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::claim::{self, AcquireRequest, PendingAcquire, Slots};
+use crate::claim::{self, AcquireRequest, PendingAcquire, REPORT_TIMEOUT, Slots};
 use crate::client::Client;
 use crate::data::{AcquireError, ClaimRef, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
@@ -23,11 +24,6 @@ use crate::reuse::{Checkout, ReuseCache};
 /// How long a try-once request waits for the controller. A running controller responds within five
 /// seconds.
 const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// A shorter timeout may expire before the controller can respond at all, so such a request starts
-/// with a try-once attempt.
-const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
-/// How long that first attempt waits for the controller.
-const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between attempts, jittered by up to 50% in either direction.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -220,12 +216,13 @@ async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, A
 }
 
 /// How a request is sent.
-#[derive(Clone, Copy)]
 enum Attempt {
     /// With the request's timeout.
     Normal,
-    /// As a try-once request, to be followed by a wait for the rest of this short timeout.
-    First(Duration),
+    /// With a short timeout. The flag is set if it expires while the request has no claim.
+    Short(Arc<AtomicBool>),
+    /// As a try-once request, after such a timeout expired.
+    Final,
 }
 
 async fn wait(request: Request) -> Result<Slots, AcquireError> {
@@ -239,22 +236,26 @@ async fn wait(request: Request) -> Result<Slots, AcquireError> {
 async fn wait_for_existing(request: Request) -> Result<Slots, AcquireError> {
     let is_remote = || request.client.engine().store().direct().is_none();
     match request.draft.timeout {
-        Some(timeout) if !timeout.is_zero() && timeout < SHORT_TIMEOUT && is_remote() => {
-            Box::pin(wait_briefly(request, timeout)).await
+        Some(timeout) if !timeout.is_zero() && timeout < REPORT_TIMEOUT && is_remote() => {
+            Box::pin(wait_briefly(request)).await
         }
         _ => begin(request, Attempt::Normal)?.held().await,
     }
 }
 
-/// Tries once, and then waits for the rest of a short timeout.
-async fn wait_briefly(mut request: Request, timeout: Duration) -> Result<Slots, AcquireError> {
-    let first = begin(request.clone(), Attempt::First(timeout))?;
+/// Waits for a timeout that may expire before the controller can respond.
+///
+/// Only the controller knows whether the slots are free, so such a request must not do worse than
+/// one that tries once. If it has a claim, it waits for the controller's report (`claim/caller.rs`).
+/// If it was still waiting in the process, it tries once.
+async fn wait_briefly(request: Request) -> Result<Slots, AcquireError> {
+    let had_no_claim = Arc::new(AtomicBool::new(false));
+    let first = begin(request.clone(), Attempt::Short(Arc::clone(&had_no_claim)))?;
     let spent = match first.held().await {
-        Err(AcquireError::Timeout { waited, .. }) if waited < timeout => waited,
+        Err(AcquireError::Timeout { waited, .. }) if had_no_claim.load(Ordering::Acquire) => waited,
         result => return result,
     };
-    request.draft.timeout = Some(timeout - spent);
-    let mut result = begin(request, Attempt::Normal)?.held().await;
+    let mut result = begin(request, Attempt::Final)?.held().await;
     if let Err(AcquireError::Timeout { waited, .. }) = &mut result {
         *waited += spent;
     }
@@ -263,7 +264,8 @@ async fn wait_briefly(mut request: Request, timeout: Duration) -> Result<Slots, 
 
 /// Starts the acquisition and returns its guard before anything is granted. An empty request is
 /// held immediately.
-fn begin(request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
+fn begin(mut request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
+    request.client.resolve(&mut request.draft);
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::ready(Slots::empty()));
     };
@@ -277,17 +279,18 @@ fn begin(request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireEr
     }
     let may_share = plan.may_share;
     let tried_once = plan.timeout == Some(Duration::ZERO);
-    let (wait_timeout, retries_within, plan) = match attempt {
-        Attempt::First(timeout) => (Some(FIRST_ATTEMPT_TIMEOUT), timeout, plan.tried_once()),
-        Attempt::Normal if tried_once => (Some(TRY_ONCE_TIMEOUT), Duration::ZERO, plan),
-        Attempt::Normal => (plan.timeout, Duration::ZERO, plan),
+    let (wait_timeout, had_no_claim, plan) = match attempt {
+        Attempt::Normal if tried_once => (Some(TRY_ONCE_TIMEOUT), None, plan),
+        Attempt::Normal => (plan.timeout, None, plan),
+        Attempt::Short(had_no_claim) => (plan.timeout, Some(had_no_claim), plan),
+        Attempt::Final => (Some(REPORT_TIMEOUT), None, plan.tried_once()),
     };
     let pending = route(
         cache,
         AcquireRequest {
             timeout: wait_timeout,
             tried_once,
-            retries_within,
+            had_no_claim,
             cancel: request.cancel,
             explanation: request.explanation,
             ..AcquireRequest::new(plan)

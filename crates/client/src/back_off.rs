@@ -1,35 +1,39 @@
 //! Suspends a rate limit for all its clients, as a provider requests with `Retry-After`.
 //!
-//! The client requests all slots of the limit and holds them until the deadline, which needs no
-//! permission to edit the limit. While that request is waiting, no later one overtakes it. Every
-//! back-off has its own deadline, so concurrent ones overlap instead of adding up. Tested by
-//! `python/tests/test_rates.py`.
+//! The client raises a deadline for its own takes, and holds one claim of kind `BackOff` per limit
+//! until then. The ledger decides what that claim suspends (docs/internals/design.md 5.6). Tested
+//! by `tests/workloads` and `tests/sdk_shared/rates.rs`.
 
 use std::time::Duration;
 
 use sluice_api::claim::MIN_LEASE_DURATION_SECONDS;
 use sluice_api::key::{QualifiedKey, quoted};
-use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use crate::client::Client;
-use crate::data::{AcquireError, Keys, seconds};
-use crate::rate_charge::READ_TIMEOUT;
+use crate::data::{AcquireError, Draft, Keys, Loss, locked, seconds};
+use crate::request::Request;
+use crate::reuse::Extended;
 
 /// The longest back-off.
 const BACK_OFF_MAX: Duration = Duration::from_secs(3_600);
 /// The shortest lease, so that a killed process blocks the limit only briefly.
 const LEASE: Duration = Duration::from_secs(MIN_LEASE_DURATION_SECONDS.unsigned_abs() as u64);
+/// How long the claim waits for its grant. It is never queued.
+const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before the claim is requested again after an outage.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Stops all clients from taking slots of these rate limits for `time`, for example after a
     /// response with `Retry-After`. Afterwards the slots refill from empty.
     ///
-    /// Requests that are already waiting can still be granted, unless their priority is below 0.
-    /// The back-off ends early if this client is closed.
+    /// This client's requests wait from the moment of the call, and all others a round trip later,
+    /// at every priority. Concurrent back-offs overlap. On a limit with `maxSlotsPerNamespace`, only
+    /// the client's namespace is suspended. The back-off ends early if this client is closed.
     ///
-    /// Returns immediately. More than one hour is clamped. Logs a warning in that case, and if the
-    /// limit cannot be read or held.
+    /// Returns immediately. More than one hour is clamped. Logs a warning in that case, and if only
+    /// this client could be suspended.
     ///
     /// # Examples
     ///
@@ -48,46 +52,73 @@ impl Client {
             return warn!(target: "sluice::client", "back_off: {error}");
         }
         for key in keys.keys() {
-            let client = self.clone();
-            self.engine().spawn(async move {
-                if let Err(why) = client.hold_all(&key, time.min(BACK_OFF_MAX)).await {
-                    warn!(target: "sluice::client", "back_off: failed to suspend limit {}: {why}", quoted(&key));
-                }
-            });
+            if let Err(why) = self.start_back_off(&key, time.min(BACK_OFF_MAX)) {
+                warn!(target: "sluice::client", "back_off: failed to suspend limit {}: {why}", quoted(&key));
+            }
         }
     }
 
-    /// Requests all slots of a limit, and holds them until `time` has passed.
-    async fn hold_all(&self, key: &str, time: Duration) -> Result<(), String> {
-        let deadline = Instant::now() + time;
+    fn start_back_off(&self, key: &str, time: Duration) -> Result<(), String> {
         QualifiedKey::check(key).map_err(|why| why.to_string())?;
-        let status = self.engine().read_limit(key, READ_TIMEOUT).await;
-        let slots = match status.found {
-            Some(found) if found.decay.is_some() => found.slots.and_then(|it| it.try_into().ok()),
-            Some(_) => return Err("it has no decay".to_owned()),
-            None if status.missing => return Err("it does not exist".to_owned()),
-            None => return Err("permission denied, or the server is not responding".to_owned()),
+        let key = self.key(key, None);
+        let extended = locked(self.back_offs()).extend(&key, time, self.engine().now());
+        match extended {
+            Extended::New => self.engine().spawn(self.clone().run_back_off(key)),
+            Extended::Existing => {}
+            Extended::TooManyLimits => return Err("too many limits are backing off".to_owned()),
+        }
+        Ok(())
+    }
+
+    /// Holds the claim of a back-off until its deadline, which may be raised meanwhile.
+    async fn run_back_off(self, key: String) {
+        let deadline = async {
+            let left = || locked(self.back_offs()).remove_if_over(&key, self.engine().now());
+            while let Some(left) = left() {
+                tokio::time::sleep(left).await;
+            }
         };
-        let Some(slots) = slots.filter(|it| *it > 0 && Instant::now() < deadline) else {
-            return Ok(());
+        let claim = async {
+            if let Err(why) = self.hold_back_off(&key).await {
+                warn!(
+                    target: "sluice::client",
+                    "back_off: failed to suspend limit {}: {why}; only this client's requests wait", quoted(&key)
+                );
+            }
+            std::future::pending::<()>().await;
         };
-        let request = self.request().slots(key, slots).own_claim().no_pod();
-        let request = request.no_timeout().lease(LEASE);
-        let request = request.holder(format!("back-off of {}", seconds(time)));
         let mut closing = self.engine().closing();
-        let hold = async {
-            let _slots = request.acquire().await?;
-            // The channel closes when the client is dropped.
-            let _ = closing.wait_for(|closed| *closed).await;
-            Ok(())
-        };
         tokio::select! {
             biased;
-            () = sleep_until(deadline) => Ok(()),
-            held = hold => match held {
-                Ok(()) | Err(AcquireError::Closed) => Ok(()),
-                Err(error) => Err(error.problem()),
-            },
+            () = deadline => {}
+            _ = closing.wait_for(|closed| *closed) => {}
+            () = claim => {}
+        }
+    }
+
+    /// Holds a claim of kind `BackOff`, across outages, until the future is dropped.
+    async fn hold_back_off(&self, key: &str) -> Result<(), String> {
+        let draft = Draft {
+            slots: vec![(key.to_owned(), 1)],
+            is_back_off: true,
+            own_claim: true,
+            lease: Some(LEASE),
+            timeout: Some(GRANT_TIMEOUT),
+            holder: Some("back-off".to_owned()),
+            ..Draft::default()
+        };
+        loop {
+            match Request::new(self.clone(), draft.clone()).acquire().await {
+                Ok(slots) => match slots.lost().await {
+                    Loss::Closed => return Ok(()),
+                    Loss::Expired => {}
+                    loss => return Err(loss.to_string()),
+                },
+                Err(AcquireError::Closed) => return Ok(()),
+                Err(AcquireError::Unavailable(_)) => {}
+                Err(error) => return Err(error.problem()),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::data::{Draft, Keys, LimitStatus, Pod, Wanted};
+use crate::data::{Draft, Keys, LimitStatus, Pod, SeededBug, Wanted, resolved_key};
 use crate::engine::{DrainReport, Engine};
-use crate::reuse::{RateDebt, ReuseCache};
+use crate::reuse::{BackOffs, RateDebt, ReuseCache};
 use crate::store::{Pace, Store, explain};
 
 /// A handle for acquiring slots and locks.
@@ -31,6 +31,7 @@ pub struct Client {
     reuse_cache: Arc<ReuseCache>,
     defaults: Arc<Defaults>,
     rate_debt: Arc<Mutex<RateDebt>>,
+    back_offs: Arc<Mutex<BackOffs>>,
     _last: Arc<LastHandle>,
 }
 
@@ -62,6 +63,7 @@ impl Client {
             reuse_cache,
             defaults: Arc::new(defaults),
             rate_debt: Arc::default(),
+            back_offs: Arc::default(),
         }
     }
 
@@ -183,10 +185,27 @@ impl Client {
         &self.rate_debt
     }
 
-    /// Returns the canonical key of a limit, without the client's own namespace as a prefix.
+    /// Returns the deadlines of the client's back-offs.
+    pub(crate) fn back_offs(&self) -> &Mutex<BackOffs> {
+        &self.back_offs
+    }
+
+    /// Resolves the keys of a request.
+    pub(crate) fn resolve(&self, draft: &mut Draft) {
+        draft.resolve(self.key_namespace());
+    }
+
+    /// Returns the namespace that resolved keys omit.
+    fn key_namespace(&self) -> &str {
+        match self.engine().has_bug(SeededBug::KeysNotResolved) {
+            false => self.namespace(),
+            true => "",
+        }
+    }
+
+    /// Returns the resolved key of a limit, or of one of its workers.
     pub(crate) fn key(&self, limit: &str, worker: Option<&str>) -> String {
-        let own = limit.strip_prefix(self.namespace());
-        let limit = own.and_then(|it| it.strip_prefix('/')).unwrap_or(limit);
+        let limit = resolved_key(limit, self.key_namespace());
         match worker {
             Some(worker) => format!("{limit}:{worker}"),
             None => limit.to_owned(),

@@ -1,5 +1,9 @@
-//! Charges one call to its rate limits: settles the client's balance (`reuse/rate_debt.rs`), takes
-//! the slots, and checks that the grant is still fresh when the caller proceeds.
+//! Charges one call to its rate limits: waits for the client's back-offs, settles its balance
+//! (`reuse/rate_debt.rs`), takes the slots, and checks that the grant is still fresh when the caller
+//! proceeds.
+//!
+//! A debt is only forwarded: the take requests it on top of the named slots, and accepts as few as
+//! those. The ledger decides how much fits, and the rest carries over.
 //!
 //! A take is counted at the moment of its grant. A caller that is polled much later, as in a
 //! blocked event loop, would start its call in a window that was never charged for it, together
@@ -11,9 +15,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use sluice_api::Decay;
+use sluice_api::claim::ClaimIfMissing;
+use sluice_api::request::MAX_WEIGHT;
+use sluice_core::Reason;
 
 use crate::client::Client;
-use crate::data::{AcquireError, SeededBug, Stamp, locked, merged};
+use crate::data::{AcquireError, SeededBug, Stamp, Token, locked, merged};
 use crate::request::Request;
 use crate::reuse::KnownLimit;
 use crate::store::Take;
@@ -25,6 +32,13 @@ const REMAINING_MIN: Duration = Duration::from_millis(1);
 /// How long after its grant a take may reach its caller. It doubles with each repetition, so that an event loop that
 /// is always slow still makes progress.
 const FRESH_FOR: Duration = Duration::from_millis(200);
+/// The interval between the attempts of a request with `max_retries`.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The explanation of a timeout during a back-off.
+const BACKING_OFF: &str = "this client's back-off has suspended the limit";
+/// The explanation of a timeout of a large request.
+const EXCEEDS_BURST: &str = "the request exceeds the limit's burst, so it must wait until the one-minute window has \
+                             capacity for all of its slots";
 
 /// One call's charge. Dropping it before the grant restores the client's balance.
 struct RateCharge {
@@ -43,11 +57,21 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
         return request.acquire().await.map(drop);
     }
     request.client.engine().check_process()?;
+    request.client.resolve(&mut request.draft);
     request.draft.slots = merged(std::mem::take(&mut request.draft.slots));
     let mut charge = RateCharge::begin(request).await;
     let mut tolerance = FRESH_FOR;
+    let mut may_pay_instalment = true;
     loop {
-        let (granted_at, is_large) = charge.acquire().await?;
+        charge.wait_for_back_offs().await?;
+        let requested = charge.debts();
+        let (granted_at, is_large) = match charge.acquire().await {
+            Err(error) if charge.reduce_debts(&error) => continue,
+            acquired => acquired?,
+        };
+        if std::mem::take(&mut may_pay_instalment) && charge.pay_instalment(&requested) {
+            continue;
+        }
         let mut is_stale = charge.is_stale(granted_at, tolerance, is_large).await;
         if charge.revoke_expired_discounts() {
             continue;
@@ -57,6 +81,9 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
             charge.settle();
             let due = charge.charge_remainder().await?;
             is_stale = charge.is_stale(due, tolerance, true).await;
+        }
+        if !charge.back_off_left().is_zero() {
+            continue;
         }
         if !is_stale {
             charge.settle();
@@ -86,12 +113,12 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
         })
     });
     let mut debt = locked(client.rate_debt());
-    let is_unsettled = !debt.read(limit, known, engine.now()) && debt.has_balance(limit);
+    let is_unused = !debt.read(limit, known, engine.now()) && debt.has_credit(limit);
     drop(debt);
-    if is_unsettled && !status.missing {
+    if is_unused && !status.missing {
         tracing::warn!(
             target: "sluice::client",
-            "failed to read limit {limit}; what was reported through `spent` stays unsettled until it can be read. \
+            "failed to read limit {limit}; refunds reported through `spent` do not lower requests until it can be read. \
              Check that this account has get permission on the limit"
         );
     }
@@ -117,7 +144,13 @@ impl RateCharge {
         let (client, now) = (&charge.request.client, charge.now());
         let mut debt = locked(client.rate_debt());
         for take in &mut charge.takes {
-            take.slots = debt.take(&take.limit, take.named, now);
+            let most = match client.engine().has_bug(SeededBug::DebtDropped) {
+                false => client
+                    .pace(&take.limit)
+                    .map_or(MAX_WEIGHT, |pace| pace.most),
+                true => take.named,
+            };
+            take.slots = debt.take(&take.limit, take.named, most, now);
         }
         drop(debt);
         charge
@@ -131,11 +164,11 @@ impl RateCharge {
         self.client().engine().now()
     }
 
-    /// Returns whether there is a balance to settle on a limit that has not been read recently.
+    /// Returns whether there is a refund to value on a limit that has not been read recently.
     fn needs_read(&self) -> bool {
         let debt = locked(self.client().rate_debt());
         let mut limits = self.takes.iter().map(|take| &take.limit);
-        limits.any(|limit| debt.has_balance(limit) && debt.is_unread(limit, self.started))
+        limits.any(|limit| debt.has_credit(limit) && debt.is_unread(limit, self.started))
     }
 
     /// Reads the limits that have not been read recently.
@@ -150,21 +183,29 @@ impl RateCharge {
     /// Takes the slots. Returns the grant time if the caller had to wait, and whether the request
     /// exceeds the burst of a per-minute limit. In that case only the burst is taken, and
     /// [`Self::charge_remainder`] charges the rest.
-    async fn acquire(&self) -> Result<(Option<Stamp>, bool), AcquireError> {
+    async fn acquire(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
         let mut request = self.request.clone();
-        let mut is_large = false;
-        for ((_, slots), take) in request.draft.slots.iter_mut().zip(&self.takes) {
+        let (draft, mut is_large) = (&mut request.draft, false);
+        for ((key, slots), take) in draft.slots.iter_mut().zip(&self.takes) {
             let pace = self.client().pace(&take.limit);
             let pace = pace.filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
             *slots = pace.map_or(take.slots, |pace| pace.at_once);
             is_large |= *slots < take.slots;
+            if take.named < *slots {
+                draft.min_slots.push((key.clone(), take.named));
+                // A controller that ignores `minSlots` must deny an oversized take, not queue it.
+                draft.if_missing = ClaimIfMissing::Deny;
+            }
         }
+        let is_flexible = !draft.min_slots.is_empty();
+        let requested = is_flexible.then(|| draft.slots.clone());
         let direct = self.client().engine().store().direct().filter(|_| is_large);
         let wait = direct.map(|direct| direct.least_wait(&self.takes));
         // A request that can meet its timeout waits in the queue instead, where later ones cannot
         // overtake it.
         if let Some(wait) = wait.filter(|wait| self.exceeds_timeout(*wait)) {
-            self.sleep(wait).await?;
+            self.sleep(wait, self.request.draft.timeout, EXCEEDS_BURST)
+                .await?;
         }
         let timeout = request.draft.timeout.as_mut().filter(|it| !it.is_zero());
         if let Some(timeout) = timeout {
@@ -174,8 +215,108 @@ impl RateCharge {
         }
         // The guard holds nothing, so dropping it does not return the slots.
         let slots = request.acquire().await?;
-        let granted_at = slots.hold().and_then(|it| it.grant(|it| it.notified_at));
-        Ok((granted_at, is_large))
+        let Some(hold) = slots.hold() else {
+            return Ok((None, is_large));
+        };
+        if let Some(requested) = requested {
+            self.carry_over_ungranted(&requested, &hold.grant(|it| it.tokens.clone()));
+        }
+        Ok((hold.grant(|it| it.granted_at), is_large))
+    }
+
+    /// Returns the indices of the takes that include a debt.
+    fn debts(&self) -> Vec<usize> {
+        let indices = 0..self.takes.len();
+        indices
+            .filter(|it| self.takes[*it].slots > self.takes[*it].named)
+            .collect()
+    }
+
+    /// Lowers each take that was granted fewer slots than `requested`. One that was served from
+    /// allotments has no token, and was granted in full.
+    fn carry_over_ungranted(&mut self, requested: &[(String, u32)], tokens: &[Token]) {
+        for (index, (_, requested)) in requested.iter().enumerate() {
+            let client = self.client();
+            let is_same = |token: &&Token| {
+                let key = client.key(&format!("{}/{}", token.namespace, token.key), None);
+                key == self.takes[index].limit
+            };
+            let granted = tokens.iter().find(is_same).map(|token| token.slots);
+            if let Some(granted) = granted.filter(|granted| granted < requested) {
+                self.lower(index, granted);
+            }
+        }
+    }
+
+    /// Lowers a take to `slots`, but not below the named slots. The difference remains a debt.
+    fn lower(&mut self, index: usize, slots: u32) {
+        let (now, take) = (self.now(), &mut self.takes[index]);
+        let unpaid = take.slots.saturating_sub(slots.max(take.named));
+        take.slots -= unpaid;
+        if !self.is_settled {
+            locked(self.request.client.rate_debt()).carry_over(&take.limit, unpaid, now);
+        }
+    }
+
+    /// Lowers the debts of a request that they may have caused to be denied. Returns whether there
+    /// were any, so that the request must be repeated.
+    fn reduce_debts(&mut self, error: &AcquireError) -> bool {
+        let divisor = match error {
+            // A controller that ignores `minSlots` considers the total.
+            AcquireError::Denied { reason, .. }
+                if Reason::parse(reason) == Reason::ExceedsLimit =>
+            {
+                2
+            }
+            // The caller's own policy applies once no debt is left.
+            AcquireError::Missing { .. } | AcquireError::Denied { .. }
+                if self.request.draft.if_missing != ClaimIfMissing::Deny =>
+            {
+                u32::MAX
+            }
+            _ => return false,
+        };
+        let had_debts = !self.debts().is_empty();
+        for index in 0..self.takes.len() {
+            let Take { named, slots, .. } = self.takes[index];
+            self.lower(index, named + slots.saturating_sub(named) / divisor);
+        }
+        had_debts
+    }
+
+    /// Spends the grant on the debt of each limit that had no capacity for any of its `requested`
+    /// debt, which would otherwise never be paid. Returns whether the request must be repeated.
+    fn pay_instalment(&self, requested: &[usize]) -> bool {
+        let takes = requested.iter().map(|index| &self.takes[*index]);
+        let pay = |take: &&Take| locked(self.client().rate_debt()).pay(&take.limit, take.named);
+        takes.filter(|it| it.slots == it.named).filter(pay).count() > 0
+    }
+
+    /// Returns the longest remaining back-off of this client on the request's limits.
+    fn back_off_left(&self) -> Duration {
+        let back_offs = locked(self.client().back_offs());
+        if back_offs.is_empty() || self.client().engine().has_bug(SeededBug::BackOffNotLocal) {
+            return Duration::ZERO;
+        }
+        let now = self.now();
+        let left = self.takes.iter().map(|it| back_offs.left(&it.limit, now));
+        left.max().unwrap_or_default()
+    }
+
+    /// Waits until this client has no back-off on the request's limits.
+    async fn wait_for_back_offs(&self) -> Result<(), AcquireError> {
+        while let Some(left) = Some(self.back_off_left()).filter(|it| !it.is_zero()) {
+            let polls_for = self.request.max_retries.map(|it| RETRY_INTERVAL * it);
+            let timeout = self
+                .request
+                .draft
+                .timeout
+                .into_iter()
+                .chain(polls_for)
+                .min();
+            self.sleep(left, timeout, BACKING_OFF).await?;
+        }
+        Ok(())
     }
 
     /// Charges the rest of a large request, and waits until the one-minute window has capacity for
@@ -184,7 +325,8 @@ impl RateCharge {
         let direct = self.client().engine().store().direct();
         let wait = direct.map_or(Duration::ZERO, |direct| direct.let_through(&self.takes));
         let now = self.now();
-        self.sleep(wait).await?;
+        self.sleep(wait, self.request.draft.timeout, EXCEEDS_BURST)
+            .await?;
         Ok(Some(Stamp {
             monotonic: now.monotonic + wait,
             wall: now.wall + wait,
@@ -242,15 +384,19 @@ impl RateCharge {
         timeout.is_some_and(|timeout| self.waited().saturating_add(wait) > timeout)
     }
 
-    /// Waits for this long, or fails when the request's timeout expires.
-    async fn sleep(&self, wait: Duration) -> Result<(), AcquireError> {
+    /// Waits for this long, or fails with `cause` once the request has waited for `timeout`.
+    async fn sleep(
+        &self,
+        wait: Duration,
+        timeout: Option<Duration>,
+        cause: &str,
+    ) -> Result<(), AcquireError> {
         if wait.is_zero() {
             return Ok(());
         }
         let engine = self.client().engine();
-        let times_out = self.exceeds_timeout(wait);
-        let timeout = self.request.draft.timeout;
         let time = timeout.map_or(wait, |it| it.saturating_sub(self.waited()).min(wait));
+        let times_out = time < wait;
         let cancelled = async {
             match &self.request.cancel {
                 Some(cancel) => cancel.cancelled().await,
@@ -271,8 +417,7 @@ impl RateCharge {
                 true => Err(AcquireError::Timeout {
                     request: self.describe(),
                     waited: self.waited(),
-                    detail: "the request exceeds the limit's burst, so it must wait until the one-minute window \
-                             has capacity for all of its slots".to_owned(),
+                    detail: cause.to_owned(),
                 }),
             },
         }

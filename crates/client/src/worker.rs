@@ -6,6 +6,7 @@
 //! are meant to be per worker.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::client::Client;
 use crate::data::{AcquireError, Keys};
@@ -123,6 +124,23 @@ impl Worker {
     /// Like [`Client::rate_limit`], but the keys name families.
     pub fn rate_limit(&self, keys: impl Keys) -> RateLimit {
         self.client.rate_limit(keys).worker(&self.name)
+    }
+
+    /// Like [`Client::spent`], but the keys name families.
+    pub fn spent(&self, keys: impl Keys, slots: i64) {
+        self.client.spent(self.own_keys(keys), slots);
+    }
+
+    /// Like [`Client::back_off`], but the keys name families. Other workers are not suspended.
+    pub fn back_off(&self, keys: impl Keys, time: Duration) {
+        self.client.back_off(self.own_keys(keys), time);
+    }
+
+    fn own_keys(&self, families: impl Keys) -> Vec<String> {
+        let families = families.keys().into_iter();
+        families
+            .map(|it| self.client.key(&it, Some(&self.name)))
+            .collect()
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde_json::{Value, json};
+use sluice::api::claim::ClaimSpecExtension;
 use sluice::api::limit::ConcurrencyLimitSpec;
 use sluice::api::lock::LockSpec;
 use sluice::controller::transport::{Address, Failure, Kind, PatchOperation, Subresource};
@@ -114,11 +116,25 @@ impl Store for Connection {
         Ok("user".to_owned())
     }
 
+    fn server_time(&self) -> Option<Duration> {
+        let now = self.cluster.with(|server| server.clock());
+        Some(Duration::from_micros(now.0))
+    }
+
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
-        let (writer, claim) = (self.writer, claim.clone());
+        self.create_extended(claim, &ClaimSpecExtension::default())
+            .await
+    }
+
+    async fn create_extended(
+        &self,
+        claim: &NewClaim,
+        extension: &ClaimSpecExtension,
+    ) -> Result<ClaimVersion, StoreError> {
+        let (writer, claim, extension) = (self.writer, claim.clone(), extension.clone());
         self.send(true, move |server| {
-            let name = (&*claim.name).into();
-            match server.create_claim(writer, &NAMESPACE.into(), &name, &claim.spec) {
+            let (namespace, name) = (NAMESPACE.into(), (&*claim.name).into());
+            match server.create_extended_claim(writer, &namespace, &name, &claim.spec, &extension) {
                 Ok(claim) => Ok(version(&claim)),
                 Err(failure) => Err(StoreError::Exists(failure.to_string())),
             }

@@ -29,6 +29,7 @@ pub(super) async fn wait(mut request: Request) -> Result<Slots, AcquireError> {
     for lock in &locks {
         request.draft.locks.push((lock.key()?, lock.mode));
     }
+    request.draft.on_demand.clone_from(&locks);
     let acquired = acquire(request, &locks).await;
     acquired.map_err(|error| with_names(error, &locks))
 }

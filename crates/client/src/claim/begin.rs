@@ -1,7 +1,7 @@
 //! Starts acquisitions that use a dedicated claim. The guard is created before anything is granted.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -19,8 +19,9 @@ pub(crate) struct AcquireRequest {
     pub(crate) timeout: Option<Duration>,
     /// Whether the request is tried once instead of waiting in the queue.
     pub(crate) tried_once: bool,
-    /// If the controller reports a timeout within this time, the caller retries, so it needs no event or explanation.
-    pub(crate) retries_within: Duration,
+    /// Present for a short timeout, and set if it expires before the request has a claim. The caller
+    /// then tries once, so it needs no event or explanation.
+    pub(crate) had_no_claim: Option<Arc<AtomicBool>>,
     pub(crate) cancel: Option<CancellationToken>,
     /// Receives the obstacles if the request times out.
     pub(crate) explanation: Option<Explanation>,
@@ -48,7 +49,7 @@ impl AcquireRequest {
             plan,
             timeout: None,
             tried_once: false,
-            retries_within: Duration::ZERO,
+            had_no_claim: None,
             cancel: None,
             explanation: None,
             on_recall: None,

@@ -1,6 +1,7 @@
 //! Tracks the caller of an acquisition: its timeout, cancellation and reply channel.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -15,9 +16,13 @@ use crate::data::{AcquireError, Explanation, Plan, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, Hold, Intent};
 use crate::store::explain;
+use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
+/// How long a claim with a shorter timeout waits for the controller to grant it or report it as
+/// blocked. A running controller responds within this time.
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
 
 /// Why the caller stopped waiting for an acquisition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +47,10 @@ pub(crate) struct Caller {
     started: Stamp,
     deadline: Option<Instant>,
     tried_once: bool,
-    retries_within: Duration,
+    /// See [`AcquireRequest::had_no_claim`]. `None` once the request creates its claim.
+    had_no_claim: Option<Arc<AtomicBool>>,
+    /// While the controller's report is outstanding, the time that replaces `deadline`.
+    report_deadline: Option<Instant>,
     cancel: Option<CancellationToken>,
     explanation: Option<Explanation>,
     recalled: Option<RecallCallback>,
@@ -67,7 +75,8 @@ impl Caller {
             started: engine.now(),
             deadline: deadline.and_then(|time| Instant::now().checked_add(time)),
             tried_once: request.tried_once,
-            retries_within: request.retries_within,
+            had_no_claim: request.had_no_claim,
+            report_deadline: None,
             cancel: request.cancel,
             explanation: request.explanation,
             recalled: request.on_recall,
@@ -109,12 +118,30 @@ impl Caller {
         self.reply.is_some()
     }
 
-    /// Waits for an event. Returns false if the caller gives up first.
-    pub(super) async fn wait_for(&mut self, event: impl Future<Output = ()>) -> bool {
+    /// Returns when the timeout expires, as a start and a length.
+    pub(super) fn timeout(&self) -> Option<(Stamp, Duration)> {
+        Some((self.started, self.plan.timeout?))
+    }
+
+    /// Records that the request is about to create its claim. A short timeout then waits for the
+    /// controller's report. Returns whether that report decides the result.
+    pub(super) fn expect_report(&mut self) -> bool {
+        let is_short = self.had_no_claim.take().is_some();
+        self.report_deadline = is_short.then(|| Instant::now() + REPORT_TIMEOUT);
+        is_short || !self.plan.may_wait()
+    }
+
+    /// Records that the request is known to be blocked, so that its timeout can expire.
+    pub(super) fn mark_blocked(&mut self) {
+        self.report_deadline = None;
+    }
+
+    /// Waits for an event. Returns `None` if the caller gives up first.
+    pub(super) async fn wait_for<T>(&mut self, event: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
-            () = event => true,
-            _ = self.gives_up() => false,
+            output = event => Some(output),
+            _ = self.gives_up() => None,
         }
     }
 
@@ -122,7 +149,7 @@ impl Caller {
     /// sent, only waits for the guard to be dropped.
     pub(crate) async fn gives_up(&mut self) -> GiveUpReason {
         let is_waiting = self.reply.is_some();
-        let (was_dropped, deadline) = (self.guard_dropped, self.deadline);
+        let (was_dropped, deadline) = (self.guard_dropped, self.report_deadline.or(self.deadline));
         let (intents, closing, cancel) = (&mut self.intents, &mut self.closing, &self.cancel);
         let dropped = async {
             if was_dropped {
@@ -175,7 +202,17 @@ impl Caller {
                 );
                 self.fail(AcquireError::Unavailable(why));
             }
-            GiveUpReason::TimedOut => self.fail_with_timeout(false),
+            GiveUpReason::TimedOut => match self.had_no_claim.take() {
+                Some(had_no_claim) => {
+                    had_no_claim.store(true, Ordering::Release);
+                    self.fail(AcquireError::Timeout {
+                        request: self.plan.summary.clone(),
+                        waited: self.waited(),
+                        detail: String::new(),
+                    });
+                }
+                None => self.fail_with_timeout(false),
+            },
         }
     }
 
@@ -194,7 +231,8 @@ impl Caller {
     /// Notifies the caller of the grant. Returns false if the caller is gone.
     pub(crate) fn succeed(&mut self) -> bool {
         let now = self.engine.now();
-        self.hold.grant(|it| it.notified_at = Some(now));
+        self.hold
+            .grant(|it| it.granted_at = it.granted_at.or(Some(now)));
         self.send_result(Ok(()))
     }
 
@@ -205,15 +243,7 @@ impl Caller {
 
     /// Handles a timeout reported by the controller.
     pub(crate) fn timed_out(&mut self) {
-        let waited = self.waited();
-        if waited >= self.retries_within {
-            return self.fail_with_timeout(true);
-        }
-        self.fail(AcquireError::Timeout {
-            request: self.plan.summary.clone(),
-            waited,
-            detail: String::new(),
-        });
+        self.fail_with_timeout(true);
     }
 
     /// Sends a timeout error that explains what blocked the request. Unless the controller reported

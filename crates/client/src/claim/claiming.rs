@@ -9,17 +9,23 @@
 //! claim has changed since it was read. A claim that is finished or terminating must be deleted
 //! first. A detached claim is only taken over, never created.
 //!
+//! A takeover renews the claim, and must then wait one lease for the previous holder. An acquisition
+//! whose timeout is too short for that writes nothing and waits for the claim to end. Otherwise a
+//! retry loop would keep a dead process's claim alive indefinitely.
+//!
 //! [`ClaimLifecycle`]: super::lifecycle::ClaimLifecycle
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::events::{EventContext, StoreCall, StoreResponse};
-use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp, advice};
-use crate::engine::host_id;
+use crate::data::{
+    AcquireError, Backoff, ClaimRef, Plan, Stamp, advice, lease_or_default, resolve_keys,
+};
+use crate::engine::{UnfinishedTakeover, host_id};
 use crate::hold::Origin;
 use crate::store::{ClaimVersion, StoreError, Swap};
-use sluice_api::claim::{ClaimPhase, PodReference};
+use sluice_api::claim::{ClaimPhase, PodReference, SlotClaimSpec};
 
 /// How long the server may be unresponsive before the acquisition fails.
 const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,6 +46,12 @@ pub(super) struct AcquireParams {
     pub(super) name: String,
     /// This client's session ID, which identifies the claims that it owns.
     pub(super) session: String,
+    /// Namespace of the claim.
+    pub(super) namespace: String,
+    /// Start and length of the caller's timeout.
+    pub(super) timeout: Option<(Stamp, Duration)>,
+    /// An earlier takeover of this name by this client, whose wait can be resumed.
+    pub(super) unfinished: Option<UnfinishedTakeover>,
     /// UID of the claim that an earlier acquisition by this client held under this name and has
     /// given up.
     pub(super) previous: Option<String>,
@@ -81,6 +93,8 @@ pub(super) struct Claiming {
     swap: Option<PendingTakeover>,
     /// Whether this process has locked the claim name in its pod. Only needed for pod-bound claims.
     name_locked: bool,
+    /// Whether the acquisition is waiting for a granted claim with its name to end.
+    is_occupied: bool,
 }
 
 /// A takeover that has been sent.
@@ -90,6 +104,8 @@ struct PendingTakeover {
     sent: Stamp,
     /// Whether the previous holder is known to have given up the claim.
     predecessor_stopped: bool,
+    /// When this client started waiting for the previous holder, if it did so earlier.
+    waiting_since: Option<Stamp>,
 }
 
 /// The result of a step; `None` if there is no claim yet.
@@ -110,6 +126,7 @@ impl Claiming {
             in_doubt: false,
             swap: None,
             name_locked: false,
+            is_occupied: false,
         }
     }
 
@@ -131,7 +148,7 @@ impl Claiming {
     /// Returns the request for the first missing prerequisite: the user name, a limit, or the claim
     /// itself.
     fn default_request(&self) -> StoreCall {
-        if self.params.detached.is_some() {
+        if self.params.detached.is_some() || self.is_occupied {
             return StoreCall::Read;
         }
         match (&self.user, self.limits.last()) {
@@ -139,6 +156,11 @@ impl Claiming {
             (Some(_), Some(key)) => StoreCall::Limit(key.clone()),
             (Some(user), None) => StoreCall::Create(user.clone()),
         }
+    }
+
+    /// Returns whether the acquisition is waiting for a granted claim with its name to end.
+    pub(super) fn is_occupied(&self) -> bool {
+        self.is_occupied
     }
 
     /// Returns whether a create with an unknown outcome may still be applied.
@@ -159,6 +181,7 @@ impl Claiming {
         response: Result<StoreResponse, StoreError>,
         cx: &EventContext,
     ) -> Step {
+        self.is_occupied &= response.is_err();
         match (request, response) {
             (StoreCall::User, Ok(StoreResponse::User(user))) => {
                 self.user = Some(user);
@@ -238,7 +261,9 @@ impl Claiming {
         let is_untouched = found.spec.renew.seq == 0 && !settled;
         let is_lost_response =
             (self.in_doubt || params.create_in_doubt) && !previous && is_untouched;
-        if own && is_lost_response && plan.difference(&found.spec, &found.spec.user).is_none() {
+        let spec = resolved(&found.spec, &params.namespace);
+        let is_waiting = found.status.phase == ClaimPhase::Pending;
+        if own && is_lost_response && plan.difference(&spec, &spec.user, true).is_none() {
             return Ok(Some(self.created(Arc::clone(found), cx)));
         }
         let user = self.user.as_deref().unwrap_or_default();
@@ -250,12 +275,7 @@ impl Claiming {
                 let why = "its name is used by a claim of another user or pod";
                 return Err(self.conflict(why));
             }
-            let mut previous = found.spec.clone();
-            if found.status.phase == ClaimPhase::Granted {
-                // The timeout is irrelevant once the claim is granted.
-                previous.timeout_seconds = plan.spec.timeout_seconds;
-            }
-            return match plan.difference(&previous, user) {
+            return match plan.difference(&spec, user, is_waiting) {
                 // A reusable claim cannot be taken over: its use count, and hence its next token,
                 // is unknown.
                 None if !found.spec.reusable => self.take_over(found, unused, cx),
@@ -269,12 +289,41 @@ impl Claiming {
             // The name is random, so this is no coincidence: the claim belongs to another client.
             return Err(self.conflict("its name is already in use"));
         }
-        if let Some(difference) = plan.difference(&found.spec, user) {
+        if let Some(difference) = plan.difference(&spec, user, is_waiting) {
             return Err(self.conflict(&difference));
         }
         // If the session is no longer ours, another process has taken over the claim and may be
         // using it.
-        self.take_over(found, previous && own, cx)
+        let predecessor_stopped = previous && own;
+        // A pod-bound claim never expires, so only a takeover can end it.
+        let expires = !is_waiting && found.spec.pod_ref.is_none();
+        if expires && !predecessor_stopped && !self.can_wait_for_predecessor(found, cx) {
+            self.is_occupied = true;
+            return self.back_off(cx);
+        }
+        self.take_over(found, predecessor_stopped, cx)
+    }
+
+    /// Returns when this client started waiting for the previous holder of `found`, if an earlier
+    /// acquisition took it over and nothing has been written since.
+    fn waiting_since(&self, found: &ClaimVersion) -> Option<Stamp> {
+        let earlier = self.params.unfinished.as_ref()?;
+        let is_unchanged = found.uid == earlier.uid
+            && found.spec.renew.seq == earlier.seq
+            && found.spec.session == self.params.session;
+        is_unchanged.then_some(earlier.since)
+    }
+
+    /// Returns whether the caller's timeout outlasts the lease of the previous holder of `found`.
+    fn can_wait_for_predecessor(&self, found: &ClaimVersion, cx: &EventContext) -> bool {
+        let waited = self
+            .waiting_since(found)
+            .map(|it| cx.now.at_least_since(it));
+        let lease = lease_or_default(found.status.lease_duration_seconds);
+        let needed = lease.saturating_sub(waited.unwrap_or_default());
+        self.params.timeout.is_none_or(|(since, timeout)| {
+            needed.is_zero() || timeout.saturating_sub(cx.now.at_most_since(since)) > needed
+        })
     }
 
     /// Takes over a detached claim, whose previous holder is known to have given it up.
@@ -348,6 +397,7 @@ impl Claiming {
             swap: swap.clone(),
             sent,
             predecessor_stopped,
+            waiting_since: self.waiting_since(found),
         });
         self.send_next(StoreCall::TakeOver(swap))
     }
@@ -373,7 +423,7 @@ impl Claiming {
             ClaimPhase::Pending => Origin::AdoptedWaiting { sent },
             _ => Origin::AdoptedGranted {
                 sent,
-                acknowledged: cx.now,
+                acknowledged: swapped.waiting_since.unwrap_or(cx.now),
                 predecessor_stopped,
             },
         };
@@ -432,4 +482,13 @@ impl Claiming {
             detail: detail.to_owned(),
         }
     }
+}
+
+/// Returns `spec` with resolved keys. An older client or the CLI may have spelled them otherwise.
+fn resolved(spec: &SlotClaimSpec, namespace: &str) -> SlotClaimSpec {
+    let mut spec = spec.clone();
+    let limits = spec.slots.iter_mut().map(|it| &mut it.limit);
+    let locks = spec.locks.iter_mut().map(|it| &mut it.lock);
+    resolve_keys(limits.chain(locks), namespace);
+    spec
 }

@@ -35,8 +35,12 @@ pub(super) enum Action {
     HandOver(Arc<ClaimVersion>),
     /// Return this error to the caller.
     Fail(AcquireError),
-    /// The controller reported that the request timed out.
+    /// The request cannot be granted in time.
     TimedOut,
+    /// The request is known to be blocked, or the server to be failing.
+    Blocked,
+    /// A limit or lock of the waiting claim was deleted.
+    Recreate,
     /// Some of the requested limits do not exist.
     LimitsMissing,
     /// The controller recalled slots, which the client releases after their current uses.

@@ -34,7 +34,8 @@ pub(crate) fn begin_in_process(
     engine.session().clone_into(&mut spec.session);
     spec.user = IN_PROCESS_USER.to_owned();
     let holder: Arc<dyn Holder> = Arc::clone(&hold) as _;
-    let claimed = match direct.claim(NewClaim { name, spec }, holder) {
+    let extension = &request.plan.extension;
+    let claimed = match direct.claim_extended(NewClaim { name, spec }, extension, holder) {
         Ok(claimed) => claimed,
         Err(error) => {
             engine.untrack_task(task);
@@ -48,6 +49,11 @@ pub(crate) fn begin_in_process(
                 let granted = direct.tokens(&id);
                 let missing = wanted.missing(&granted, engine.store().namespace());
                 hold.grant(|it| it.missing = missing);
+            }
+            if !extension.slots.is_empty() {
+                // The claim is deleted below, and the caller needs the amounts.
+                let granted = direct.tokens(&id);
+                hold.grant(|it| it.tokens = granted);
             }
             let (uid, description) = (Some(id.as_str()), request.plan.summary);
             let event = engine.events().emit(hold.name(), uid, &description, || {

@@ -3,9 +3,10 @@
 //! ```text
 //!   Claiming ────► Waiting ────► Held ────► Releasing ────► Finished
 //!   create or      wait for      renew      retry until
-//!   take over      the grant      │         acknowledged
-//!                                 │             ▲
-//!                                 └──► Lost ────┘
+//!   take over      the grant      │         acknowledged       ▲
+//!                     │           │             ▲              │
+//!                     │           └──► Lost ────┘              │
+//!                     └──► Rejected: delete the claim ─────────┘
 //! ```
 //!
 //! It consumes [`LifecycleEvent`]s and returns [`Action`]s for the claim task to execute. The
@@ -55,6 +56,9 @@ enum LifecycleState {
         allowed: u32,
     },
     Lost(Loss),
+    /// The claim was denied or timed out. It is deleted once the caller has its error, whose
+    /// explanation reads the claim.
+    Rejected,
     Releasing {
         releasing: Box<Releasing>,
         /// Whether the claim was lost before this release, in which case the guard has already been
@@ -79,6 +83,10 @@ pub(super) struct ClaimLifecycle {
     retry_after: (Stamp, Duration),
     /// Whether the claim must be read because the watch may have missed a change.
     stale: bool,
+    /// Whether the caller has been told that the request is blocked.
+    is_blocked: bool,
+    /// The attempt in which the controller last reported a missing limit or lock.
+    missing_in: Option<i64>,
     gave_up: bool,
     intent: Intent,
     actions: Vec<Action>,
@@ -99,6 +107,8 @@ impl ClaimLifecycle {
             in_flight: None,
             retry_after: (Stamp::default(), Duration::ZERO),
             stale: false,
+            is_blocked: false,
+            missing_in: None,
             gave_up: false,
             intent: Intent::Keep,
             actions: Vec::new(),
@@ -149,6 +159,9 @@ impl ClaimLifecycle {
             LifecycleEvent::Response(response) => {
                 if let Err(error) = &response {
                     self.retry_after = (cx.now, error.pause());
+                    if matches!(error, StoreError::Unknown(_)) {
+                        self.mark_blocked();
+                    }
                 }
                 if let Some(request) = self.in_flight.take()
                     && let Some(next) = self.on_response(&request, response, lease.as_mut(), cx)
@@ -249,6 +262,9 @@ impl ClaimLifecycle {
                 let loss = loss.clone();
                 Some(self.release_lost(&loss, lease.as_ref(), cx))
             }
+            LifecycleState::Rejected if self.intent != Intent::Keep && self.in_flight.is_none() => {
+                self.send(StoreCall::Delete(self.claim.uid.clone()))
+            }
             LifecycleState::Releasing { releasing, .. }
                 if is_idle && releasing.due_in(cx.now).is_zero() =>
             {
@@ -270,6 +286,10 @@ impl ClaimLifecycle {
         match &mut self.state {
             LifecycleState::Claiming(claiming) => match claiming.on_response(request, response, cx)
             {
+                Ok(None) if claiming.is_occupied() => {
+                    self.on_occupied();
+                    None
+                }
                 Ok(claimed) => claimed.map(|claimed| self.claimed(claimed, cx)),
                 Err(error) => {
                     let outcome = no_claim(claiming, Some(error));
@@ -299,6 +319,8 @@ impl ClaimLifecycle {
                 };
                 Some(self.finish(outcome))
             }
+            // If the deletion failed, the controller deletes the claim later.
+            LifecycleState::Rejected => Some(self.finish(TaskOutcome::Finished)),
             LifecycleState::Lost(_) | LifecycleState::Finished => None,
         }
     }
@@ -353,6 +375,15 @@ impl ClaimLifecycle {
             }));
             return Some(self.finish(TaskOutcome::Finished));
         }
+        if status.phase == ClaimPhase::Pending && !status.reason.is_empty() && self.is_wanted() {
+            self.mark_blocked();
+            let attempt = Some(status.attempt);
+            if is_missing(&status.reason)
+                && std::mem::replace(&mut self.missing_in, attempt) != attempt
+            {
+                self.actions.push(Action::Recreate);
+            }
+        }
         match status.phase {
             ClaimPhase::Pending if claim.is_ending() => {
                 Some(self.fail("the claim was released by another process"))
@@ -393,11 +424,8 @@ impl ClaimLifecycle {
         let duration = lease_or_default(self.claim.status.lease_duration_seconds);
         let seq = self.claim.spec.renew.seq;
         let mut lease = ClaimLease::granted(self.origin, duration, seq, cx.now, cx.jitter);
-        // The watch retains only the latest version, so a recall can arrive with the grant. An
-        // allotment ignores it until the next renewal, because it would be released unused.
-        if self.claim.spec.kind == ClaimKind::Concurrency {
-            lease.record_recall(&self.claim);
-        }
+        // The watch retains only the latest version, so a recall can arrive with the grant.
+        lease.record_recall(&self.claim);
         lease
     }
 
@@ -408,6 +436,9 @@ impl ClaimLifecycle {
         lease: &mut ClaimLease,
         cx: &EventContext,
     ) -> Option<LifecycleState> {
+        if lease.predecessor_may_hold(cx.now) {
+            self.on_occupied();
+        }
         let gave_up = self.gave_up && !handed_over;
         if gave_up || self.intent != Intent::Keep {
             return Some(self.abandon(lease.predecessor_may_hold(cx.now), Some(lease), cx));
@@ -442,6 +473,20 @@ impl ClaimLifecycle {
         None
     }
 
+    fn mark_blocked(&mut self) {
+        if !std::mem::replace(&mut self.is_blocked, true) {
+            self.actions.push(Action::Blocked);
+        }
+    }
+
+    /// Handles the discovery that another process may be using the claim with this name.
+    fn on_occupied(&mut self) {
+        self.mark_blocked();
+        if !self.params.plan.may_wait() && !std::mem::replace(&mut self.gave_up, true) {
+            self.actions.push(Action::TimedOut);
+        }
+    }
+
     fn is_wanted(&self) -> bool {
         !self.gave_up && self.intent == Intent::Keep
     }
@@ -473,6 +518,11 @@ impl ClaimLifecycle {
                 "{request}: the claim became {phase:?} ({reason}) before the slots were acquired: {detail}"
             ))),
         });
+        if matches!(status.phase, ClaimPhase::TimedOut | ClaimPhase::Denied) {
+            // The response to an in-flight read must not be mistaken for that of the deletion.
+            self.in_flight = None;
+            return LifecycleState::Rejected;
+        }
         self.finish(TaskOutcome::Finished)
     }
 

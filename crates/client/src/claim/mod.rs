@@ -13,6 +13,8 @@
 //! | `begin`, `in_process` | start an acquisition; with an in-process store, most need no task |
 //! | `slots` | the guard returned to the caller |
 //! | `watch_dispatch` | routes events from the client's single watch to claim tasks |
+//! | `transit` | how long a grant was delayed on its way to the client |
+//! | `recreate` | creates limits and locks again that were deleted during a wait |
 //! | `orphans` | releases claims that this client created and no longer wants |
 //! | `reap_after_restart` | releases claims left by a previous process in this container |
 //! | `reap_dead_process` | releases idle claims left by dead processes on this host |
@@ -31,22 +33,26 @@ mod lifecycle;
 mod orphans;
 mod reap_after_restart;
 mod reap_dead_process;
+mod recreate;
 mod releasing;
 mod slots;
 mod store_calls;
 mod task;
+mod transit;
 mod watch_dispatch;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
+
 use crate::data::{AcquireError, ClaimRef, Plan, Pod, SeededBug, Stamp};
-use crate::engine::{Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGuard};
+use crate::engine::{Admitted, Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGuard};
 use crate::hold::{Hold, Origin};
 use crate::store::DirectId;
 
 pub(crate) use begin::{AcquireRequest, PendingAcquire, RecallCallback, Reply, begin, launch};
-pub(crate) use caller::Caller;
+pub(crate) use caller::{Caller, REPORT_TIMEOUT};
 use claiming::{AcquireParams, Claimed};
 pub(crate) use in_process::begin_in_process;
 use lifecycle::ClaimLifecycle;
@@ -57,6 +63,8 @@ use task::{Task, event_context};
 const GUARDIAN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of claims of one client.
 const CLAIMS_MAX: usize = 10_000;
+/// How long a request that depends on the controller's report waits for the client's own releases.
+const RELEASES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for resuming a detached claim.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -71,9 +79,15 @@ async fn acquire(
     let mut caller = Caller::new(&engine, &hold, request, reply);
     let plan = Arc::clone(caller.plan());
     let permit = enqueue(&engine, &plan);
-    if let Some(permit) = &permit
-        && !caller.wait_for(permit.admitted()).await
-    {
+    let admitted = match &permit {
+        Some(permit) => caller.wait_for(permit.admitted()).await,
+        // An acquisition of this client holds the claim with this id.
+        None if !plan.may_wait() && engine.is_held_for(hold.name(), &plan) => Some(Admitted::Full),
+        None => Some(Admitted::Yes),
+    };
+    if admitted != Some(Admitted::Yes) {
+        // This has no effect if the caller has given up.
+        caller.timed_out();
         return hold.finish(Ok(()));
     }
     // Boxed, so that an acquisition that is only queued needs little memory.
@@ -87,7 +101,7 @@ fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
         || store.direct().is_some()
         || engine.has_bug(SeededBug::UnboundedPendingClaims);
     let admission = &engine.admission;
-    (!is_exempt).then(|| admission.enqueue(plan, store.namespace(), engine.clock()))
+    (!is_exempt).then(|| admission.enqueue(plan, engine.clock()))
 }
 
 /// Checks that the client is below its claim limit. For a pod-bound claim, also locks a name that
@@ -136,8 +150,21 @@ async fn run_admitted(
     let Some((registration, previous)) = registered(&mut caller, &hold, ready).await else {
         return;
     };
+    if caller.expect_report() && !engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
+        // The controller would report slots as held that this client has already released.
+        let releases = engine.releases_for(&plan);
+        let released = join_all(releases.iter().map(|hold| hold.finished()));
+        let released = tokio::time::timeout(RELEASES_TIMEOUT, released);
+        if !releases.is_empty() && caller.wait_for(released).await.is_none() {
+            return hold.finish(Ok(()));
+        }
+    }
     let mut acquire_params = acquire_params(&engine, &hold, &plan);
     acquire_params.previous = previous;
+    if !engine.has_bug(SeededBug::TakeoverCannotFinish) {
+        acquire_params.timeout = caller.timeout();
+        acquire_params.unfinished = engine.unfinished_takeover(hold.name());
+    }
     let limits = plan.template.iter().flat_map(|(keys, _)| keys);
     let limits = limits.filter(|key| !engine.knows_limit(key)).cloned();
     let lifecycle = ClaimLifecycle::new(acquire_params, limits.collect());
@@ -247,7 +274,10 @@ fn acquire_params(engine: &Engine, hold: &Hold, plan: &Arc<Plan>) -> AcquirePara
         plan: Arc::clone(plan),
         name: hold.name().to_owned(),
         session: engine.session().to_owned(),
+        namespace: engine.store().namespace().to_owned(),
         previous: None,
+        timeout: None,
+        unfinished: None,
         create_in_doubt: engine.is_in_doubt(hold.name()),
         detached: None,
     }

@@ -63,7 +63,13 @@ async fn call_store(
                 name: name.into(),
                 spec: Box::new(spec),
             };
-            store.create(&claim).await.map(written)
+            match plan.extension.is_empty() {
+                true => store.create(&claim).await.map(written),
+                false => store
+                    .create_extended(&claim, &plan.extension)
+                    .await
+                    .map(written),
+            }
         }
         StoreCall::Read | StoreCall::Confirm(_) => {
             let found = store.get(name).await?;

@@ -11,9 +11,11 @@ use tracing::{debug, warn};
 use super::caller::{Caller, GiveUpReason};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::lifecycle::{ClaimLifecycle, is_take};
-use super::{orphans, store_calls};
-use crate::data::{AcquireError, Loss, ReleaseError, Token, sleep};
-use crate::engine::{ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard};
+use super::{orphans, recreate, store_calls, transit};
+use crate::data::{AcquireError, Loss, ReleaseError, SeededBug, Stamp, Token, sleep};
+use crate::engine::{
+    ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard, UnfinishedTakeover,
+};
 use crate::hold::{EventKind, Grant, Hold, Intent};
 use crate::store::{ClaimVersion, StoreError};
 
@@ -102,7 +104,7 @@ impl Task {
             return true;
         };
         permit.requeue();
-        self.caller.wait_for(permit.admitted()).await
+        self.caller.wait_for(permit.admitted()).await.is_some()
     }
 
     /// Drives the state machine to completion. Also returns whether the claim was withdrawn because
@@ -157,8 +159,18 @@ impl Task {
                 }
             }
             Action::HandOver(claim) => self.hand_over(&claim),
-            Action::Fail(error) => self.caller.fail(error),
-            Action::TimedOut => self.caller.timed_out(),
+            Action::Fail(error) => {
+                self.permit = None;
+                self.caller.fail(error);
+            }
+            Action::TimedOut => {
+                if let Some(permit) = self.permit.take() {
+                    permit.report_full();
+                }
+                self.caller.timed_out();
+            }
+            Action::Blocked => self.caller.mark_blocked(),
+            Action::Recreate => recreate::spawn(&self.engine, self.caller.plan()),
             Action::LimitsMissing => {
                 let wanted = self.caller.plan().wanted();
                 for wanted in wanted.iter().filter(|wanted| !wanted.lock) {
@@ -180,6 +192,7 @@ impl Task {
         let tokens = tokens(claim);
         debug!(target: "sluice::client", claim = claim.name, ?tokens, "granted");
         let namespace = self.engine.store().namespace();
+        let takes = is_take(claim);
         let grant = Grant {
             missing: self.caller.plan().missing(&tokens, namespace),
             tokens,
@@ -188,10 +201,9 @@ impl Task {
             uses: uses.unwrap_or(1),
             copies: claim.spec.copies_in(&claim.status),
             refill: claim.status.comes_back,
-            notified_at: None,
+            granted_at: takes.then(|| self.take_granted_at(claim)),
         };
         self.hold.grant(|it| *it = grant);
-        let takes = is_take(claim);
         // A pooled claim emits an event for each use instead.
         if !self.hold.is_pooled() {
             // The claim is in use from now on.
@@ -204,6 +216,19 @@ impl Task {
         if !self.caller.succeed() || takes {
             // The caller is gone, or has nothing to hold.
             self.hold.set_intent(Intent::Release);
+        }
+    }
+
+    /// Returns when a take was granted, on this client's clocks.
+    fn take_granted_at(&self, claim: &ClaimVersion) -> Stamp {
+        let server_time = self.engine.store().server_time();
+        let server_time =
+            server_time.filter(|_| !self.engine.has_bug(SeededBug::TransitTimeIgnored));
+        let delay = transit::delay(claim, server_time, self.caller.waited());
+        let now = self.engine.now();
+        Stamp {
+            monotonic: now.monotonic.saturating_sub(delay),
+            wall: now.wall.saturating_sub(delay),
         }
     }
 
@@ -260,6 +285,11 @@ impl Task {
                 debug!(target: "sluice::client", claim, "leaving the claim to expire");
                 self.engine.idle_claims.remove(&uid);
                 self.engine.mark_untouchable(&uid);
+                let wait = self.hold.lease(|lease, now| lease.predecessor_wait(now));
+                if let Some((seq, since)) = wait.flatten() {
+                    let takeover = UnfinishedTakeover { uid, seq, since };
+                    self.engine.record_unfinished_takeover(&claim, takeover);
+                }
                 Ok(())
             }
             TaskOutcome::Yielded => {
@@ -314,6 +344,10 @@ impl Task {
                 )),
             };
             return std::future::ready(taken).boxed();
+        }
+        let deletes_own = request == StoreCall::Delete(self.hold.uid());
+        if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
+            return std::future::ready(Ok(StoreResponse::Done)).boxed();
         }
         let (engine, plan) = (Arc::clone(&self.engine), Arc::clone(self.caller.plan()));
         let name = self.hold.name().to_owned();

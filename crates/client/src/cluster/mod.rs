@@ -24,6 +24,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -38,6 +39,7 @@ use serde_json::{Value, json};
 
 use crate::data::{ConnectError, LimitStatus, Wanted};
 use crate::store::{ClaimAt, ClaimVersion, NameStatus, NewClaim, Store, StoreError, Swap, Watched};
+use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_api::lock::{Lock, LockSpec};
@@ -75,6 +77,8 @@ pub struct Cluster {
     warnings: Arc<PriorityWarnings>,
     /// The annotations that identify this host.
     host: Arc<Value>,
+    /// Has no reading if the caller supplied the kube client.
+    clock: ServerClock,
 }
 
 impl Cluster {
@@ -86,11 +90,12 @@ impl Cluster {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
         let host = host::annotations(config.cluster_url.host());
-        let (client, _, auth) = connect::open(config.clone(), None)?;
+        let (client, clock, auth) = connect::open(config.clone(), None)?;
         let (renewals, _, _) = connect::open(config, None)?;
         let cluster = Self::new(client, renewals, namespace, Some(auth), host);
         Ok(Self {
             server: Some(server),
+            clock,
             ..cluster
         })
     }
@@ -123,6 +128,7 @@ impl Cluster {
             server: None,
             warnings: Arc::default(),
             host: Arc::new(host),
+            clock: ServerClock::default(),
             claims,
         }
     }
@@ -237,7 +243,21 @@ impl Store for Cluster {
         self.identity.name().await
     }
 
+    fn server_time(&self) -> Option<Duration> {
+        let micros = self.clock.agreed_micros();
+        (micros > 0).then(|| Duration::from_micros(micros))
+    }
+
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
+        self.create_extended(claim, &ClaimSpecExtension::default())
+            .await
+    }
+
+    async fn create_extended(
+        &self,
+        claim: &NewClaim,
+        extension: &ClaimSpecExtension,
+    ) -> Result<ClaimVersion, StoreError> {
         let mut labels = json!({(names::SESSION): claim.spec.session});
         if let Some(pod) = &claim.spec.pod_ref {
             labels[names::POD_UID] = json!(pod.uid);
@@ -252,6 +272,7 @@ impl Store for Cluster {
             },
             "spec": claim.spec,
         });
+        extension.write(&mut body["spec"]);
         let mut created = self.post(&body, claim.spec.priority).await;
         if matches!(created, Err(StoreError::Forbidden(_)))
             && let Ok(user) = self.identity.name().await

@@ -53,7 +53,9 @@ pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
 pub use obstacles::{Explanation, Obstacles};
 pub use on_demand::OnDemandLock;
 pub(crate) use on_demand::{hash, lock_of, with_idle_default};
-pub(crate) use plan::{Draft, Plan, lease_or_default, merged, whole_seconds};
+pub(crate) use plan::{
+    Draft, Plan, lease_or_default, merged, resolve_keys, resolved_key, whole_seconds,
+};
 pub use pod::{Pod, PodUnknown};
 pub use seeded_bug::SeededBug;
 pub(crate) use slot_names::NameQuery;

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{AcquireError, Pod, Token, Wanted};
+use super::{AcquireError, OnDemandLock, Pod, Token, Wanted};
 use sluice_api::claim::{
-    ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, DEFAULT_LEASE_DURATION_SECONDS,
-    MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
+    ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, ClaimSpecExtension,
+    DEFAULT_LEASE_DURATION_SECONDS, MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLDER_LENGTH,
+    MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
 };
 use sluice_api::key::{QualifiedKey, quoted};
 use sluice_api::limit::ConcurrencyLimitSpec;
@@ -42,6 +43,12 @@ pub(crate) struct Draft {
     pub(crate) pod: Option<Pod>,
     /// Prevents other acquisitions from using the claim.
     pub(crate) own_claim: bool,
+    /// The fewest slots that a take accepts of each limit, if that is less than `slots`.
+    pub(crate) min_slots: Vec<(String, u32)>,
+    /// Whether the claim suspends its limits instead of taking slots.
+    pub(crate) is_back_off: bool,
+    /// The locks to create again if they are deleted while the request is waiting.
+    pub(crate) on_demand: Vec<OnDemandLock>,
 }
 
 /// A validated request.
@@ -53,6 +60,10 @@ pub(crate) struct Plan {
     pub(crate) pod: Option<Pod>,
     /// The spec, without user, session and renewal.
     pub(crate) spec: Box<SlotClaimSpec>,
+    /// The parts of the spec that its type cannot represent.
+    pub(crate) extension: ClaimSpecExtension,
+    /// The locks to create again if they are deleted while the request is waiting.
+    pub(crate) on_demand: Vec<OnDemandLock>,
     /// How long the request may wait.
     pub(crate) timeout: Option<Duration>,
     /// Human-readable summary of the request.
@@ -67,7 +78,32 @@ pub(crate) struct Plan {
     pub(crate) pool: Option<String>,
 }
 
+/// Returns the only spelling of a key that a client in `namespace` uses internally, so that its
+/// pools, allotments, admission, balances and back-offs agree with the ledger on which limit it is.
+pub(crate) fn resolved_key<'a>(key: &'a str, namespace: &str) -> &'a str {
+    let rest = key
+        .strip_prefix(namespace)
+        .and_then(|it| it.strip_prefix('/'));
+    // An invalid key must stay invalid.
+    rest.filter(|it| !it.contains('/')).unwrap_or(key)
+}
+
+/// Applies [`resolved_key`] to each key.
+pub(crate) fn resolve_keys<'a>(keys: impl Iterator<Item = &'a mut String>, namespace: &str) {
+    for key in keys {
+        let prefix = key.len() - resolved_key(key, namespace).len();
+        key.drain(..prefix);
+    }
+}
+
 impl Draft {
+    /// Resolves the keys of a request from a client in `namespace`.
+    pub(crate) fn resolve(&mut self, namespace: &str) {
+        let limits = self.slots.iter_mut().map(|(key, _)| key);
+        let locks = self.locks.iter_mut().map(|(key, _)| key);
+        resolve_keys(limits.chain(locks), namespace);
+    }
+
     /// Validates the request. Returns `None` if it is empty.
     pub(crate) fn plan(mut self) -> Result<Option<Plan>, AcquireError> {
         if self.slots.is_empty() && self.locks.is_empty() {
@@ -109,6 +145,10 @@ impl Draft {
             let keys = slots.iter().map(|entry| entry.limit.clone()).collect();
             (keys, template)
         });
+        let extension = match self.is_back_off {
+            true => ClaimSpecExtension::back_off(),
+            false => min_slots(&slots, &self.min_slots),
+        };
         let pod = self.pod.as_ref();
         let pod = pod.filter(|_| self.kind == ClaimKind::Concurrency);
         let spec = SlotClaimSpec {
@@ -137,6 +177,8 @@ impl Draft {
             id: self.id,
             pod: pod.cloned(),
             spec: Box::new(spec),
+            extension,
+            on_demand: self.on_demand,
             timeout: self.timeout,
             summary,
             template,
@@ -190,6 +232,15 @@ impl Draft {
     }
 }
 
+/// Returns the extension that gives each of these entries its `minSlots`, if it has one.
+fn min_slots(slots: &[ClaimSlots], least: &[(String, u32)]) -> ClaimSpecExtension {
+    if least.is_empty() {
+        return ClaimSpecExtension::default();
+    }
+    let of = |entry: &ClaimSlots| least.iter().find(|it| it.0 == entry.limit).map(|it| it.1);
+    ClaimSpecExtension::with_min_slots(slots.iter().map(of))
+}
+
 /// Sums duplicate limits and sorts them by key.
 pub(crate) fn merged(mut slots: Vec<(String, u32)>) -> Vec<(String, u32)> {
     slots.sort_by(|one, other| one.0.cmp(&other.0));
@@ -225,6 +276,7 @@ impl Plan {
         // Each use already gets a separate token.
         plan.spec.takeover = false;
         plan.spec.timeout_seconds = None;
+        plan.extension = ClaimSpecExtension::default();
         plan.timeout = None;
         plan
     }
@@ -315,7 +367,14 @@ impl Plan {
     /// Describes how an existing claim with the same name differs from this request, or returns
     /// `None` if they match. The holder description is informational and ignored, because another
     /// host may resume the same work.
-    pub(crate) fn difference(&self, other: &SlotClaimSpec, user: &str) -> Option<String> {
+    ///
+    /// The timeout is compared only if the claim `is_waiting`, because it has no effect afterwards.
+    pub(crate) fn difference(
+        &self,
+        other: &SlotClaimSpec,
+        user: &str,
+        is_waiting: bool,
+    ) -> Option<String> {
         let spec = &self.spec;
         if other.user != user {
             return Some(format!("it belongs to user {}", quoted(&other.user)));
@@ -335,7 +394,10 @@ impl Plan {
             ),
             ("kind", spec.kind != other.kind),
             ("priority", spec.priority != other.priority),
-            ("timeout", spec.timeout_seconds != other.timeout_seconds),
+            (
+                "timeout",
+                is_waiting && spec.timeout_seconds != other.timeout_seconds,
+            ),
             (
                 "lease",
                 spec.lease_duration_seconds != other.lease_duration_seconds,
@@ -383,7 +445,8 @@ fn pool(plan: &Plan) -> String {
         ..
     } = &*plan.spec;
     let pod = pod_ref.as_ref().map(|pod| &pod.uid);
-    let (summary, creates) = (&plan.summary, plan.template.is_some());
+    let creates = plan.template.is_some() || !plan.on_demand.is_empty();
+    let summary = &plan.summary;
     format!("{summary}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}")
 }
 

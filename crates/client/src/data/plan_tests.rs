@@ -63,19 +63,25 @@ fn request_comparison_ignores_the_holder() {
     other.user = "ann".to_owned();
     other.holder = "another host".to_owned();
     other.slots.reverse();
-    assert_eq!(plan.difference(&other, "ann"), None);
+    assert_eq!(plan.difference(&other, "ann", true), None);
     assert_eq!(
-        plan.difference(&other, "bob").unwrap(),
+        plan.difference(&other, "bob", true).unwrap(),
         "it belongs to user \"ann\""
     );
     other.slots[0].slots = 7;
     other.timeout_seconds = Some(1);
     assert_eq!(
-        plan.difference(&other, "ann").unwrap(),
+        plan.difference(&other, "ann", true).unwrap(),
         "different slots, timeout"
     );
+    let granted = plan.difference(&other, "ann", false);
+    assert_eq!(granted.unwrap(), "different slots");
     other.renew.until = Some("2026-01-31T09:30:00Z".to_owned());
-    assert!(plan.difference(&other, "ann").unwrap().contains("hold"));
+    assert!(
+        plan.difference(&other, "ann", true)
+            .unwrap()
+            .contains("hold")
+    );
 }
 
 #[test]

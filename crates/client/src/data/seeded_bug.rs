@@ -15,4 +15,24 @@ pub enum SeededBug {
     UnboundedPendingClaims,
     /// A pooled claim with slot names ignores recalls, so it keeps a paused name.
     PausedNameReused,
+    /// `gpu` and `NAMESPACE/gpu` are different limits to the client.
+    KeysNotResolved,
+    /// A take does not include the client's debt.
+    DebtDropped,
+    /// A back-off affects the client's own takes only once the ledger has granted it.
+    BackOffNotLocal,
+    /// An allotment that is marked as contended is retained, however little it is used.
+    UnderusedAllotmentRetained,
+    /// A request waits in the process behind pending claims that arrived after it.
+    LaterClaimsCountAsAhead,
+    /// A try-once claim is created while the client's own release is in flight.
+    TryOnceOvertakesRelease,
+    /// A claim that timed out or was denied is left for the controller to delete.
+    EndedClaimRetained,
+    /// A request with an `id` takes a claim over even if it cannot wait for the predecessor.
+    TakeoverCannotFinish,
+    /// A take is accepted however long its grant was delayed by the network.
+    TransitTimeIgnored,
+    /// Pools never yield claims to each other. Progress must not depend on that optimisation.
+    NoLocalEviction,
 }

@@ -13,13 +13,23 @@ use crate::data::{GrantedNames, Token};
 use crate::store::{
     AtOnce, ClaimVersion, Direct, DirectId, Holder, NewClaim, Pace, StoreError, Take,
 };
+use sluice_api::claim::ClaimSpecExtension;
 use sluice_core::{ClaimPhase, LimitKey, LimitKind};
 
 impl Direct for Embedded {
     fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError> {
+        self.claim_extended(claim, &ClaimSpecExtension::default(), holder)
+    }
+
+    fn claim_extended(
+        &self,
+        claim: NewClaim,
+        extension: &ClaimSpecExtension,
+        holder: Arc<dyn Holder>,
+    ) -> Result<AtOnce, StoreError> {
         self.shared.with_after(
             |server| {
-                let mut stored = new_stored_claim(server, claim)?;
+                let mut stored = new_stored_claim(server, claim, extension)?;
                 stored.holder = Some(holder);
                 let uid = stored.view.uid.clone();
                 server.insert(stored);

@@ -13,13 +13,14 @@ use super::server::{EmbeddedServer, limit_key};
 use super::store::{Embedded, NAMESPACE};
 use super::stored_claim::StoredClaim;
 use super::watch;
-use crate::convert::{claim_mentions, lock_spec, wants_of};
+use crate::convert::{claim_mentions, extend_view, lock_spec, wants_of};
 use crate::data::{LimitStatus, Wanted};
 use crate::store::{
     ClaimAt, ClaimVersion, Direct, NameStatus, NewClaim, Store, StoreError, Swap, Watched,
 };
 use sluice_api::claim::{
-    ClaimKind, ClaimLock, ClaimSlots, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
+    ClaimKind, ClaimLock, ClaimSlots, ClaimSpecExtension, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS,
+    SlotClaimSpec,
 };
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::ConcurrencyLimitSpec;
@@ -80,6 +81,7 @@ fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
 pub(super) fn new_stored_claim(
     server: &mut EmbeddedServer,
     claim: NewClaim,
+    extension: &ClaimSpecExtension,
 ) -> Result<Box<StoredClaim>, StoreError> {
     check(&claim.spec)?;
     let namespace = Name::clone(&OWN_NAMESPACE);
@@ -100,7 +102,8 @@ pub(super) fn new_stored_claim(
     let uid = uid_of(server.next_uid());
     let arrival = server.now().server;
     let name = Name::from(claim.name);
-    let stored = StoredClaim::new(uid, namespace, name, claim.spec, wants, arrival);
+    let mut stored = StoredClaim::new(uid, namespace, name, claim.spec, wants, arrival);
+    extend_view(&mut stored.view, &stored.spec, extension);
     Ok(Box::new(stored))
 }
 
@@ -189,12 +192,21 @@ impl Store for Embedded {
     }
 
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
+        self.create_extended(claim, &ClaimSpecExtension::default())
+            .await
+    }
+
+    async fn create_extended(
+        &self,
+        claim: &NewClaim,
+        extension: &ClaimSpecExtension,
+    ) -> Result<ClaimVersion, StoreError> {
         self.shared.with_after(
             |server| {
                 if server.claim_by_name(&claim.name).is_some() {
                     return Err(StoreError::Exists(format!("claim {}", claim.name)));
                 }
-                let stored = new_stored_claim(server, claim.clone())?;
+                let stored = new_stored_claim(server, claim.clone(), extension)?;
                 let (uid, created) = (stored.view.uid.clone(), stored.read());
                 server.insert(stored);
                 Ok((uid, created))

@@ -10,12 +10,38 @@ use tokio::sync::watch;
 use super::Engine;
 use super::claim_update::ClaimUpdate;
 use super::registry::RegistryEntry;
-use crate::data::Wanted;
+use crate::data::{Stamp, Wanted};
 
 /// Maximum number of limits cached as existing, for `create_if_missing`.
 const KNOWN_LIMITS_MAX: usize = 4_096;
+/// Maximum number of unfinished takeovers to remember. Any others wait a whole lease again.
+const TAKEOVERS_MAX: usize = 4_096;
+
+/// A takeover that was cancelled during its wait for the previous holder.
+#[derive(Clone, Debug)]
+pub(crate) struct UnfinishedTakeover {
+    pub(crate) uid: String,
+    /// The claim's renewal sequence number at that time.
+    pub(crate) seq: i64,
+    /// When the wait started.
+    pub(crate) since: Stamp,
+}
 
 impl Engine {
+    /// Records a takeover of the named claim, so that the next acquisition can resume its wait.
+    pub(crate) fn record_unfinished_takeover(&self, name: &str, takeover: UnfinishedTakeover) {
+        let takeovers = &mut self.inner().takeovers;
+        if takeovers.len() >= TAKEOVERS_MAX {
+            takeovers.clear();
+        }
+        takeovers.insert(name.to_owned(), takeover);
+    }
+
+    /// Returns the last unfinished takeover of the named claim.
+    pub(crate) fn unfinished_takeover(&self, name: &str) -> Option<UnfinishedTakeover> {
+        self.inner().takeovers.get(name).cloned()
+    }
+
     /// Returns the update channel of the task that manages the named claim, if any.
     pub(crate) fn update_sender(
         &self,

@@ -46,7 +46,8 @@ use crate::hold::{EventSink, Hold, Listener};
 use crate::store::Store;
 
 use admission::Admission;
-pub(crate) use admission::Permit;
+pub(crate) use admission::{Admitted, Permit};
+pub(crate) use bookkeeping::UnfinishedTakeover;
 use claim_update::BoundedSet;
 pub(crate) use claim_update::ClaimUpdate;
 use idle_claims_file::IdleClaimsFile;
@@ -128,6 +129,8 @@ struct EngineState {
     /// finished.
     in_doubt: BoundedSet,
     known_limits: HashSet<String>,
+    /// Unfinished takeovers, by claim name.
+    takeovers: HashMap<String, UnfinishedTakeover>,
 }
 
 impl Engine {
@@ -154,7 +157,10 @@ impl Engine {
                 ..EngineState::default()
             }),
             seeded_bug: settings.seeded_bug,
-            admission: Admission::default(),
+            admission: Admission::new(has_bug(
+                settings.seeded_bug,
+                SeededBug::LaterClaimsCountAsAhead,
+            )),
             diagnoses: SingleFlight::default(),
             limit_reads: SingleFlight::default(),
             claim_names: NameLocks::default(),
@@ -171,7 +177,7 @@ impl Engine {
 
     /// Returns whether a test has enabled this seeded bug.
     pub(crate) fn has_bug(&self, bug: SeededBug) -> bool {
-        cfg!(feature = "testing") && self.seeded_bug == Some(bug)
+        has_bug(self.seeded_bug, bug)
     }
 
     /// Fails in a forked child, which has none of the client's threads.
@@ -298,6 +304,10 @@ impl Engine {
         inner.tasks.insert(task, Arc::clone(hold));
         Ok(task)
     }
+}
+
+fn has_bug(seeded: Option<SeededBug>, bug: SeededBug) -> bool {
+    cfg!(feature = "testing") && seeded == Some(bug)
 }
 
 impl fmt::Debug for Engine {

@@ -98,7 +98,8 @@ impl TaskCountGuard {
                     }
                     Some(entry) => {
                         if let (Some(plan), Some(other)) = (plan, &entry.plan)
-                            && let Some(difference) = plan.difference(&other.spec, "")
+                            && let Some(difference) =
+                                plan.difference(&other.spec, "", entry.hold.is_waiting())
                         {
                             return Err(difference);
                         }
@@ -124,6 +125,31 @@ impl TaskCountGuard {
                 std::future::pending::<()>().await;
             }
         }
+    }
+}
+
+impl Engine {
+    /// Returns whether an acquisition of this client holds the named claim for the same request.
+    pub(crate) fn is_held_for(&self, name: &str, plan: &Plan) -> bool {
+        let inner = self.inner();
+        inner.names.get(name).is_some_and(|entry| {
+            let other = entry.plan.as_ref();
+            entry.hold.intent() == Intent::Keep
+                && !entry.hold.is_waiting()
+                && other.is_none_or(|it| plan.difference(&it.spec, "", false).is_none())
+        })
+    }
+
+    /// Returns this client's claims on the limits and locks of `plan` that are being released.
+    pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<Hold>> {
+        let wanted = plan.wanted();
+        let competes = |other: &Arc<Plan>| other.wanted().iter().any(|it| wanted.contains(it));
+        let inner = self.inner();
+        let releasing = inner.names.values();
+        let releasing = releasing.filter(|entry| entry.hold.intent() == Intent::Release);
+        // A resumed claim has no plan, and may hold anything.
+        let competing = releasing.filter(|entry| entry.plan.as_ref().is_none_or(competes));
+        competing.map(|entry| Arc::clone(&entry.hold)).collect()
     }
 }
 

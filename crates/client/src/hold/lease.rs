@@ -59,7 +59,7 @@ pub(crate) enum Origin {
     AdoptedGranted {
         /// When the takeover was sent.
         sent: Stamp,
-        /// When the takeover was acknowledged.
+        /// When the takeover was acknowledged, or an earlier one whose wait this client resumes.
         acknowledged: Stamp,
         /// Whether the previous holder is known to have stopped.
         predecessor_stopped: bool,
@@ -181,6 +181,17 @@ impl ClaimLease {
         } else {
             Some(LeaseState::Held)
         }
+    }
+
+    /// Returns the last observed sequence number and the start of the wait for the predecessor, if
+    /// that wait is in progress.
+    pub(crate) fn predecessor_wait(&self, now: Stamp) -> Option<(i64, Stamp)> {
+        let since = self
+            .predecessor_since
+            .filter(|_| self.predecessor_may_hold(now))?;
+        self.lost
+            .is_none()
+            .then(|| (self.sequence.observed(), since))
     }
 
     /// Returns the lease duration.

@@ -91,8 +91,9 @@ pub(crate) struct Grant {
     pub(crate) refill: Option<Decay>,
     /// Requested limits and locks that do not exist, if the request ignores missing ones.
     pub(crate) missing: Vec<Wanted>,
-    /// When the I/O thread notified the caller; `None` if the caller did not have to wait.
-    pub(crate) notified_at: Option<Stamp>,
+    /// When the slots were granted, as far as the client can tell; `None` if the caller did not have
+    /// to wait.
+    pub(crate) granted_at: Option<Stamp>,
 }
 
 /// The mutable state of a [`Hold`].
@@ -302,11 +303,6 @@ impl Hold {
     /// Returns the number of concurrent uses that the controller allows.
     pub(crate) fn allowed(&self) -> u32 {
         self.lease(|lease, _| lease.allowed()).unwrap_or(u32::MAX)
-    }
-
-    /// Returns whether the controller has recalled the entire claim.
-    pub(crate) fn is_recalled(&self) -> bool {
-        self.allowed() == 0
     }
 
     /// Calls `f` with the lease, which is `None` until the claim is granted.

@@ -8,7 +8,8 @@
 //! sum.
 //!
 //! A client that takes rarely has no allotments. A pool qualifies for them with its second take
-//! within a second.
+//! within a second. An allotment that other requests are waiting for is used or released. A client
+//! that has lost its last one in that way, or cannot get another, uses ordinary claims for a while.
 //!
 //! `U` is the claim of an allotment.
 
@@ -16,14 +17,28 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::bucket::Bucket;
-use super::claim_pool::{HOT_WITHIN, IDLE_MAX, POOLING_DISABLED_FOR, POOLS_MAX};
+use super::claim_pool::{HOT_WITHIN, IDLE_MAX, POOLS_MAX};
 use crate::data::Stamp;
+use sluice_core::bounds::REUSE_QUANTUM;
 
 /// The maximum number of allotments in one pool. A limit of 127 slots can have an allotment for
 /// each slot.
 const ALLOTMENTS_MAX: usize = 128;
 /// The maximum number of pending allotment requests for one limit.
 const ORDERS_MAX: usize = 4;
+/// The shortest interval over which the use of an allotment is measured.
+const QUANTUM: Duration = Duration::from_millis(REUSE_QUANTUM.0);
+/// How long a pool requests no allotment after one was denied or not worth its share.
+const ORDERS_SUSPENDED_FOR: Duration = Duration::from_secs(20);
+
+/// What the controller has requested for an allotment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recall {
+    None,
+    /// Other requests are waiting, so it must be released unless it is used.
+    IfUnderused,
+    Now,
+}
 
 /// A request to take from rate limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +75,8 @@ pub(super) struct Allotment<U> {
     claim: U,
     bucket: Bucket,
     used_at: Stamp,
+    /// The last two samples of the bucket's refill time, which are at least a quantum apart.
+    samples: [(Stamp, Duration); 2],
 }
 
 /// All pools, by limit.
@@ -75,8 +92,8 @@ struct AllotmentPool<U> {
     /// The priorities at which an allotment is being requested.
     ordered: Vec<i32>,
     last_used: Stamp,
-    /// When the limit was found not to support allotments.
-    unsupported_at: Option<Stamp>,
+    /// When the pool last stopped requesting allotments.
+    suspended_at: Option<Stamp>,
     /// Takes of this size or more need an ordinary claim, because an allotment would cover too much
     /// of the limit.
     too_large: Option<u32>,
@@ -88,7 +105,18 @@ impl<U> Allotment<U> {
             claim,
             bucket,
             used_at: now,
+            samples: [(now, Duration::ZERO); 2],
         }
+    }
+
+    /// Returns whether more than half of the recent refill was wasted.
+    fn is_underused(&mut self, now: Stamp) -> bool {
+        let refill_time = self.bucket.refill_time(now);
+        if now.at_least_since(self.samples[1].0) >= QUANTUM {
+            self.samples = [self.samples[1], (now, refill_time)];
+        }
+        let (since, before) = self.samples[0];
+        refill_time.saturating_sub(before) * 2 < now.at_least_since(since)
     }
 }
 
@@ -115,7 +143,7 @@ impl<U> Allotments<U> {
                 needs_claim = true;
                 continue;
             };
-            needs_claim |= pool.is_cold(now) || pool.is_unsupported(now);
+            needs_claim |= pool.is_cold(now);
             has_queue |= pool.waiting > 0;
             pool.last_used = now;
         }
@@ -144,15 +172,12 @@ impl<U> Allotments<U> {
     ) -> TakeOutcome {
         let (mut debits, mut shortages) = (Vec::new(), Vec::new());
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
-            let Some(pool) = self
-                .pools
-                .get_mut(limit)
-                .filter(|it| !it.is_unsupported(now))
-            else {
+            let Some(pool) = self.pools.get_mut(limit) else {
                 return TakeOutcome::NeedsClaim;
             };
             match pool.select(*slots, now, &usable) {
                 Ok(selected) => debits.push(selected),
+                Err(_) if pool.is_suspended(now) => return TakeOutcome::NeedsClaim,
                 Err(None) if pool.too_large.is_some_and(|least| *slots >= least) => {
                     return TakeOutcome::NeedsClaim;
                 }
@@ -208,10 +233,11 @@ impl<U> Allotments<U> {
         }
     }
 
-    /// Records that a limit does not support allotments.
-    pub(super) fn mark_unsupported(&mut self, limit: &str, now: Stamp) {
+    /// Stops requesting allotments of a limit for a while. Meanwhile, a take that the remaining ones
+    /// cannot serve immediately needs an ordinary claim.
+    pub(super) fn suspend_orders(&mut self, limit: &str, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(limit) {
-            pool.unsupported_at = Some(now);
+            pool.suspended_at = Some(now);
         }
     }
 
@@ -222,36 +248,53 @@ impl<U> Allotments<U> {
         }
     }
 
-    /// Removes the allotments that `predicate` selects by limit and claim, and returns their
-    /// claims.
-    pub(super) fn remove(&mut self, predicate: impl Fn(&str, &U) -> bool) -> Vec<U> {
-        self.extract(|limit, allotment| predicate(limit, &allotment.claim))
+    /// Removes all allotments and returns their claims.
+    pub(super) fn remove_all(&mut self) -> Vec<U> {
+        self.extract(|_| true)
+    }
+
+    /// Removes the allotments that have to be released, and returns their claims. Call it at least
+    /// once per quantum.
+    pub(super) fn remove_unwanted(&mut self, now: Stamp, recall: impl Fn(&U) -> Recall) -> Vec<U> {
+        let mut removed = Vec::new();
+        for pool in self
+            .pools
+            .values_mut()
+            .filter(|it| !it.allotments.is_empty())
+        {
+            let mut all_underused = true;
+            let unwanted = pool.allotments.extract_if(.., |allotment| {
+                let is_underused = allotment.is_underused(now);
+                all_underused &= is_underused;
+                match recall(&allotment.claim) {
+                    Recall::None => false,
+                    Recall::IfUnderused => is_underused,
+                    Recall::Now => true,
+                }
+            });
+            removed.extend(unwanted.map(|allotment| allotment.claim));
+            if pool.allotments.is_empty() && all_underused {
+                pool.suspended_at = Some(now);
+            }
+        }
+        removed
     }
 
     /// Removes idle allotments and returns their claims. Also removes unused pools.
     pub(super) fn expire(&mut self, now: Stamp) -> Vec<U> {
-        let old = self.extract(|_, allotment| now.at_most_since(allotment.used_at) >= IDLE_MAX);
+        let old = self.extract(|allotment| now.at_most_since(allotment.used_at) >= IDLE_MAX);
         self.pools
-            .retain(|_, pool| !pool.is_cold(now) || pool.is_unsupported(now));
+            .retain(|_, pool| !pool.is_cold(now) || pool.is_suspended(now));
         old
     }
 
-    fn extract(&mut self, predicate: impl Fn(&str, &Allotment<U>) -> bool) -> Vec<U> {
+    fn extract(&mut self, predicate: impl Fn(&Allotment<U>) -> bool) -> Vec<U> {
         let mut taken = Vec::new();
-        for (limit, pool) in &mut self.pools {
-            let allotments = pool
-                .allotments
-                .extract_if(.., |allotment| predicate(limit, allotment));
+        for pool in self.pools.values_mut() {
+            let allotments = pool.allotments.extract_if(.., |it| predicate(it));
             taken.extend(allotments.map(|allotment| allotment.claim));
         }
         taken
-    }
-
-    /// Returns whether the client has an allotment of this limit.
-    pub(super) fn has_any(&self, limit: &str) -> bool {
-        self.pools
-            .get(limit)
-            .is_some_and(|pool| !pool.allotments.is_empty())
     }
 
     /// Returns whether the client has no allotments.
@@ -267,7 +310,7 @@ impl<U> AllotmentPool<U> {
             waiting: 0,
             ordered: Vec::new(),
             last_used: now,
-            unsupported_at: None,
+            suspended_at: None,
             too_large: None,
         }
     }
@@ -277,9 +320,9 @@ impl<U> AllotmentPool<U> {
         is_idle && now.at_most_since(self.last_used) >= HOT_WITHIN
     }
 
-    fn is_unsupported(&self, now: Stamp) -> bool {
-        self.unsupported_at
-            .is_some_and(|since| now.at_most_since(since) < POOLING_DISABLED_FOR)
+    fn is_suspended(&self, now: Stamp) -> bool {
+        self.suspended_at
+            .is_some_and(|since| now.at_most_since(since) < ORDERS_SUSPENDED_FOR)
     }
 
     /// Returns the indices of the first allotments that together have this many free slots, so that

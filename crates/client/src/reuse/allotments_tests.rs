@@ -128,15 +128,15 @@ fn idle_allotments_expire_and_lost_ones_are_skipped() {
     let lost = allotments.try_take(&of(&[("api", 1)]), at(4_000), |_| false);
     assert_eq!(lost, waits(None));
     assert_eq!(allotments.expire(at(5_000)), [2]);
-    assert_eq!(allotments.remove(|_, claim| *claim == 1), [1]);
+    assert_eq!(allotments.remove_all(), [1]);
     assert!(allotments.is_empty());
 }
 
 #[test]
-fn unsupported_limit_forces_dedicated_claims() {
+fn denied_allotment_forces_dedicated_claims() {
     let mut allotments = allotments(&[]);
     add(&mut allotments, "tokens", &[1]);
-    allotments.mark_unsupported("api", at(0));
+    allotments.suspend_orders("api", at(0));
     for take in [of(&[("api", 1)]), of(&[("api", 1), ("tokens", 1)])] {
         assert_eq!(
             allotments.try_take(&take, at(500), |_| true),
@@ -147,6 +147,37 @@ fn unsupported_limit_forces_dedicated_claims() {
             TakeOutcome::NeedsClaim
         );
     }
+}
+
+#[test]
+fn contended_allotment_is_released_unless_it_is_used() {
+    let mut allotments = allotments(&[1, 2, 3]);
+    let recall = |claim: &u32| match claim {
+        3 => Recall::None,
+        _ => Recall::IfUnderused,
+    };
+    let mut removed = Vec::new();
+    // Ten takes per second use the refill of the first allotment.
+    for now in (0..5_000).step_by(100) {
+        assert_eq!(try_take(&mut allotments, 1, at(now)), TakeOutcome::Done);
+        removed.extend(allotments.remove_unwanted(at(now), recall));
+    }
+    assert_eq!(removed, [2]);
+    let recalled = allotments.remove_unwanted(at(5_000), |_| Recall::Now);
+    assert_eq!(recalled, [1, 3]);
+    assert_eq!(try_take(&mut allotments, 1, at(5_000)), waits(None));
+}
+
+#[test]
+fn client_that_lost_its_last_underused_allotment_uses_claims() {
+    let mut allotments = allotments(&[1]);
+    let removed = allotments.remove_unwanted(at(2_000), |_| Recall::IfUnderused);
+    assert_eq!(removed, [1]);
+    for now in (2_000..22_000).step_by(500) {
+        let outcome = try_take(&mut allotments, 1, at(now));
+        assert_eq!(outcome, TakeOutcome::NeedsClaim);
+    }
+    assert_eq!(try_take(&mut allotments, 1, at(22_000)), waits(None));
 }
 
 #[test]

@@ -39,6 +39,8 @@ pub(super) struct Bucket {
     /// The units that were in use at `since`.
     used: u128,
     since: Stamp,
+    /// The units taken since the bucket was created.
+    taken: u128,
 }
 
 /// Returns the size in slots of an allotment that serves takes of this size, or `None` if there is
@@ -74,6 +76,7 @@ impl Bucket {
             refill: u32::try_from(refill.slots).unwrap_or(0),
             used: 0,
             since: now,
+            taken: 0,
         }
     }
 
@@ -96,8 +99,18 @@ impl Bucket {
     /// Takes up to this many slots, and returns how many it took.
     pub(super) fn take(&mut self, slots: u32, now: Stamp) -> u32 {
         let taken = slots.min(self.free(now));
-        self.used += u128::from(taken) * self.units_per_slot;
+        let units = u128::from(taken) * self.units_per_slot;
+        self.used += units;
+        self.taken += units;
         taken
+    }
+
+    /// Returns for how long the bucket has been refilling in total. For the rest of its life it was
+    /// full, and its share of the rate was wasted.
+    pub(super) fn refill_time(&self, now: Stamp) -> Duration {
+        let refilled = self.taken.saturating_sub(self.used(now));
+        let nanos = refilled.checked_div(self.refill.into()).unwrap_or(0);
+        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     /// Returns the time until this many more slots are free, or the bucket is full. `None` if it is full already.

@@ -11,7 +11,7 @@
 //!   capacity for that, the pool temporarily orders one claim per acquisition. These wait in the
 //!   limit's queue, where they are visible to other clients.
 //! - A claim is not retained while another pool of this client is waiting for the same limit,
-//!   because the controller would not recall it. A new grant always serves one acquisition first;
+//!   because the controller would recall it only after two seconds. A new grant always serves one acquisition first;
 //!   otherwise two pools could livelock by yielding to each other.
 //! - Surplus orders are cancelled newest first, so that the older ones keep their queue positions.
 //!
@@ -37,7 +37,7 @@ pub(super) const POOLS_MAX: usize = 1_024;
 /// How long a pool orders one claim per acquisition after a limit had insufficient capacity.
 const CONTENDED_FOR: Duration = Duration::from_secs(1);
 /// How long pooling is disabled after the controller granted a single-use claim.
-pub(super) const POOLING_DISABLED_FOR: Duration = Duration::from_secs(60);
+const POOLING_DISABLED_FOR: Duration = Duration::from_secs(60);
 
 /// All pools, keyed by request.
 #[derive(Debug)]
@@ -59,11 +59,6 @@ struct ClaimPool<U, W, P> {
     orders: BTreeMap<u64, usize>,
     /// Whether an order has been pending for a while.
     is_stalled: bool,
-    /// The number of borrowed claims that must not be reused because they exceed the limit's
-    /// capacity.
-    surplus: usize,
-    /// Whether the pool's limits are being read to compute `surplus`.
-    is_checking_surplus: bool,
     /// When the last acquisition started.
     last_used: Option<Stamp>,
     /// When the pool was last granted a single-use claim.
@@ -303,41 +298,15 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         let Some(pool) = self.pools.get_mut(pool) else {
             return Checkin::Release(claim);
         };
-        let reusable = reusable && pool.surplus == 0;
         if reusable && let Some(waiter) = pool.waiting.pop_front() {
             return Checkin::Next(waiter.caller, claim);
         }
         pool.lent = pool.lent.saturating_sub(1);
         if !reusable {
-            pool.surplus = pool.surplus.saturating_sub(1);
             return Checkin::Release(claim);
         }
         pool.idle.push((claim, now));
         Checkin::Idle
-    }
-
-    /// Starts a surplus check after a recall. Returns whether the limits must be read: the pool has
-    /// other claims, and no check is in progress.
-    pub(super) fn begin_surplus_check(&mut self, pool: &str) -> bool {
-        let Some(pool) = self.pools.get_mut(pool) else {
-            return false;
-        };
-        let claims = pool.lent.saturating_add(pool.idle.len());
-        let should_check = claims > 1 && !pool.is_checking_surplus;
-        pool.is_checking_surplus |= should_check;
-        should_check
-    }
-
-    /// Completes a check that found `surplus` claims in excess of capacity. Returns idle claims to
-    /// release first; the rest are released after their current use.
-    pub(super) fn end_surplus_check(&mut self, pool: &str, surplus: usize) -> Vec<U> {
-        let Some(pool) = self.pools.get_mut(pool) else {
-            return Vec::new();
-        };
-        pool.is_checking_surplus = false;
-        let idle = pool.idle.len().min(surplus);
-        pool.surplus = surplus.saturating_sub(idle).min(pool.lent);
-        pool.idle.drain(..idle).map(|(claim, _)| claim).collect()
     }
 
     /// Returns whether another pool of this client is waiting for one of this pool's limits or
@@ -404,8 +373,6 @@ impl<U, W, P> ClaimPool<U, W, P> {
             waiting: VecDeque::new(),
             orders: BTreeMap::new(),
             is_stalled: false,
-            surplus: 0,
-            is_checking_surplus: false,
             last_used: None,
             single_use_at: None,
             contended_at: None,

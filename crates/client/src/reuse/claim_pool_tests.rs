@@ -190,32 +190,6 @@ fn single_use_pool_retains_no_claims() {
 }
 
 #[test]
-fn surplus_claims_are_not_reused() {
-    let mut pools = hot("api");
-    for claim in [2, 3] {
-        grant(&mut pools, "api", 1, 510);
-        assert_eq!(pools.check_in("api", claim, true, at(520)), Checkin::Idle);
-    }
-    assert!(pools.begin_surplus_check("api"));
-    assert!(!pools.begin_surplus_check("api"), "one at a time");
-    assert!(pools.end_surplus_check("api", 0).is_empty());
-    assert!(pools.begin_surplus_check("api"));
-    assert_eq!(pools.end_surplus_check("api", usize::MAX), [2, 3]);
-    pools.wait("api", "next", || "plan", at(530));
-    assert_eq!(pools.check_in("api", 1, true, at(540)), Checkin::Release(1));
-    // A claim that is granted later is reused as before.
-    grant(&mut pools, "api", 1, 510);
-    assert_eq!(
-        pools.check_in("api", 4, true, at(550)),
-        Checkin::Next("next", 4)
-    );
-    assert!(
-        !pools.begin_surplus_check("api"),
-        "the pool has only one claim"
-    );
-}
-
-#[test]
 fn copies_are_ordered_as_one_claim_unless_contended() {
     let mut pools = TestPools::default();
     check_out(&mut pools, "api", 0);

@@ -17,20 +17,20 @@
 //! | `bucket`, `take_queue` | an allotment's token bucket, and the order of waiting takes; no I/O |
 //! | `rate` | serves takes from allotments |
 //! | `rate_debt`, `credit` | debts and refunds from `spent`; no I/O |
-//! | `surplus` | releases claims immediately when a limit is paused or shrinks |
+//! | `back_offs` | the deadlines of the client's back-offs; no I/O |
 //! | this file | lends claims, orders more, and releases idle ones |
 //!
 //! Pooling is never used with an in-process store, which already decides in memory. Tested by
 //! `tests/workloads` and `tests/it/sdk/reuse.rs`.
 
 mod allotments;
+mod back_offs;
 mod bucket;
 mod claim_pool;
 mod copies;
 mod credit;
 mod rate;
 mod rate_debt;
-mod surplus;
 mod take_queue;
 mod waiting;
 
@@ -46,6 +46,7 @@ use crate::data::{AcquireError, Plan, SeededBug, locked};
 use crate::engine::{DrainReport, Engine, is_io_thread};
 use crate::hold::{BackingClaim, EventKind, Hold, InlineGuard, Intent};
 
+pub(crate) use back_offs::{BackOffs, Extended};
 use claim_pool::{Checkin, PendingClaim, PoolScope};
 use copies::ReusedClaim;
 use rate::Rates;
@@ -289,15 +290,13 @@ impl ReuseCache {
         self.check_in_used(copy);
     }
 
-    /// Returns the recall callback for a claim ordered with `plan`.
-    fn recall_callback(self: &Arc<Self>, plan: &Arc<Plan>) -> RecallCallback {
-        let (cache, plan) = (Arc::downgrade(self), Arc::clone(plan));
+    /// Returns the recall callback for a pooled claim or an allotment.
+    fn recall_callback(self: &Arc<Self>) -> RecallCallback {
+        let cache = Arc::downgrade(self);
         Box::new(move |hold| {
             // If the cache is gone, there is nothing to release.
-            let Some(cache) = cache.upgrade() else { return };
-            cache.recall(hold);
-            if hold.is_recalled() {
-                cache.release_surplus(&plan);
+            if let Some(cache) = cache.upgrade() {
+                cache.recall(hold);
             }
         })
     }
@@ -315,8 +314,8 @@ impl ReuseCache {
             is_surplus
         });
         drop(recalled);
-        if hold.is_recalled() {
-            self.recall_allotment(hold);
+        if hold.grant(|it| it.refill.is_some()) {
+            self.release_unwanted_allotments();
         }
     }
 
@@ -360,6 +359,7 @@ impl ReuseCache {
                     return;
                 };
                 let now = cache.engine.now();
+                cache.release_unwanted_allotments();
                 let expired_allotments = cache.rate_state().allotments.expire(now);
                 drop(expired_allotments);
                 let mut pools = cache.pools();
@@ -388,7 +388,7 @@ impl fmt::Debug for ReuseCache {
 async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<Plan>>) {
     let mut ordered = order.copies;
     let request = AcquireRequest {
-        on_recall: Some(cache.recall_callback(&order.plan)),
+        on_recall: Some(cache.recall_callback()),
         ..AcquireRequest::new(order.plan.copies(ordered))
     };
     let pending = match begin(&cache.engine, request) {
@@ -404,8 +404,10 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
             fetched = &mut held => return cache.fetched(&pool, order.id, fetched),
             () = tokio::time::sleep(interval) => {}
         }
-        let evicted = cache.pools().evict_idle(&pool);
-        drop(evicted);
+        if !cache.engine.has_bug(SeededBug::NoLocalEviction) {
+            let evicted = cache.pools().evict_idle(&pool);
+            drop(evicted);
+        }
         if interval == ORDER_POLL_INTERVAL && ordered > 1 {
             // The claim is queued, so it will serve only one acquisition. Each of the others needs
             // its own claim in the queue.

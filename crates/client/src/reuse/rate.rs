@@ -2,7 +2,7 @@
 //! (docs/internals/design.md 5.9).
 //!
 //! An allotment's claim is renewed and released like any other. The controller recalls it when
-//! other clients would wait too long, or when the rate changes. `allotments` decides how much may
+//! other clients would wait too long, or when the limit changes. `allotments` decides how much may
 //! be taken, and `take_queue` in which order. Tested by `tests/workloads` and
 //! `tests/it/sdk/reuse_rate.rs`.
 
@@ -13,28 +13,24 @@ use sluice_api::Decay;
 use tokio::sync::{Notify, oneshot};
 
 use super::ReuseCache;
-use super::allotments::{Allotment, Allotments, Take, TakeOutcome};
+use super::allotments::{Allotment, Allotments, Recall, Take, TakeOutcome};
 use super::bucket::{Bucket, allotment_size};
 use super::take_queue::{TakeQueue, Ticket};
 use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch};
-use crate::data::{AcquireError, Found, LeaseState, Plan, Stamp, locked};
-use crate::hold::{EventKind, Hold};
+use crate::data::{AcquireError, Found, LeaseState, Plan, SeededBug, Stamp, locked};
+use crate::hold::{EventKind, Grant, Hold};
 
 /// Another allotment is requested for a take that has to wait longer than this in total.
 const ORDER_AFTER: Duration = Duration::from_millis(2);
 /// The longest interval between two checks of the waiting takes, and of whether a requested
 /// allotment is still needed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout for reading a limit.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The claim of an allotment. Dropping it releases the claim.
 #[derive(Debug)]
 pub(crate) struct AllotmentClaim {
     hold: Arc<Hold>,
     _slots: Slots,
-    /// The limit's rate when the allotment was requested.
-    rate: LimitRate,
 }
 
 /// The burst and refill of a limit.
@@ -91,24 +87,23 @@ impl LimitRate {
     fn allotment_size(self, take: u32) -> Option<u32> {
         allotment_size(self.slots, self.decay, take)
     }
-
-    /// Returns the allotment that a claim was granted, or `None` if the controller granted a single
-    /// take instead.
-    fn allotment(self, slots: Slots, size: u32, now: Stamp) -> Option<Allotment<AllotmentClaim>> {
-        let hold = Arc::clone(slots.hold()?);
-        let bucket = Bucket::new(size, hold.grant(|it| it.refill)?, now);
-        let claim = AllotmentClaim {
-            hold,
-            _slots: slots,
-            rate: self,
-        };
-        Some(Allotment::new(claim, bucket, now))
-    }
 }
 
 impl AllotmentClaim {
+    /// Returns the allotment that a claim was granted, or `None` if the controller granted a single
+    /// take instead.
+    fn allotment(slots: Slots, size: u32, now: Stamp) -> Option<Allotment<Self>> {
+        let hold = Arc::clone(slots.hold()?);
+        let bucket = Bucket::new(size, hold.grant(|it| it.refill)?, now);
+        let claim = Self {
+            hold,
+            _slots: slots,
+        };
+        Some(Allotment::new(claim, bucket, now))
+    }
+
     fn is_usable(&self) -> bool {
-        self.hold.lease_state() == Some(LeaseState::Held) && !self.hold.is_recalled()
+        self.hold.lease_state() == Some(LeaseState::Held)
     }
 }
 
@@ -164,7 +159,8 @@ impl ReuseCache {
                     _ = caller.gives_up() => None,
                 };
                 match taken {
-                    Some(Ok(())) => {
+                    Some(Ok(grant)) => {
+                        hold.grant(|it| *it = grant);
                         caller.succeed();
                     }
                     Some(Err(error)) => caller.fail(error),
@@ -176,12 +172,12 @@ impl ReuseCache {
     }
 
     /// Waits in the queue until the take is debited from allotments, or granted to an ordinary
-    /// claim.
+    /// claim. Returns that claim's grant.
     async fn take_queued(
         self: &Arc<Self>,
         plan: &Arc<Plan>,
         take: Take,
-    ) -> Result<(), AcquireError> {
+    ) -> Result<Grant, AcquireError> {
         let started = self.engine.now();
         let (debited, served) = oneshot::channel();
         let waiter = Waiter {
@@ -192,10 +188,12 @@ impl ReuseCache {
         let _queued = self.enqueue(take, waiter);
         if served.await == Ok(true) {
             self.emit_taken(plan, self.engine.now().at_most_since(started));
-            return Ok(());
+            return Ok(Grant::default());
         }
         let own = begin(&self.engine, AcquireRequest::new(Plan::clone(plan)))?;
-        own.held().await.map(drop)
+        let slots = own.held().await?;
+        let grant = slots.hold().map(|hold| hold.grant(std::mem::take));
+        Ok(grant.unwrap_or_default())
     }
 
     fn enqueue(self: &Arc<Self>, take: Take, waiter: Waiter) -> Queued<'_> {
@@ -212,7 +210,12 @@ impl ReuseCache {
 
     /// Serves the queue until it is empty.
     async fn serve_queue(self: Arc<Self>) {
-        while let Some(wait) = self.serve_once() {
+        loop {
+            let wait = self.serve_once();
+            // An allotment that was recalled together with its grant has now served one pass.
+            // Otherwise a client that is slow to observe its grants would starve.
+            self.release_unwanted_allotments();
+            let Some(wait) = wait else { return };
             // Both outcomes lead to the next pass.
             let _ = tokio::time::timeout(wait, self.rates.changed.notified()).await;
         }
@@ -231,10 +234,6 @@ impl ReuseCache {
             allotments.set_waiting(&take, false);
             // A caller that gives up leaves the queue on this thread, so it is still there.
             let _ = waiter.debited.send(is_debited);
-        }
-        for limit in pass.starved {
-            self.engine
-                .spawn(Arc::clone(self).disable_allotments(limit));
         }
         let mut next_pass = POLL_INTERVAL;
         for (ticket, shortage) in pass.shortages {
@@ -261,63 +260,50 @@ impl ReuseCache {
         };
         let sizes = self.read_allotment_sizes(&plan, &take).await;
         let mut allotment = None;
-        if let Some((rate, size)) = sizes.and_then(|sizes| sizes.get(index).copied()) {
-            match self
+        if let Some(size) = sizes.and_then(|sizes| sizes.get(index).copied()) {
+            let granted = self
                 .claim_allotment(plan.allotment(index, size), limit)
-                .await
-            {
-                Ok(None) => {}
-                granted => {
-                    let slots = granted.ok().flatten();
-                    allotment = slots.and_then(|it| rate.allotment(it, size, self.engine.now()));
-                    if allotment.is_none() {
-                        // Ordinary claims work with any controller, and report an error to each caller.
-                        self.mark_unsupported(limit);
-                    }
+                .await;
+            if let Some(granted) = granted.transpose() {
+                let now = self.engine.now();
+                allotment = granted
+                    .ok()
+                    .and_then(|it| AllotmentClaim::allotment(it, size, now));
+                if allotment.is_none() {
+                    // Ordinary claims work with any controller, and report an error to each caller.
+                    self.suspend_orders(limit);
                 }
             }
         }
-        self.rate_state()
-            .allotments
-            .ordered(limit, take.priority, allotment);
-        self.rates.changed.notify_one();
+        let mut state = self.rate_state();
+        state.allotments.ordered(limit, take.priority, allotment);
+        let is_served = state.is_served;
+        drop(state);
+        match is_served {
+            true => self.rates.changed.notify_one(),
+            false => self.release_unwanted_allotments(),
+        }
         self.spawn_idle_reaper();
     }
 
-    /// Stops using allotments of a limit for a while, because this client's share is too small for
-    /// its takes. They would be recalled before they are used, and a released allotment counts as
-    /// fully used. Does nothing if the limit is paused, which also explains the shortage.
-    async fn disable_allotments(self: Arc<Self>, limit: String) {
-        let status = self.engine.read_limit(&limit, READ_TIMEOUT).await;
-        if status.found.is_some_and(|found| found.idle.is_empty()) {
-            self.mark_unsupported(&limit);
-            drop(self.remove_allotments(|key, _| key == limit));
-            self.rates.changed.notify_one();
-        }
-    }
-
-    fn mark_unsupported(&self, limit: &str) {
+    fn suspend_orders(&self, limit: &str) {
         self.rate_state()
             .allotments
-            .mark_unsupported(limit, self.engine.now());
+            .suspend_orders(limit, self.engine.now());
     }
 
     /// Reads all limits of a take, and returns the allotment size for each. Returns `None` if one
     /// has no suitable size, because the take then needs an ordinary claim for all of them.
-    async fn read_allotment_sizes(
-        &self,
-        plan: &Plan,
-        take: &Take,
-    ) -> Option<Vec<(LimitRate, u32)>> {
+    async fn read_allotment_sizes(&self, plan: &Plan, take: &Take) -> Option<Vec<u32>> {
         let statuses = self.engine.store().limit_statuses(&plan.wanted()).await;
         let mut sizes = Vec::new();
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
             let found = statuses.get(index).and_then(|it| it.found.as_ref());
             let rate = found.and_then(LimitRate::of);
             match rate.filter(|rate| rate.allotment_size(1).is_some()) {
-                None => self.mark_unsupported(limit),
+                None => self.suspend_orders(limit),
                 Some(rate) => match rate.allotment_size(*slots) {
-                    Some(size) => sizes.push((rate, size)),
+                    Some(size) => sizes.push(size),
                     None => self.rate_state().allotments.mark_too_large(limit, *slots),
                 },
             }
@@ -333,7 +319,7 @@ impl ReuseCache {
         limit: &str,
     ) -> Result<Option<Slots>, AcquireError> {
         let request = AcquireRequest {
-            on_recall: Some(self.recall_callback(&Arc::new(plan.clone()))),
+            on_recall: Some(self.recall_callback()),
             ..AcquireRequest::new(plan)
         };
         let mut held = std::pin::pin!(begin(&self.engine, request)?.held());
@@ -348,50 +334,26 @@ impl ReuseCache {
         }
     }
 
-    /// Releases an allotment that the controller recalled. That is possible immediately, because
-    /// takes hold nothing.
-    pub(super) fn recall_allotment(&self, hold: &Arc<Hold>) {
-        drop(self.remove_allotments(|_, allotment| Arc::ptr_eq(&allotment.hold, hold)));
-    }
-
-    /// Releases the other allotments of a recalled allotment's limit, if its rate has changed since
-    /// they were granted.
-    pub(super) fn release_stale_allotments(self: &Arc<Self>, allotment: &Plan) {
-        let Some(wanted) = allotment.wanted().pop() else {
-            return;
+    /// Releases the allotments that the controller recalled, or marked as contended while they are
+    /// underused. That is possible immediately, because takes hold nothing.
+    pub(super) fn release_unwanted_allotments(&self) {
+        let obeys_marks = !self.engine.has_bug(SeededBug::UnderusedAllotmentRetained);
+        let recall = |claim: &AllotmentClaim| match claim.hold.allowed() {
+            0 => Recall::Now,
+            1 if obeys_marks => Recall::IfUnderused,
+            _ => Recall::None,
         };
-        if !self.rate_state().allotments.has_any(&wanted.key) {
-            return;
+        let now = self.engine.now();
+        // The claims are released outside the lock.
+        let unwanted = self.rate_state().allotments.remove_unwanted(now, recall);
+        if !unwanted.is_empty() {
+            self.rates.changed.notify_one();
         }
-        let cache = Arc::clone(self);
-        self.engine.spawn(async move {
-            let store = cache.engine.store();
-            let limits = store.limit_statuses(std::slice::from_ref(&wanted)).await;
-            let Some(limit) = limits.into_iter().next().and_then(|limit| limit.found) else {
-                return;
-            };
-            let rate = LimitRate::of(&limit).filter(|_| limit.idle.is_empty());
-            drop(cache.remove_allotments(|key, allotment| {
-                key == wanted.key && Some(allotment.rate) != rate
-            }));
-        });
     }
 
     /// Releases all allotments.
     pub(super) fn release_allotments(&self) -> Vec<Arc<Hold>> {
-        let allotments = self.remove_allotments(|_, _| true);
-        allotments
-            .iter()
-            .map(|allotment| Arc::clone(&allotment.hold))
-            .collect()
-    }
-
-    /// Removes the matching allotments. The caller drops them, so that their claims are released
-    /// outside the lock.
-    fn remove_allotments(
-        &self,
-        predicate: impl Fn(&str, &AllotmentClaim) -> bool,
-    ) -> Vec<AllotmentClaim> {
-        self.rate_state().allotments.remove(predicate)
+        let allotments = self.rate_state().allotments.remove_all();
+        allotments.iter().map(|it| Arc::clone(&it.hold)).collect()
     }
 }

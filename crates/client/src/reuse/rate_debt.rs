@@ -1,7 +1,8 @@
 //! The balance of this client on each rate limit. A state machine without I/O.
 //!
 //! Callers report how much more or less a call used than its request took ([`Client::spent`](crate::Client::spent)),
-//! and the next request for the limit settles the difference. A debt stays until it is paid. A refund expires (`credit`).
+//! and the next request for the limit settles the difference. A debt stays until it is paid, and the ledger decides how
+//! much of it fits. A refund expires (`credit`), so valuing it needs the limit's rate.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -76,10 +77,9 @@ impl RateDebt {
         }
     }
 
-    /// Returns whether the next request for this limit has something to settle.
-    pub(crate) fn has_balance(&self, limit: &str) -> bool {
-        let account = self.0.get(limit);
-        account.is_some_and(|it| it.debt > 0 || it.credit.balance() > 0)
+    /// Returns whether the next request for this limit has a refund to use.
+    pub(crate) fn has_credit(&self, limit: &str) -> bool {
+        self.0.get(limit).is_some_and(|it| it.credit.balance() > 0)
     }
 
     /// Returns whether the limit has to be read, because there is no recent result.
@@ -108,22 +108,22 @@ impl RateDebt {
             .checked_div(decay.slots.unsigned_abs())
     }
 
-    /// Returns how many slots a request for `named` slots takes: at least one, and at most all
-    /// slots of the limit. Follow it with [`RateDebt::granted`] or [`RateDebt::undo`].
-    pub(crate) fn take(&mut self, limit: &str, named: u32, now: Stamp) -> u32 {
+    /// Returns how many slots a request for `named` slots requests: at least one, and with the debt
+    /// at most `most`. Follow it with [`RateDebt::granted`] or [`RateDebt::undo`].
+    pub(crate) fn take(&mut self, limit: &str, named: u32, most: u32, now: Stamp) -> u32 {
         let Some(account) = self.open(limit, now) else {
             return named;
         };
-        let Some(known) = account.limit else {
-            return named;
-        };
         let at_most = |slots: u64, most: u32| u32::try_from(slots).unwrap_or(most).min(most);
-        let paid = at_most(account.debt, known.slots.saturating_sub(named));
+        let paid = at_most(account.debt, most.saturating_sub(named));
         account.debt -= u64::from(paid);
         // A request for more than the limit has gets no discount, so that it is still denied.
+        let known = account
+            .limit
+            .filter(|it| it.decay.is_some() && named <= it.slots);
         let revoked_at = account.revoked_at;
         let backs_off = revoked_at.is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
-        if paid > 0 || named > known.slots || known.decay.is_none() || backs_off {
+        if paid > 0 || known.is_none() || backs_off {
             return named + paid;
         }
         let discount = at_most(account.unreserved(), named.saturating_sub(1));
@@ -162,6 +162,22 @@ impl RateDebt {
             account.credit.take(named.max(took).into(), discount, now);
             account.last_named = named;
         }
+    }
+
+    /// Returns the part of a request's debt that was not granted to the account.
+    pub(crate) fn carry_over(&mut self, limit: &str, slots: u32, now: Stamp) {
+        if let Some(account) = self.open(limit, now) {
+            account.debt += u64::from(slots);
+        }
+    }
+
+    /// Pays `slots` of the debt with a grant, if at least that much is owed. Returns whether it did.
+    pub(crate) fn pay(&mut self, limit: &str, slots: u32) -> bool {
+        let account = self
+            .0
+            .get_mut(limit)
+            .filter(|it| it.debt >= u64::from(slots));
+        account.map(|it| it.debt -= u64::from(slots)).is_some()
     }
 
     /// Undoes [`RateDebt::take`] for a request that was not granted.

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use super::*;
 
 const NOW: Stamp = at(0);
+/// The largest request, including its debt.
+const MOST: u32 = 100;
 
 const fn at(milliseconds: u64) -> Stamp {
     let time = Duration::from_millis(milliseconds);
@@ -30,7 +32,7 @@ fn debt_with_known_limit() -> RateDebt {
 }
 
 fn acquire(debt: &mut RateDebt, named: u32, now: Stamp) -> u32 {
-    let took = debt.take("llm", named, now);
+    let took = debt.take("llm", named, MOST, now);
     debt.granted("llm", named, took, now);
     took
 }
@@ -44,16 +46,18 @@ fn next_request_settles_debts_and_refunds() {
     assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [1, 7, 10]);
     debt.spend("llm", 150, NOW);
     assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [100, 70, 10]);
-    assert_eq!(debt.take("other", 10, NOW), 10);
+    assert_eq!(debt.take("other", 10, MOST, NOW), 10);
 }
 
 #[test]
-fn unread_limit_takes_only_the_requested_slots() {
+fn debt_is_forwarded_without_reading_the_limit() {
     let mut debt = RateDebt::default();
     assert_eq!(debt.spend("llm", 5, NOW), Spend::NewLimit);
-    assert!(debt.is_unread("llm", NOW) && debt.has_balance("llm") && !debt.has_balance("other"));
+    assert!(debt.is_unread("llm", NOW) && !debt.has_credit("llm"));
     assert!(!debt.read("llm", None, NOW));
-    assert_eq!((debt.take("llm", 10, NOW), debt.0["llm"].debt), (10, 5));
+    assert_eq!(debt.take("llm", 10, MOST, NOW), 15);
+    debt.carry_over("llm", 3, NOW);
+    assert!(!debt.pay("llm", 4) && debt.pay("llm", 3) && !debt.pay("llm", 1));
     assert!(!debt.is_unread("llm", NOW) && debt.is_unread("llm", at(10_000)));
     debt.read("llm", LIMIT, NOW);
     assert!(!debt.is_unread("llm", at(10_000)) && debt.is_unread("llm", at(60_000)));
@@ -98,12 +102,16 @@ fn discount_expires_while_its_request_waits() {
     let mut debt = debt_with_known_limit();
     acquire(&mut debt, 80, NOW);
     debt.spend("llm", -80, NOW);
-    assert_eq!([0; 2].map(|_| debt.take("llm", 61, NOW)), [1, 41]);
+    assert_eq!([0; 2].map(|_| debt.take("llm", 61, MOST, NOW)), [1, 41]);
     let tolerance = Duration::from_millis(200);
     assert!(!debt.revoke_expired("llm", 60, tolerance, at(200)));
     assert!(debt.revoke_expired("llm", 60, tolerance, at(300)));
     assert!(!debt.revoke_expired("llm", 20, tolerance, at(300)));
-    assert_eq!(debt.take("llm", 10, at(300)), 10, "no further discount");
+    assert_eq!(
+        debt.take("llm", 10, MOST, at(300)),
+        10,
+        "no further discount"
+    );
 }
 
 #[test]
@@ -132,7 +140,7 @@ fn no_slot_is_used_without_being_granted_or_owed() {
                 continue;
             }
             let named = random.u32(1..=100);
-            let took = debt.take("llm", named, NOW);
+            let took = debt.take("llm", named, MOST, NOW);
             assert!((1..=100).contains(&took), "{took}");
             if random.u8(..) < 50 {
                 debt.undo("llm", named, took, NOW);
@@ -151,7 +159,7 @@ fn no_slot_is_used_without_being_granted_or_owed() {
 #[test]
 fn limit_of_a_denied_request_is_checked_once() {
     let mut debt = RateDebt::default();
-    debt.take("warehouse", 1, NOW);
+    debt.take("warehouse", 1, MOST, NOW);
     assert_eq!(debt.spend("warehouse", 5, NOW), Spend::NewLimit);
     assert_eq!(debt.spend("warehouse", 5, NOW), Spend::Recorded);
 }

@@ -47,9 +47,6 @@ pub(super) struct Pass<W> {
     pub(super) finished: Vec<(Take, W, bool)>,
     /// The shortages of the first take in each line.
     pub(super) shortages: Vec<(Ticket, Shortage)>,
-    /// The limits whose allotments stayed too small for so long that a take fell back to an
-    /// ordinary claim.
-    pub(super) starved: BTreeSet<String>,
 }
 
 impl<W> Default for TakeQueue<W> {
@@ -107,7 +104,7 @@ impl<W> TakeQueue<W> {
         mut attempt: impl FnMut(&Take) -> TakeOutcome,
     ) -> Pass<W> {
         let (mut finished, mut shortages) = (Vec::new(), Vec::new());
-        let (mut reserved, mut starved) = (BTreeSet::new(), BTreeSet::new());
+        let mut reserved = BTreeSet::new();
         let heads = self.lines.values().filter_map(BTreeSet::first);
         let mut heads: BTreeSet<Ticket> = heads.copied().collect();
         while let Some(ticket) = heads.pop_first() {
@@ -126,11 +123,6 @@ impl<W> TakeQueue<W> {
                 reserved.extend(limits.map(|(limit, _)| limit.clone()));
                 shortages.extend(short.iter().map(|it| (ticket, *it)));
             } else if let Some((take, caller)) = self.remove(ticket) {
-                if let TakeOutcome::Wait(short) = &outcome {
-                    let too_small = short.iter().filter(|it| it.wait.is_none());
-                    let limits = too_small.filter_map(|it| take.slots.get(it.index));
-                    starved.extend(limits.map(|(limit, _)| limit.clone()));
-                }
                 heads.extend(self.lines.get(&limits(&take)).and_then(BTreeSet::first));
                 finished.push((take, caller, outcome == TakeOutcome::Done));
             }
@@ -138,7 +130,6 @@ impl<W> TakeQueue<W> {
         Pass {
             finished,
             shortages,
-            starved,
         }
     }
 }

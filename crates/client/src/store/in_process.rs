@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::{ClaimVersion, NewClaim, StoreError};
 pub use crate::data::GrantedNames;
 use crate::data::{Loss, Token};
-use sluice_api::claim::SlotClaimSpec;
+use sluice_api::claim::{ClaimSpecExtension, SlotClaimSpec};
 use sluice_core::Uid;
 
 /// An in-process holder, which is notified when its claim is lost.
@@ -93,6 +93,19 @@ pub struct Pace {
 pub trait Direct: Debug + Send + Sync {
     /// Creates a claim.
     fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError>;
+
+    /// Like [`Direct::claim`], for a claim whose spec has an extension.
+    fn claim_extended(
+        &self,
+        claim: NewClaim,
+        extension: &ClaimSpecExtension,
+        holder: Arc<dyn Holder>,
+    ) -> Result<AtOnce, StoreError> {
+        match extension.is_back_off {
+            true => Err(super::unsupported_back_off()),
+            false => self.claim(claim, holder),
+        }
+    }
 
     /// Returns the fencing tokens of the claim.
     fn tokens(&self, id: &DirectId) -> Vec<Token>;

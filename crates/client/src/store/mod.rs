@@ -24,6 +24,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 
+use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
@@ -79,6 +80,11 @@ impl StoreError {
     }
 }
 
+/// Returns the error of a store that cannot create a back-off.
+fn unsupported_back_off() -> StoreError {
+    StoreError::Invalid("the store does not support claims of kind BackOff".to_owned())
+}
+
 /// A server that stores the claims of one namespace.
 ///
 /// ```
@@ -129,6 +135,25 @@ pub trait Store: Debug + Send + Sync + 'static {
 
     /// Creates a claim.
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError>;
+
+    /// Like [`Store::create`], for a claim whose spec has an extension. The default behaves like a
+    /// server that predates the extension.
+    async fn create_extended(
+        &self,
+        claim: &NewClaim,
+        extension: &ClaimSpecExtension,
+    ) -> Result<ClaimVersion, StoreError> {
+        match extension.is_back_off {
+            true => Err(unsupported_back_off()),
+            false => self.create(claim).await,
+        }
+    }
+
+    /// Returns a lower bound on the time since the Unix epoch by the clock of `status.grantedAt`,
+    /// if the store knows one.
+    fn server_time(&self) -> Option<Duration> {
+        None
+    }
 
     /// Reads the current version of a claim, bypassing any cache.
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError>;

@@ -57,7 +57,8 @@ impl Sim {
         };
         let name = format!("claim-{}", self.server.next_uid()).into();
         let spec = Box::new(spec);
-        let row = new_stored_claim(&mut self.server, NewClaim { name, spec }).unwrap();
+        let claim = NewClaim { name, spec };
+        let row = new_stored_claim(&mut self.server, claim, &Default::default()).unwrap();
         self.waiting.insert(row.view.uid.clone(), slots);
         self.server.insert(row);
         self.server.flush();

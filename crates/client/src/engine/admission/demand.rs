@@ -26,25 +26,25 @@ pub(super) struct Terms {
 }
 
 impl Demand {
-    /// Returns the demand of `plan`, for a client in `namespace`.
-    pub(super) fn of(plan: &Plan, namespace: &str) -> Self {
+    /// Returns the demand of `plan`.
+    pub(super) fn of(plan: &Plan) -> Self {
         let spec = &plan.spec;
-        let is_take = spec.kind == ClaimKind::RateLimit;
-        // On a rate limit, a small take never overtakes a large one, so the size makes no difference.
+        let (is_take, tries_once) = (spec.kind == ClaimKind::RateLimit, !plan.may_wait());
+        // On a rate limit, a small take never overtakes a large one that is waiting, so the size makes no difference.
         let slots = spec.slots.iter();
-        let slots = slots.map(|it| if is_take { 1 } else { it.slots });
+        let slots = slots.map(|it| if is_take && !tries_once { 1 } else { it.slots });
         let locks = spec.locks.iter();
         let locks = locks.map(|it| i32::from(it.mode == LockMode::Exclusive));
-        let own = format!("{namespace}/");
+        // Try-once claims have separate windows, so that they never wait behind claims that may be pending for hours.
+        let window = if tries_once { "try " } else { "" };
         let keys = plan.wanted().into_iter().map(|wanted| {
             let kind = if wanted.lock { "lock" } else { "limit" };
-            let key = wanted.key.strip_prefix(&own).unwrap_or(&wanted.key);
-            format!("{kind} {key}")
+            format!("{window}{kind} {}", wanted.key)
         });
         Self {
             amounts: keys.zip(slots.chain(locks)).collect(),
             terms: Terms {
-                tries_once: !plan.may_wait(),
+                tries_once,
                 is_take,
                 is_reusable: spec.reusable,
                 ignores_missing: spec.if_missing == ClaimIfMissing::Ignore,

@@ -16,10 +16,10 @@ use demand::Demand;
 use queue::{AdmissionQueue, ROTATE_AFTER, Rank, Status};
 
 /// The admission queue of one client.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Admission(Arc<Mutex<State>>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
     queue: AdmissionQueue,
     wakers: HashMap<Rank, Arc<Notify>>,
@@ -34,10 +34,27 @@ pub(crate) struct Permit {
     changed: Arc<Notify>,
 }
 
+/// The end of a request's wait for admission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admitted {
+    /// The request may create its claim.
+    Yes,
+    /// The request tries once, and its slots have been found taken since it started.
+    Full,
+}
+
 impl Admission {
-    /// Enqueues a request from a client in `namespace`.
-    pub(crate) fn enqueue(&self, plan: &Plan, namespace: &str, clock: Arc<dyn Clock>) -> Permit {
-        let demand = Demand::of(plan, namespace);
+    /// Creates an empty queue. `counts_later_claims` enables a seeded bug.
+    pub(crate) fn new(counts_later_claims: bool) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            queue: AdmissionQueue::new(counts_later_claims),
+            wakers: HashMap::new(),
+        })))
+    }
+
+    /// Enqueues a request.
+    pub(crate) fn enqueue(&self, plan: &Plan, clock: Arc<dyn Clock>) -> Permit {
+        let demand = Demand::of(plan);
         let changed = Arc::new(Notify::new());
         let mut state = locked(&self.0);
         let priority = plan.spec.priority.unwrap_or(0);
@@ -64,11 +81,20 @@ impl State {
 }
 
 impl Permit {
-    /// Waits until the request may create its claim.
-    pub(crate) async fn admitted(&self) {
-        while self.status() == Some(Status::Queued) {
-            self.changed.notified().await;
+    /// Waits until the request may create its claim, or needs none.
+    pub(crate) async fn admitted(&self) -> Admitted {
+        loop {
+            match self.status() {
+                Some(Status::Queued | Status::Promoted) => self.changed.notified().await,
+                Some(Status::Full) => return Admitted::Full,
+                Some(Status::Admitted | Status::Preempted) | None => return Admitted::Yes,
+            }
         }
+    }
+
+    /// Reports that the controller timed the claim out.
+    pub(crate) fn report_full(self) {
+        self.update(|queue, rank, _| queue.report_full(rank));
     }
 
     /// Waits until the request has to withdraw its pending claim in favour of another request.

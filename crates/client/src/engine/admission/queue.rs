@@ -4,12 +4,15 @@
 //! would grant that claim first, so the request loses nothing by waiting in the process. A request that is not covered
 //! might be granted now, and delaying it could stall or deadlock the application.
 //!
-//! 1. A limit never has more than [`PENDING_MAX`] pending claims.
-//! 2. Below that, a request is *eligible* if it is not covered, or if each of its limits has fewer than
-//!    [`PIPELINE_DEPTH`] pending claims of at least its priority. Requests are admitted by priority, then by arrival.
-//! 3. At the maximum, an eligible request preempts the last pending claim: immediately if that claim has a lower
-//!    priority and is covered itself, and otherwise after [`ROTATE_AFTER`] if the request is not covered. Such requests
-//!    take turns, while the older claims keep their queue positions.
+//! 1. A limit never has more than [`PENDING_MAX`] pending claims in its *window*.
+//! 2. A request is *eligible* if it is not covered, or if each of its windows has fewer than [`PIPELINE_DEPTH`] claims
+//!    ahead of it. Requests are admitted by priority, then by arrival.
+//! 3. The last position of a window goes to its first eligible request, even if that request's other windows are full.
+//!    The request is then *promoted*: it has the next position in each of them, so later requests cannot starve it.
+//! 4. In a full window, an eligible request is promoted and preempts the last pending claim: immediately if that claim
+//!    has a lower priority and is covered itself, and otherwise after [`ROTATE_AFTER`] if the request is not covered.
+//!    Such requests take turns, while the older claims keep their queue positions.
+//! 5. If a try-once claim times out, so do the identical requests that were queued before it was admitted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,10 +41,14 @@ pub(super) struct Rank {
 pub(super) enum Status {
     /// Waiting in the process.
     Queued,
+    /// Counted in its windows, and admitted once each has a position for it.
+    Promoted,
     /// Allowed to have a pending claim.
     Admitted,
     /// Required to withdraw its claim, which counts as pending until then.
     Preempted,
+    /// Failed by the result of an identical try-once request.
+    Full,
 }
 
 #[derive(Debug)]
@@ -49,15 +56,18 @@ struct Request {
     demand: Arc<Demand>,
     status: Status,
     admitted_at: Stamp,
+    /// The last ticket that had been issued at that time.
+    admitted_after: u64,
     preemptions: u32,
-    /// The request that preempted this one.
-    successor: Option<Rank>,
 }
 
 /// The requests for one limit or lock.
 #[derive(Debug, Default)]
 struct Window {
+    /// The requests that are promoted, admitted or preempted.
     pending: BTreeSet<Rank>,
+    /// The promoted requests, in the order of their promotion. All windows agree on it, so they cannot deadlock.
+    promoted: Vec<Rank>,
     /// The first queued request of each demand. If that one is not eligible, neither are those behind it.
     heads: BTreeSet<Rank>,
 }
@@ -70,9 +80,18 @@ pub(super) struct AdmissionQueue {
     queued: BTreeMap<Arc<Demand>, BTreeSet<Rank>>,
     windows: BTreeMap<String, Window>,
     changed: Vec<Rank>,
+    /// Set only by a seeded bug.
+    counts_later_claims: bool,
 }
 
 impl AdmissionQueue {
+    pub(super) fn new(counts_later_claims: bool) -> Self {
+        Self {
+            counts_later_claims,
+            ..Self::default()
+        }
+    }
+
     /// Adds a request, and admits it if the rules allow that.
     pub(super) fn enqueue(&mut self, demand: Demand, priority: i32, now: Stamp) -> Rank {
         self.tickets += 1;
@@ -86,13 +105,14 @@ impl AdmissionQueue {
             demand: Arc::clone(&demand),
             status: Status::Queued,
             admitted_at: now,
+            admitted_after: 0,
             preemptions: 0,
-            successor: None,
         };
         self.requests.insert(rank, request);
         self.set_queued(&demand, rank, true);
-        if self.is_admissible(rank, None) {
-            self.admit(rank, now);
+        let is_head = self.windows_of(rank).all(|it| it.heads.contains(&rank));
+        if is_head && self.is_eligible(rank) && self.has_positions(rank) {
+            self.promote(rank, now);
         }
         self.reconsider(rank, now);
         rank
@@ -105,9 +125,25 @@ impl AdmissionQueue {
         };
         match request.status {
             Status::Queued => self.set_queued(&request.demand, rank, false),
-            Status::Admitted | Status::Preempted => {
-                self.vacate(&request.demand, rank, request.successor, now);
+            Status::Promoted | Status::Admitted | Status::Preempted => {
+                self.vacate(&request.demand, rank, now);
             }
+            Status::Full => {}
+        }
+    }
+
+    /// Applies rule 5 after the controller timed out the claim of this request.
+    pub(super) fn report_full(&mut self, rank: Rank) {
+        let request = self.requests.get(&rank);
+        let Some(request) = request.filter(|it| it.demand.terms.tries_once) else {
+            return;
+        };
+        let (demand, last) = (Arc::clone(&request.demand), request.admitted_after);
+        let queued = self.queued.get(&demand).into_iter().flatten().copied();
+        let failed = queued.filter(|it| it.priority >= rank.priority && it.ticket <= last);
+        for rank in failed.collect::<Vec<_>>() {
+            self.set_queued(&demand, rank, false);
+            self.set_status(rank, Status::Full);
         }
     }
 
@@ -118,9 +154,9 @@ impl AdmissionQueue {
         };
         request.status = Status::Queued;
         request.preemptions = request.preemptions.saturating_add(1);
-        let (demand, successor) = (Arc::clone(&request.demand), request.successor.take());
+        let demand = Arc::clone(&request.demand);
         self.set_queued(&demand, rank, true);
-        self.vacate(&demand, rank, successor, now);
+        self.vacate(&demand, rank, now);
     }
 
     /// Applies the preemption rule to the limits of this request. Call it periodically for pending claims.
@@ -138,57 +174,89 @@ impl AdmissionQueue {
         self.requests.get(&rank).map(|request| request.status)
     }
 
-    /// Returns the requests that were admitted or preempted since the last call.
+    /// Returns the requests whose status changed since the last call.
     pub(super) fn take_changed(&mut self) -> Vec<Rank> {
         std::mem::take(&mut self.changed)
     }
 
-    fn vacate(&mut self, demand: &Demand, rank: Rank, successor: Option<Rank>, now: Stamp) {
-        self.update_windows(demand, |window| window.pending.remove(&rank));
-        if let Some(successor) = successor.filter(|it| self.is_admissible(*it, None)) {
-            self.admit(successor, now);
+    fn set_status(&mut self, rank: Rank, status: Status) {
+        if let Some(request) = self.requests.get_mut(&rank) {
+            request.status = status;
+            // A promoted request continues to wait.
+            self.changed
+                .extend((status != Status::Promoted).then_some(rank));
         }
+    }
+
+    fn vacate(&mut self, demand: &Demand, rank: Rank, now: Stamp) {
+        self.update_windows(demand, |window| {
+            window.promoted.retain(|it| *it != rank);
+            window.pending.remove(&rank)
+        });
         for key in demand.amounts.keys() {
-            while let Some(next) = self.next_admissible(key) {
-                self.admit(next, now);
+            let promoted = self.windows.get(key).map(|it| it.promoted.clone());
+            for rank in promoted.unwrap_or_default() {
+                self.admit_if_due(rank, now);
+            }
+            while let Some(next) = self.next_for(key) {
+                self.promote(next, now);
             }
             self.preempt(key, now);
         }
     }
 
-    fn next_admissible(&self, key: &str) -> Option<Rank> {
+    /// Returns the request that gets the next free position of a window, by rules 2 and 3.
+    fn next_for(&self, key: &str) -> Option<Rank> {
         let window = self.windows.get(key)?;
-        if window.pending.len() >= PENDING_MAX {
-            return None;
-        }
+        let free = PENDING_MAX
+            .checked_sub(window.pending.len())
+            .filter(|it| *it > 0)?;
         let mut heads = window.heads.iter().copied();
-        heads.find(|head| self.is_admissible(*head, None))
+        heads.find(|head| (free == 1 || self.has_positions(*head)) && self.is_eligible(*head))
     }
 
-    fn admit(&mut self, rank: Rank, now: Stamp) {
-        let Some(request) = self.requests.get_mut(&rank) else {
+    fn promote(&mut self, rank: Rank, now: Stamp) {
+        let Some(demand) = self.requests.get(&rank).map(|it| Arc::clone(&it.demand)) else {
             return;
         };
-        request.status = Status::Admitted;
-        request.admitted_at = now;
-        let demand = Arc::clone(&request.demand);
-        self.update_windows(&demand, |window| window.pending.insert(rank));
+        self.update_windows(&demand, |window| {
+            window.promoted.push(rank);
+            window.pending.insert(rank)
+        });
         self.set_queued(&demand, rank, false);
-        self.changed.push(rank);
+        self.set_status(rank, Status::Promoted);
+        self.admit_if_due(rank, now);
     }
 
+    /// Admits a promoted request if it fits into each window after those that were promoted before it.
+    fn admit_if_due(&mut self, rank: Rank, now: Stamp) {
+        let fits = |window: &Window| {
+            let later = window.promoted.iter().rev().take_while(|it| **it != rank);
+            window.pending.len() - later.count() <= PENDING_MAX
+        };
+        let is_due = self.windows_of(rank).all(fits);
+        let Some(request) = self.requests.get_mut(&rank).filter(|_| is_due) else {
+            return;
+        };
+        (request.admitted_at, request.admitted_after) = (now, self.tickets);
+        let demand = Arc::clone(&request.demand);
+        self.update_windows(&demand, |window| window.promoted.retain(|it| *it != rank));
+        self.set_status(rank, Status::Admitted);
+    }
+
+    /// Applies rule 4 to a window.
     fn preempt(&mut self, key: &str, now: Stamp) {
-        if let Some((victim, successor)) = self.choose_preemption(key, now)
-            && let Some(request) = self.requests.get_mut(&victim)
-        {
-            request.status = Status::Preempted;
-            request.successor = Some(successor);
-            self.changed.push(victim);
+        let Some((victim, successor)) = self.choose_preemption(key, now) else {
+            return;
+        };
+        self.set_status(victim, Status::Preempted);
+        if let Some(successor) = successor {
+            self.promote(successor, now);
         }
     }
 
-    /// Returns the pending claim to withdraw, and the request to admit in its place.
-    fn choose_preemption(&self, key: &str, now: Stamp) -> Option<(Rank, Rank)> {
+    /// Returns the pending claim to withdraw, and the request to promote unless one is already waiting for its position.
+    fn choose_preemption(&self, key: &str, now: Stamp) -> Option<(Rank, Option<Rank>)> {
         let window = self.windows.get(key)?;
         let leaves_soon = |rank| {
             let request = self.requests.get(rank);
@@ -197,36 +265,41 @@ impl AdmissionQueue {
         if window.pending.len() < PENDING_MAX || window.pending.iter().any(leaves_soon) {
             return None;
         }
-        let victim = *window.pending.last()?;
+        let mut pending = window.pending.iter().copied();
+        let victim = pending.rfind(|it| self.status(*it) == Some(Status::Admitted))?;
+        let is_outranked_by = |other: &Rank| other.priority < victim.priority;
+        let is_due = now.at_most_since(self.requests.get(&victim)?.admitted_at) >= ROTATE_AFTER;
+        if window.pending.len() > PENDING_MAX {
+            let yields = window.promoted.iter().any(is_outranked_by) && self.is_covered(victim);
+            return (is_due || yields).then_some((victim, None));
+        }
         let heads = window.heads.iter().copied();
-        let can_replace = |head: &Rank| self.is_admissible(*head, Some(victim));
-        let mut higher = heads.clone().take_while(|it| it.priority < victim.priority);
+        let mut higher = heads.clone().take_while(is_outranked_by);
         if self.is_covered(victim)
-            && let Some(head) = higher.find(can_replace)
+            && let Some(head) = higher.find(|head| self.is_eligible(*head))
         {
-            return Some((victim, head));
+            return Some((victim, Some(head)));
         }
-        if now.at_most_since(self.requests.get(&victim)?.admitted_at) < ROTATE_AFTER {
-            return None;
-        }
-        let uncovered = heads.filter(|head| !self.is_covered(*head) && can_replace(head));
+        let uncovered = heads.filter(|head| is_due && !self.is_covered(*head));
         let turns = |head: &Rank| self.requests.get(head).map(|it| it.preemptions);
-        Some((victim, uncovered.min_by_key(turns)?))
+        Some((victim, Some(uncovered.min_by_key(turns)?)))
     }
 
-    /// Returns whether rules 1 and 2 admit this queued request, once the claim `without` is withdrawn.
-    fn is_admissible(&self, rank: Rank, without: Option<Rank>) -> bool {
-        let has_capacity = |window: &Window| {
-            window.pending.len() < PENDING_MAX
-                || without.is_some_and(|it| window.pending.contains(&it))
-        };
+    fn has_positions(&self, rank: Rank) -> bool {
+        self.windows_of(rank)
+            .all(|it| it.pending.len() < PENDING_MAX)
+    }
+
+    /// Returns whether a queued request satisfies rule 2.
+    fn is_eligible(&self, rank: Rank) -> bool {
         let is_shallow = |window: &Window| {
             let last = window.pending.iter().nth(PIPELINE_DEPTH - 1);
-            last.is_none_or(|it| it.priority > rank.priority)
+            last.is_none_or(|it| match self.counts_later_claims {
+                false => *it > rank,
+                true => it.priority > rank.priority,
+            })
         };
-        self.status(rank) == Some(Status::Queued)
-            && self.windows_of(rank).all(has_capacity)
-            && (self.windows_of(rank).all(is_shallow) || !self.is_covered(rank))
+        self.windows_of(rank).all(is_shallow) || !self.is_covered(rank)
     }
 
     fn is_covered(&self, rank: Rank) -> bool {

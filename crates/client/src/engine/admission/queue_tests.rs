@@ -68,7 +68,7 @@ fn higher_priority_preempts_the_last_claim() {
     let high = queue.enqueue(demand(&[("db", 1)]), 2, at(0));
     let victim = low[PIPELINE_DEPTH - 1];
     assert_eq!(with_status(&queue, &low, Status::Preempted), [victim]);
-    assert_eq!(queue.status(high), Some(Status::Queued));
+    assert_eq!(queue.status(high), Some(Status::Promoted));
     queue.requeue(victim, at(10));
     assert_eq!(queue.status(high), Some(Status::Admitted));
     assert_eq!(with_status(&queue, &low, Status::Preempted), []);
@@ -110,12 +110,55 @@ fn random_operations_preserve_the_admission_invariants() {
             for victim in with_status(&queue, &ranks, Status::Preempted) {
                 queue.requeue(victim, now);
             }
-            let largest = queue.windows.values().map(|it| it.pending.len()).max();
+            let claims = |window: &Window| window.pending.len() - window.promoted.len();
+            let largest = queue.windows.values().map(claims).max();
             assert!(largest <= Some(PENDING_MAX), "seed {seed}");
-            let waiting = ranks.iter().find(|it| queue.is_admissible(**it, None));
+            let waiting = queue.windows.keys().find_map(|key| queue.next_for(key));
             assert_eq!(waiting, None, "seed {seed}, step {step}");
         }
         ranks.into_iter().for_each(|it| queue.remove(it, at(0)));
         assert!(queue.windows.is_empty() && queue.queued.is_empty());
     }
+}
+
+#[test]
+fn request_on_two_full_windows_is_not_starved() {
+    let mut queue = AdmissionQueue::default();
+    // Decreasing sizes are never covered, so they fill the windows.
+    let mut sizes = (1..10_000).rev();
+    let mut enqueue = |queue: &mut AdmissionQueue, keys: &[&str]| {
+        let size = sizes.next().unwrap();
+        let amounts: Vec<_> = keys.iter().map(|key| (*key, size)).collect();
+        queue.enqueue(demand(&amounts), 0, at(0))
+    };
+    let first = ["a", "b"].map(|key| {
+        let ranks = (0..PENDING_MAX).map(|_| enqueue(&mut queue, &[key]));
+        ranks.min().unwrap()
+    });
+    let both = enqueue(&mut queue, &["a", "b"]);
+    let later = ["a", "b"].map(|key| enqueue(&mut queue, &[key]));
+    queue.remove(first[0], at(0));
+    assert_eq!(queue.status(both), Some(Status::Promoted));
+    queue.remove(first[1], at(0));
+    assert_eq!(queue.status(both), Some(Status::Admitted));
+    assert_eq!(with_status(&queue, &later, Status::Queued), later);
+}
+
+#[test]
+fn timed_out_try_once_claim_fails_only_earlier_requests() {
+    let mut queue = AdmissionQueue::default();
+    let mut once = demand(&[("db", 1)]);
+    once.terms.tries_once = true;
+    let enqueue = |queue: &mut AdmissionQueue| queue.enqueue(once.clone(), 0, at(0));
+    let ranks: Vec<_> = (0..100).map(|_| enqueue(&mut queue)).collect();
+    let admitted = with_status(&queue, &ranks, Status::Admitted).len();
+    // The first claim was created before the queued requests began.
+    queue.report_full(ranks[0]);
+    assert_eq!(with_status(&queue, &ranks, Status::Full), []);
+    queue.remove(ranks[0], at(0));
+    let later = enqueue(&mut queue);
+    queue.report_full(ranks[admitted]);
+    let failed = with_status(&queue, &ranks, Status::Full);
+    assert_eq!(failed, ranks[admitted + 1..]);
+    assert_eq!(queue.status(later), Some(Status::Queued));
 }

@@ -1,0 +1,38 @@
+//! Creates the limits and locks of a waiting request again after they were deleted, if the request
+//! created them on demand. Its claim retains its queue position.
+
+use std::sync::Arc;
+
+use tracing::warn;
+
+use crate::data::Plan;
+use crate::engine::Engine;
+use crate::store::{Store, StoreError};
+
+/// Creates the missing objects in the background. If that fails, the request keeps waiting.
+pub(super) fn spawn(engine: &Engine, plan: &Arc<Plan>) {
+    let (store, plan) = (Arc::clone(engine.store()), Arc::clone(plan));
+    engine.spawn(async move {
+        if let Err(error) = create(store.as_ref(), &plan).await {
+            warn!(
+                target: "sluice::client", request = plan.summary, error,
+                "failed to recreate a deleted limit or lock; the request waits until it exists"
+            );
+        }
+    });
+}
+
+async fn create(store: &dyn Store, plan: &Plan) -> Result<(), String> {
+    if let Some((keys, template)) = &plan.template {
+        for key in keys {
+            match store.create_limit(key, template).await {
+                Ok(()) | Err(StoreError::Exists(_)) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+    for lock in &plan.on_demand {
+        lock.create(store).await.map_err(|it| it.to_string())?;
+    }
+    Ok(())
+}
