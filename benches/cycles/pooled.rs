@@ -28,6 +28,10 @@ const POD_INTERVAL: Duration = Duration::from_millis(300);
 const USE: Duration = Duration::from_millis(100);
 /// Number of times that 64 tasks start together.
 const BURSTS: usize = 7;
+/// Slots of the limit that twice as many tasks keep busy.
+const BUSY_SLOTS: usize = 1_000;
+/// Duration of that run, in which every slot is recalled several times.
+const BUSY_RUN: Duration = Duration::from_secs(40);
 /// Duration of a run.
 const RUN: Duration = Duration::from_secs(10);
 
@@ -39,6 +43,14 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let what = format!("{what}: API writes per 1,000 cycles");
         report.add(what, writes * 1_000.0, "", Goal::AtMost(10.0));
     }
+    let (cycles, writes) = oversubscribed(stage).await?;
+    let what = "(r) 2,000 tasks on 1,000 busy slots";
+    report.add(format!("{what}: cycles"), cycles, "/s", Goal::None);
+    let percent = 100.0 * cycles / rate(BUSY_SLOTS, USE);
+    let of_ideal = format!("{what}: share of the ideal rate");
+    report.add(of_ideal, percent, "%", Goal::AtLeast(50.0));
+    let what = format!("{what}: API writes per 1,000 cycles");
+    report.add(what, writes * 1_000.0, "", Goal::AtMost(500.0));
     for clients in [1, 64] {
         let completed = etcd::cycles(stage, clients, RUN).await?;
         let what = format!("(r) etcd's own lock, {clients} clients: cycles");
@@ -89,6 +101,31 @@ async fn continuously(stage: &Stage, count: usize, tasks: usize) -> Result<(f64,
     Ok((rate(completed, RUN), writes as f64 / completed as f64))
 }
 
+/// Returns cycles per second, and API writes per cycle, of a client whose tasks always wait for each other.
+async fn oversubscribed(stage: &Stage) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(stage, "busy", BUSY_SLOTS).await?;
+    let client = builder(stage, &namespace).connect().await?;
+    let (stop, inside): (Arc<AtomicBool>, Arc<Mutex<Inside>>) = Default::default();
+    let mut busy = JoinSet::new();
+    for _ in 0..2 * BUSY_SLOTS {
+        let (stop, inside) = (Arc::clone(&stop), Arc::clone(&inside));
+        busy.spawn(use_slots(client.clone(), stop, inside));
+    }
+    let ended = || inside.lock().unwrap_or_else(PoisonError::into_inner).ended;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let before = (stage.writes(RESOURCES).await?, ended());
+    tokio::time::sleep(BUSY_RUN).await;
+    let completed = ended() - before.1;
+    let writes = stage.writes(RESOURCES).await? - before.0;
+    stop.store(true, Ordering::Relaxed);
+    while let Some(ended) = busy.join_next().await {
+        ended??;
+    }
+    client.close(Duration::from_secs(10)).await;
+    controller.kill().await?;
+    Ok((rate(completed, BUSY_RUN), writes as f64 / completed as f64))
+}
+
 async fn together(clients: &[Client], tasks: usize, time: Duration) -> Result<usize> {
     let mut running = JoinSet::new();
     for client in clients {
@@ -133,10 +170,11 @@ fn is_free(status: &serde_json::Value) -> bool {
     status["inUse"] == 0
 }
 
-/// How many of a client's tasks hold a slot, and when all slots were last in use.
+/// How many of a client's tasks hold a slot, how many uses have ended, and when all slots were last in use.
 #[derive(Default)]
 struct Inside {
     count: usize,
+    ended: usize,
     full_until: Option<Instant>,
 }
 
@@ -146,6 +184,7 @@ impl Inside {
             self.full_until = Some(Instant::now());
         }
         self.count = self.count.saturating_sub(1);
+        self.ended += 1;
     }
 }
 
