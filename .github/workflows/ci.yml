@@ -66,6 +66,7 @@ jobs:
     - run: rustup toolchain install
     - run: tests/testenv/rollback
     - run: tests/testenv/rollback 55de5199
+    - run: tests/testenv/rollback 45e3d8f9
   # The snippets of docs/integrations.md in Airflow, Dagster and Prefect.
   engines:
     runs-on: ubuntu-24.04

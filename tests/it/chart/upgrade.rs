@@ -7,6 +7,8 @@
 //! `tests/testenv/rollback` builds the earlier version and runs this test. It can also record the
 //! objects stored by that version in `tests/earlier`, for tests that need no control plane.
 
+mod clients;
+mod earlier_client;
 mod holds;
 mod named_slots;
 
