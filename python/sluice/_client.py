@@ -87,19 +87,14 @@ class Client(_sluice.Client):
     def look(self, key: str) -> Limit | None:
         """Returns the usage, holders and queue length of a limit or lock, without acquiring it.
 
-        If a limit has the same name as a lock, use a key such as `lock/deploy` for the lock.
+        A lock that was created on demand is found by its name. If a limit has the same name as a lock, use a key such
+        as `lock/deploy` for the lock.
         """
-        name, kinds = _kinds(key)
-        found = (self._look([name], are_locks).wait()[0] for are_locks in kinds)
-        return next(filter(None, found), None)
+        return self._find(key).wait()
 
     async def alook(self, key: str) -> Limit | None:
         """Like `look()`, for asyncio."""
-        name, kinds = _kinds(key)
-        for are_locks in kinds:
-            if found := (await settled(self._look([name], are_locks)))[0]:
-                return found
-        return None
+        return await settled(self._find(key))
 
     def resume(self, text: str) -> Slots:
         """Takes over the slots that `Slots.detach()` left, in this or another process. Works only once."""
@@ -160,12 +155,6 @@ class Worker:
     def spent(self, names: str | Iterable[str] | Mapping[str, int], n: int | None = None) -> None:
         """See `sluice.spent`."""
         self._client._spent([(f"{key}:{self.name}", slots) for key, slots in _spent(names, n)])
-
-
-def _kinds(key: str) -> tuple[str, tuple[bool, ...]]:
-    """Returns the name in a key, and the kinds to search in order: limits (`False`) and locks (`True`)."""
-    name = key.removeprefix("lock/")
-    return name, (False, True) if name == key else (True,)
 
 
 def _take(client: Client, names: Names, occupy: int, options: Taking, worker: str | None = None) -> Request:

@@ -17,7 +17,7 @@ use crate::connection::close;
 use crate::errors::acquire_error;
 use crate::exception::{exception, invalid};
 use crate::fork_local::ForkLocal;
-use crate::limit_status::to_py_limit;
+use crate::limit_status::{find, to_py_limit};
 use crate::locks::Locks;
 use crate::logs;
 use crate::options::Options;
@@ -174,7 +174,7 @@ impl Client {
         let client = self.with(py, Clone::clone)?;
         let found = async move {
             match locks {
-                true => client.look_locks(keys).await,
+                true => client.look_lock_keys(keys).await,
                 false => client.look(keys).await,
             }
         };
@@ -183,6 +183,14 @@ impl Client {
             let found = found.collect::<PyResult<Vec<_>>>()?;
             Ok(PyTuple::new(py, found)?.into_any().unbind())
         }))
+    }
+
+    /// Reads the limit with this key, or else the lock with this key or name. The prefix `lock/`
+    /// selects the lock.
+    fn _find(&self, py: Python<'_>, key: String) -> PyResult<Pending> {
+        let client = self.with(py, Clone::clone)?;
+        let found = async move { find(&client, &key).await };
+        Ok(pending(found, to_py_limit))
     }
 
     /// Resumes slots from the string that `Slots.detach` returned.

@@ -4,8 +4,28 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use sluice_api::key::QualifiedKey;
 use sluice_client::store::LimitStatus;
+use sluice_client::{Client, OnDemandLock};
 
 use crate::exception::exception;
+
+/// Returns the status of the limit with this key, or else of the lock with this key or name.
+pub(crate) async fn find(client: &Client, key: &str) -> LimitStatus {
+    let lock = async |key: &str| client.look_locks(key).await.pop().unwrap_or_default();
+    if let Some(key) = key.strip_prefix("lock/") {
+        return lock(key).await;
+    }
+    let limit = client.look(key).await.pop().unwrap_or_default();
+    // As the key of a limit, a hashed name is invalid or in a namespace that may be unreadable.
+    let may_be_name = OnDemandLock::new(key).hashed_key().is_some();
+    if limit.found.is_some() || !(limit.missing || may_be_name) {
+        return limit;
+    }
+    let lock = lock(key).await;
+    match limit.missing || lock.found.is_some() {
+        true => lock,
+        false => limit,
+    }
+}
 
 /// Returns the `Limit` for a status, or Python's `None` if the limit does not exist.
 pub(crate) fn to_py_limit(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {

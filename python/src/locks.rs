@@ -23,9 +23,11 @@ fn time(name: &str, value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Duratio
 
 impl Locks {
     /// Wraps `locks`. As users of lock managers expect, missing locks are created on demand; they
-    /// are deleted after an hour without use.
+    /// are deleted after an hour without use. A key identifies the same lock as in
+    /// `lock(key, create=True)`.
     pub(crate) fn new(locks: client::Locks) -> Self {
-        Self(ForkLocal::new(locks.create_missing(LockSpec::default())))
+        let locks = locks.keys_as_names().create_missing(LockSpec::default());
+        Self(ForkLocal::new(locks))
     }
 
     fn run<T, F>(

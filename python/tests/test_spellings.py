@@ -53,8 +53,33 @@ def locks(text: str, expected: Any) -> None:
                 reader.release()
 
 
+def held(key: str) -> int | None:
+    found = sluice.look(key)
+    return found.held if found else None
+
+
 def on_demand(text: str, expected: Any) -> None:
     assert list(granted(sluice.lock(text, create=True))) == [expected]
+    manager = sluice.client().locks
+    with sluice.lock(text, create=True):
+        assert not manager.acquire(text, "run-7", timeout=0)
+        for key in (f"lock/{text}", f"lock/{expected}"):
+            assert held(key) == 1
+    assert manager.acquire(text, "run-7", timeout=10)
+    assert sluice.lock(text, create=True).locked()
+    assert manager.release(text, "run-7")
+
+
+def on_demand_references(text: str, expected: Any) -> None:
+    existing = [key for key in expected if key.removeprefix("embedded/") in ("deploy", "schema")]
+    if not existing:
+        with sluice.lock(text, create=True):
+            assert held(text) == 1
+        return
+    with pytest.raises(ValueError, match=f"existing lock {existing[0]};"):
+        sluice.lock(text, create=True).acquire()
+    with pytest.raises(ValueError, match=f"existing lock {existing[0]};"):
+        sluice.client().locks.acquire(text, "run-7")
 
 
 CHECKS: dict[str, Callable[[str, Any], None]] = {
@@ -63,6 +88,7 @@ CHECKS: dict[str, Callable[[str, Any], None]] = {
     "limits": limits,
     "locks": locks,
     "onDemand": on_demand,
+    "onDemandReferences": on_demand_references,
 }
 
 

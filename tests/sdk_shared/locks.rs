@@ -263,6 +263,13 @@ pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(backend: &impl Bac
         );
         held.extend(won.into_iter().flatten());
         assert!(held.last().unwrap().token(branch).is_some());
+        let status = other.look_locks(branch).await.remove(0);
+        assert_eq!(
+            (status.key(), status.found.as_ref().unwrap().held),
+            (branch, 1)
+        );
+        let by_name = other.lock_manager().keys_as_names();
+        assert_eq!(by_name.acquire(branch, "a", NO_WAIT, None).await, Ok(false));
     }
     assert_eq!(
         other.lock_manager().is_locked("feature/ABC_12").await,

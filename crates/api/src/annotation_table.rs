@@ -188,7 +188,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const SLUICE_NAMES: [AnnotationDoc; 11] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 12] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -254,6 +254,12 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 11] = [
         "annotation on a worker's limit",
         "integer",
         "number of slots that the family assigns to this worker; differs from `spec.slots` if a user has changed that field",
+    ),
+    other(
+        names::LOCK_NAME,
+        "annotation on a lock",
+        "1 to 1,024 bytes",
+        "the name of a lock that was created on demand as `sha256:HASH`; displayed only if its hash matches",
     ),
 ];
 

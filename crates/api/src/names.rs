@@ -82,6 +82,9 @@ pub const QUARANTINE: &str = "sluice.dev/quarantine";
 /// Annotation set on a limit by `sluice report`: the number of slots used outside Sluice and the
 /// time of the count, such as `18 2026-12-23T19:30:00Z`.
 pub const OUTSIDE: &str = "sluice.dev/outside";
+/// Annotation set on a lock by the client that creates it on demand: the name whose hash is the
+/// lock's key.
+pub const LOCK_NAME: &str = "sluice.dev/name";
 /// Annotation set on a worker's limit by the controller: the generation of the family that it was
 /// created from.
 pub const PARENT_GENERATION: &str = "sluice.dev/parent-generation";
@@ -162,6 +165,7 @@ mod tests {
             CONFIRMED_BY,
             RELEASE,
             QUARANTINE,
+            LOCK_NAME,
             SESSION,
             POD_UID,
             HOST,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::data::{Draft, Keys, LimitStatus, Pod, SeededBug, Wanted, resolved_key};
 use crate::engine::{DrainReport, Engine};
 use crate::reuse::{BackOffs, RateDebt, ReuseCache};
-use crate::store::{Pace, Store, explain};
+use crate::store::{Pace, Store, explain, find_lock};
 
 /// A handle for acquiring slots and locks.
 ///
@@ -136,7 +136,22 @@ impl Client {
     }
 
     /// Like [`Client::look`], for locks.
+    ///
+    /// A string that is not the key of a readable lock is tried as the name of an
+    /// [`OnDemandLock`](crate::OnDemandLock). If both locks exist, the key wins, and a warning is
+    /// logged.
     pub async fn look_locks(&self, keys: impl Keys) -> Vec<LimitStatus> {
+        let keys = keys.keys();
+        let query = |store: Arc<dyn Store>| async move {
+            let reads = keys.iter().map(|it| find_lock(store.as_ref(), it));
+            futures::future::join_all(reads).await
+        };
+        self.engine().call_store(query).await.unwrap_or_default()
+    }
+
+    /// Like [`Client::look_locks`], but never treats a key as a name.
+    #[doc(hidden)]
+    pub async fn look_lock_keys(&self, keys: impl Keys) -> Vec<LimitStatus> {
         self.statuses(true, keys.keys()).await
     }
 

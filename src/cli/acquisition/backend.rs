@@ -15,6 +15,7 @@ use super::progress::INITIAL_DELAY;
 use super::request_args::{ValidatedRequest, key};
 use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
+use crate::api::key::{Key, quoted};
 use crate::api::request::{Amount, Mention, MentionKind};
 use crate::cli::args::target;
 use crate::cli::args::{Scope, Server};
@@ -299,6 +300,11 @@ impl Backend {
             (Detail::Full, [only]) => without_subject(&reason, only),
             _ => &reason,
         };
+        let name = |text: String, (key, name): (&Key, &String)| match key.as_str() == name {
+            true => text,
+            false => text.replace(&format!("lock {key}"), &format!("lock {}", quoted(name))),
+        };
+        let reason = request.on_demand.iter().fold(reason.to_owned(), name);
         // Holder descriptions come from other users and must be escaped.
         printable(&format!("{prefix}: {reason}"))
     }

@@ -93,16 +93,32 @@ fn on_demand_key(name: &str) -> Result<Key, CliError> {
     Key::parse(&key).map_err(|it| invalid(&it))
 }
 
-/// Returns a warning if a name for `--create` has a kind or a mode, which become part of the name.
+/// Returns a warning if a name for `--create` has a kind, a mode or the form of a list, all of
+/// which become part of the name.
 pub(super) fn literal_name_warning(name: &str) -> Option<String> {
     let prefix = name.split_once('/').map(|(prefix, _)| prefix);
     let has_kind = prefix.and_then(kind::parse) == Some(LimitKind::Lock);
-    (has_kind || mode_suffix(name).is_some()).then(|| {
-        format!(
-            "with --create, all of {} is the name of a separate lock; omit lock/, and use --shared to select the mode",
-            quoted(name)
-        )
-    })
+    let advice = if resembles_list(name) {
+        "to request several locks, repeat --lock with `sluice run` or `sluice acquire`, and list limits before lock/ with `sluice hold`"
+    } else if has_kind || mode_suffix(name).is_some() {
+        "omit lock/, and use --shared to select the mode"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "with --create, all of {} is the name of a separate lock; {advice}",
+        quoted(name)
+    ))
+}
+
+/// Returns whether a name has commas, unless it reads as prose: each comma is followed by a space,
+/// and the entries are not all valid keys.
+fn resembles_list(name: &str) -> bool {
+    let is_prose = || {
+        let mut later_entries = name.split(',').skip(1);
+        later_entries.all(|it| it.starts_with(' ')) && split_by_kind(name, false).is_err()
+    };
+    name.contains(',') && !is_prose()
 }
 
 /// Returns the position of a `:shared` or `:exclusive` suffix.
@@ -186,6 +202,24 @@ mod tests {
                 .as_str()
                 .map_or(Value::Null, |key| json!({key: "Exclusive"}));
             assert_eq!(amounts(&[], &text, true), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn name_that_resembles_a_request_causes_a_warning() {
+        for (name, advice) in [
+            ("production,deploy-main", Some("repeat --lock")),
+            ("production,feature/ABC_12", Some("repeat --lock")),
+            ("deploy, gpu=2", Some("repeat --lock")),
+            ("schema:shared", Some("use --shared")),
+            ("lock/deploy", Some("omit lock/")),
+            ("fix, größe", None),
+            ("feature/login", None),
+        ] {
+            match (literal_name_warning(name), advice) {
+                (Some(warning), Some(advice)) => assert!(warning.contains(advice), "{warning}"),
+                (warning, _) => assert_eq!(warning.as_deref(), advice, "{name}"),
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use crate::api::request::{Amount, Mention};
 use crate::api::{ClaimIfMissing, request};
 use crate::cli::args::{ObjectName, Scope};
 use crate::cli::error::CliError;
+use crate::cli::output::table::printable;
 use crate::client::OnDemandLock;
 
 /// The requested limits and locks, and the options for acquiring them.
@@ -277,8 +278,7 @@ impl std::fmt::Display for ValidatedRequest {
             let key = self
                 .on_demand
                 .get(&it.key)
-                .cloned()
-                .unwrap_or_else(|| key(it));
+                .map_or_else(|| key(it), |name| printable(name));
             match it.amount {
                 Amount::Slots(1) | Amount::Rate(1) => key,
                 Amount::Slots(slots) | Amount::Rate(slots) => format!("{key}={slots}"),

@@ -3,13 +3,14 @@
 //! - [`argv`]: kubectl's argument order and `KIND NAME` form.
 //! - [`connection`]: the server and namespace, by kubectl's rules.
 //! - `kuberc`: the allowlist of credential plugins.
-//! - [`kind`], [`target`]: a limit or lock as an argument.
+//! - [`kind`], [`target`]: a limit or lock as an argument. [`lock_name`]: a lock by its name.
 //! - [`names`]: validated names of namespaces, objects and labels.
 
 pub(super) mod argv;
 pub(super) mod connection;
 pub(super) mod kind;
 mod kuberc;
+pub(super) mod lock_name;
 pub(super) mod names;
 pub(super) mod target;
 

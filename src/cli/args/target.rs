@@ -7,14 +7,16 @@
 //! | `licences/matlab` | a limit in another namespace |
 //! | `lock/production`, `slock/production`, `climit/build` | a kind and a key, as in kubectl and `sluice quarantine` |
 //! | `lock/licences/matlab` | a kind, a namespace and a key |
+//! | `lock/feature/ABC_12` | a lock that was created on demand; see [`lock_name`] |
 //!
 //! A first segment that names a kind is always parsed as the kind. For a namespace called `lock`,
 //! use `--namespace`.
 
-use super::kind;
+use super::{kind, lock_name};
 use crate::api::key::{Key, QualifiedKey};
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::CliError;
+use crate::cli::output::table::printable;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Arguments that identify a limit or lock.
@@ -29,15 +31,17 @@ pub(in crate::cli) struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// Connects and resolves KEY. An invalid key is reported before connecting.
+    /// Connects and resolves KEY, which may be the name of an existing lock. An invalid key is
+    /// reported before connecting.
     pub(in crate::cli) async fn open(&self, scope: &Scope) -> Result<(Server, LimitKey), CliError> {
-        self.target("")?;
+        lock_name::check(&self.key, self.lock)?;
         let server = scope.open().await?;
-        let target = self.target(&server.namespace)?;
+        let (client, namespace) = (&server.client, &server.namespace);
+        let target = lock_name::resolve(client, &self.key, self.lock, namespace).await?;
         Ok((server, target))
     }
 
-    /// Resolves KEY, using `namespace` if KEY has none.
+    /// Parses KEY as a key, using `namespace` if KEY has none.
     pub(in crate::cli) fn target(&self, namespace: &str) -> Result<LimitKey, CliError> {
         parse(&self.key, self.lock, namespace)
     }
@@ -50,6 +54,7 @@ pub(in crate::cli) fn parse(
     namespace: &str,
 ) -> Result<LimitKey, CliError> {
     let bad = |cause: &dyn std::fmt::Display| {
+        let text = printable(text);
         CliError::Usage(format!(
             "invalid limit or lock {text}: {cause}. Specify a key such as matlab, build:worker-1, licences/ansys, or lock/production for a lock"
         ))

@@ -126,7 +126,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         };
         return as_yaml.one(&manifest, String::new);
     }
-    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    let server = arguments.scope.open().await?;
+    let target = arguments.named.target(&server.namespace)?;
     manifest["metadata"]["namespace"] = target.namespace.as_str().into();
     ensure_not_in_family(&server, &target).await?;
     let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;

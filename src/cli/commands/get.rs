@@ -12,6 +12,7 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Table, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::rows::{self, LimitRow};
 use crate::cli::query::{limits, named_slots};
 use crate::ledger::bounds::STATUS_SCHEMA;
@@ -110,12 +111,15 @@ fn details(
     now: Micros,
 ) -> Details {
     let spec = object.data["spec"].clone();
+    let annotations = object.metadata.annotations.clone().unwrap_or_default();
     let limit = limits::read(kind, object, now);
+    let mut names = LockNames::default();
+    names.record(&limit.key, &annotations);
     let status = limit.status.read();
     let conditions = status.into_iter().flat_map(|it| it.conditions.iter());
     let ours = |it: &&LimitObject| it.owner.as_ref().is_some_and(|it| it.uid == limit.uid);
     Details {
-        row: rows::limit(&limit),
+        row: rows::named_limit(&limit, &names),
         spec,
         last_token: status.map_or(0, |it| it.last_token.0),
         coming_back: coming_back(&limit),

@@ -17,7 +17,9 @@ use crate::cli::args::{Namespace, Scope};
 use crate::cli::error::CliError;
 use crate::cli::output::format::{Time, counted};
 use crate::cli::output::{self, Output};
-use crate::ledger::Micros;
+use crate::cli::query::limits;
+use crate::cli::query::lock_names::LockNames;
+use crate::ledger::{LimitKind, Micros};
 use log::Log;
 use moment::Moment;
 use reader::{Counts, ENTRY_BYTES_MAX, InputError, Reader};
@@ -98,8 +100,9 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
     let namespace = arguments.scope.explicit_namespace();
     let selection = Selection::new(key.as_deref(), arguments.lock, namespace)?;
     let zone = local_zone()?;
-    let mut reader = Reader::new(Log::new(selection));
-    let mut notes = read(&arguments, &mut reader).await?;
+    let mut reader = Reader::new(Log::new(selection.clone()));
+    let mut names = LockNames::default();
+    let mut notes = read(&arguments, &mut reader, &mut names).await?;
     let (log, counts) = reader.finish();
     notes.extend(skipped(counts));
     let Some(history) = log.finish() else {
@@ -114,6 +117,12 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
     };
     let mut view = View::new(&history, period, arguments.holder.as_deref());
     view.notes = notes;
+    if let Some(name) = selection.lock_name() {
+        for limit in &history.limits {
+            names.record_name(&limit.key, name);
+        }
+    }
+    view.add_lock_names(&names);
     arguments.output.one(&view, || {
         output::print_notes(&view.notes);
         render::render(&view, &zone)
@@ -161,14 +170,25 @@ fn resolve(
 }
 
 /// Reads the files, or else standard input, or else the controllers' logs. Returns notes about logs
-/// that could not be read.
-async fn read(arguments: &Arguments, reader: &mut Reader) -> Result<Vec<String>, CliError> {
+/// that could not be read. In the last case, adds the names of the existing locks to `names`.
+async fn read(
+    arguments: &Arguments,
+    reader: &mut Reader,
+    names: &mut LockNames,
+) -> Result<Vec<String>, CliError> {
     let namespace = arguments.controller_namespace.as_deref();
     let stdin = [OsString::from("-")];
     let files = match arguments.files.as_slice() {
         [] if namespace.is_none() && stdin_has_data().await => &stdin,
         [] => {
             let server = arguments.scope.open().await?;
+            let (client, clock, scope) = (
+                &server.client,
+                &server.clock,
+                arguments.scope.explicit_namespace(),
+            );
+            // Without permission to list the locks, their keys are displayed.
+            let _ = limits::list_named(client, clock, LimitKind::Lock, scope, names).await;
             return cluster::read(&server.client, namespace, reader).await;
         }
         _ if namespace.is_some() => {

@@ -7,6 +7,7 @@ use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, HolderInfo, ReadFailure};
 use crate::cli::query::{limits, rows, unhealthy};
@@ -46,7 +47,9 @@ struct HolderList {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, target) = arguments.named.open(&arguments.scope).await?;
-    let limit = translate::limit(target.kind, limits::get(&server, &target).await?);
+    let object = limits::get(&server, &target).await?;
+    let label = LockNames::of(&target, &object).label(&target);
+    let limit = translate::limit(target.kind, object);
     let holders = |kind| {
         let entries = rows::entries(&limit).map(|(lease, _)| lease);
         request::keys(entries.filter(|it| it.kind == kind))
@@ -105,7 +108,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments.output.one(&list, || {
         output::print_notes(&list.notes);
         let holders = match list.items.as_slice() {
-            [] => format!("{target} has no holders\n"),
+            [] => format!("{label} has no holders\n"),
             items => rows::holder_table(&limit, items, now),
         };
         holders + &named_slots::paused_table(&list.paused_names)

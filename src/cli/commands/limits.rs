@@ -5,6 +5,7 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::Output;
 use crate::cli::query::controller_health::Controllers;
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::{limits, named_slots, rows};
 
 /// Arguments of `sluice limits`.
@@ -27,9 +28,14 @@ pub(in crate::cli) struct Arguments {
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let server = arguments.scope.open().await?;
     let namespace = (!arguments.all_namespaces).then_some(server.namespace.as_str());
-    let mut found = limits::list_both(&server.client, &server.clock, namespace).await?;
+    let mut names = LockNames::default();
+    let mut found =
+        limits::list_both_named(&server.client, &server.clock, namespace, &mut names).await?;
     found.sort_by_key(|it| (it.key.namespace.clone(), it.key.clone()));
-    let items: Vec<rows::LimitRow> = found.iter().map(rows::limit).collect();
+    let items: Vec<rows::LimitRow> = found
+        .iter()
+        .map(|it| rows::named_limit(it, &names))
+        .collect();
     let controllers = Controllers::read(&server.client, &server.clock).await;
     let mut notes = controllers.warnings(items.iter().map(|it| it.namespace.as_str()));
     // A family's notes cover its workers.

@@ -9,6 +9,7 @@ use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::{family, limits, named_slots, rows};
 use crate::controller::translate;
 
@@ -77,24 +78,25 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
             "{target} is managed by its family, which would revert the change; use `sluice {verb} {family}` to {verb} all of its workers"
         )));
     }
+    let label = LockNames::of(&target, &object).label(&target);
     let before = object.data["spec"]["mode"].as_str().unwrap_or("Active");
     let patch = json!({"spec": {"mode": mode}});
     let changed = limits::merge(&server, &target, &object, patch).await?;
     let limit = translate::limit(target.kind, changed);
     let held = rows::held(&limit);
     let text = match (before == mode, mode) {
-        (true, "Paused") => format!("{target} is already paused"),
-        (true, _) => format!("{target} is already active"),
+        (true, "Paused") => format!("{label} is already paused"),
+        (true, _) => format!("{label} is already active"),
         (false, "Paused") => format!(
-            "{target} is paused: no new requests are granted, and holders keep their slots ({held} held); to resume, run `sluice resume {}`",
+            "{label} is paused: no new requests are granted, and holders keep their slots ({held} held); to resume, run `sluice resume {}`",
             qualified_args(&target)
         ),
-        (false, _) => format!("{target} is active (was {before})"),
+        (false, _) => format!("{label} is active (was {before})"),
     };
     output::print_line(&text)?;
     if mode == "Active" && limit.set_aside.is_some() {
         output::print_notes(&[format!(
-            "{target} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
+            "{label} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
             qualified_args(&target)
         )]);
     }

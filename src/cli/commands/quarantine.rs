@@ -17,7 +17,7 @@ use crate::api::conditions::{ConditionReason, ConditionType};
 use crate::api::names;
 use crate::cli::api_error;
 use crate::cli::args::{Connection, Namespace, namespaces_exist};
-use crate::cli::args::{connection, kind, target};
+use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::list_all;
 use crate::cli::output;
@@ -131,7 +131,7 @@ async fn find(
     }
     let namespace = namespace.unwrap_or_else(|| client.default_namespace());
     for argument in &arguments.objects {
-        let key = target::parse(argument, false, namespace)?;
+        let key = lock_name::resolve(client, argument, false, namespace).await?;
         let object = limits::api(client, &key).get(key.name.as_str()).await;
         let object = object.map_err(|source| failed(format!("failed to read {key}"), source))?;
         found.push((key, object));

@@ -113,7 +113,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .map(|it| (it.uid.clone(), it.namespace.clone()))
         .collect();
     snapshot.load_events(&server, overdue).await;
-    let items = queue(&snapshot, &waiters);
+    let mut items = queue(&snapshot, &waiters);
+    let label = snapshot.lock_names.label(&key);
     if !snapshot.has_read(&key) {
         return Err(CliError::Missing(format!(
             "permission denied reading {key}; ask a cluster administrator for the sluice-viewer role in namespace {}",
@@ -140,14 +141,17 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
             if waiting > 0 && snapshot.is_partly_read(&key) {
                 return output::print_line(&format!(
-                    "{} waiting for {key}; you do not have permission to read the queue",
+                    "{} waiting for {label}; you do not have permission to read the queue",
                     format::counted(waiting, "request")
                 ));
             }
-            return output::print_line(&format!("no pods or claims are waiting for {key}"));
+            return output::print_line(&format!("no pods or claims are waiting for {label}"));
         }
         if let Some(state) = snapshot.limits.get(&key).and_then(rows::halted_state) {
-            output::print_notes(&[format!("{key} is {state}; nothing is being granted")]);
+            output::print_notes(&[format!("{label} is {state}; nothing is being granted")]);
+        }
+        for item in &mut items {
+            item.brief = item.brief.replace(&key.to_string(), &label);
         }
         notes.extend(holds::lines(
             &holds::of_limit(&snapshot, &key),

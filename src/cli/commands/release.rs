@@ -19,6 +19,7 @@ use kube::api::DynamicObject;
 use crate::api::names;
 use crate::cli::acquisition::warnings;
 use crate::cli::args::kind;
+use crate::cli::args::lock_name;
 use crate::cli::args::target::{self, qualified_args};
 use crate::cli::args::{ObjectName, Scope, Server};
 use crate::cli::commands::acquire::owner;
@@ -111,7 +112,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         return claim::release(&server, &name, deadline).await;
     }
     let key = arguments.key.as_deref().unwrap_or_default();
-    let target = target::parse(key, arguments.lock, &server.namespace)?;
+    let target = lock_name::resolve(&server.client, key, arguments.lock, &server.namespace).await?;
     let reason = arguments.reason.as_deref().unwrap_or_default().trim();
     if reason.is_empty() || reason.chars().count() > REASON_CHARS_MAX {
         return Err(CliError::Usage(format!(

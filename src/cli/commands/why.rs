@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::cli::args::Scope;
-use crate::cli::args::{kind, target};
+use crate::cli::args::{kind, lock_name};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Table, printable, styled};
@@ -55,7 +55,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let prefix = arguments.subject.split_once('/').map(|it| it.0);
     if prefix.and_then(kind::parse).is_some() {
         let server = arguments.scope.open().await?;
-        let key = target::parse(&arguments.subject, false, &server.namespace)?;
+        let (client, namespace) = (&server.client, &server.namespace);
+        let key = lock_name::resolve(client, &arguments.subject, false, namespace).await?;
         return limit::run(&server, &key, Vec::new(), &arguments.output).await;
     }
     let subject = lookup::WhyTarget::parse(&arguments.subject)?;
@@ -125,7 +126,8 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> St
         tone,
     );
     // Writing to a String cannot fail.
-    let _ = write!(out, "\n{}\n", printable(&explanation.message));
+    let message = snapshot.lock_names.substitute(&explanation.message);
+    let _ = write!(out, "\n{}\n", printable(&message));
     if let Some(command) = &explanation.command {
         let _ = writeln!(out, "suggested fix: {command}");
     }
@@ -144,7 +146,11 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> St
         let position = detail.position.map(|it| it.to_string());
         table.row([
             detail.namespace.as_str().into(),
-            format::short(detail.kind, &detail.key).into(),
+            format::short(
+                detail.kind,
+                detail.lock_name.as_ref().unwrap_or(&detail.key),
+            )
+            .into(),
             amount.unwrap_or_default().into(),
             if detail.held { "yes" } else { "no" }.into(),
             format::slot_names(&detail.slot_names).into(),

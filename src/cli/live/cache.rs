@@ -10,6 +10,7 @@ use super::history::History;
 use super::rates::ObservedLimit;
 use crate::cli::api_error;
 use crate::cli::query::controller_health::Controllers;
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::request::RequestInfo;
 use crate::controller::lists::Listable;
 use crate::ledger::{LimitObject, Micros, Name};
@@ -65,6 +66,13 @@ impl ObjectCache {
     pub(super) fn limits_at(&self, now: Micros) -> Vec<LimitObject> {
         let all = self.limits.values().chain(self.locks.values());
         all.map(|it| it.as_of(now)).collect()
+    }
+
+    /// Returns the names of all hashed locks.
+    pub(super) fn lock_names(&self) -> LockNames {
+        let mut names = LockNames::default();
+        self.locks.values().for_each(|it| names.extend(&it.name));
+        names
     }
 
     /// Returns the reason why the cache has not been updated since `fresh_at`, if it is stale.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::live_snapshot::LiveSnapshot;
 use super::rates::unavailable;
 use crate::cli::output::format::{self, Time};
-use crate::cli::output::table::Tone;
+use crate::cli::output::table::{Tone, printable};
 use crate::cli::query::rows;
 use crate::ledger::{LimitKey, LimitObject};
 
@@ -19,6 +19,9 @@ pub(in crate::cli) struct LiveLimitRow {
     pub(in crate::cli) kind: &'static str,
     pub(in crate::cli) namespace: String,
     pub(in crate::cli) key: String,
+    /// The name of a hashed lock, escaped for display.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) lock_name: Option<String>,
     /// The total slots, summed over all workers for a family. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
@@ -32,6 +35,13 @@ pub(in crate::cli) struct LiveLimitRow {
     pub(in crate::cli) state: String,
     /// `bad`, `notable`, `faint` or empty.
     pub(in crate::cli) tone: &'static str,
+}
+
+impl LiveLimitRow {
+    /// Returns the name of a hashed lock, or else the key.
+    pub(in crate::cli) fn displayed_key(&self) -> &str {
+        self.lock_name.as_ref().unwrap_or(&self.key)
+    }
 }
 
 /// Per-worker limits, grouped by family.
@@ -91,6 +101,11 @@ pub(super) fn limit_row(
         kind: row.kind,
         namespace: row.namespace,
         key: row.key,
+        lock_name: snapshot
+            .cluster
+            .lock_names
+            .get(&object.key)
+            .map(|it| printable(&it)),
         slots,
         in_use,
         blocked: waits.iter().map(|it| it.requests).sum(),

@@ -135,7 +135,7 @@ impl LiveSnapshot {
         };
         notes.append(&mut visibility.notes);
         visibility.notes = notes;
-        let limits = cache.limits_at(now);
+        let (limits, lock_names) = (cache.limits_at(now), cache.lock_names());
         let labels = cache.labels.iter();
         let labels = labels.map(|((_, name), labels)| (name.clone(), labels.clone()));
         let labels = labels.collect();
@@ -161,6 +161,7 @@ impl LiveSnapshot {
         let views = requests.values().filter(matters);
         let views = views.map(|it| it.view.clone()).collect();
         let cluster = Snapshot {
+            lock_names,
             controllers,
             visibility,
             requests,

@@ -1,6 +1,7 @@
 //! Extrapolates rate limit usage. A status holds the usage at the time it was written, so the
 //! refill since then is computed here.
 
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::{limits, rows};
 use crate::ledger::{LimitObject, Micros};
 
@@ -13,12 +14,14 @@ pub(in crate::cli) fn unavailable(limit: &LimitObject) -> u64 {
 /// A limit or lock, and the time at which it was observed.
 pub(in crate::cli) struct ObservedLimit {
     limit: LimitObject,
+    /// The name, if this is a hashed lock.
+    pub(super) name: LockNames,
     at: Micros,
 }
 
 impl ObservedLimit {
-    pub(in crate::cli) fn new(limit: LimitObject, at: Micros) -> Self {
-        Self { limit, at }
+    pub(in crate::cli) fn new(limit: LimitObject, name: LockNames, at: Micros) -> Self {
+        Self { limit, name, at }
     }
 
     /// Returns the limit, refilled up to `now`.

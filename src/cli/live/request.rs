@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::live_snapshot::LiveSnapshot;
 use super::rates::unavailable;
 use super::request_row::{self, RequestRow};
+use crate::api::key::quoted;
 use crate::cli::query::explain::{self, Explanation, State};
 use crate::cli::query::request::RequestInfo;
 use crate::ledger::{LimitKey, LimitKind, Reason};
@@ -80,9 +81,11 @@ fn shortfall(
     let limit = snapshot.cluster.limits.get(&key)?;
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
     let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
+    let name = snapshot.cluster.lock_names.get(&key);
+    let name = name.map_or_else(|| key.text(), |it| quoted(&it));
     let name = match key.namespace == read.view.namespace {
-        true => key.text(),
-        false => format!("{}/{}", key.namespace, key.text()),
+        true => name,
+        false => format!("{}/{name}", key.namespace),
     };
     let mut brief = vec![match (key.kind, amount.units()) {
         (LimitKind::Lock, _) => format!("waiting for lock {name}"),

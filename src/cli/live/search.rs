@@ -29,7 +29,7 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
     let in_scope = |of: &Name| namespace.is_none_or(|it| it == of.as_str());
     let limits = snapshot.cluster.limits.values();
     let mut limits: Vec<&LimitObject> = limits
-        .filter(|it| in_scope(&it.key.namespace) && has(&names_of_limit(it)))
+        .filter(|it| in_scope(&it.key.namespace) && has(&names_of_limit(snapshot, it)))
         .collect();
     let requests = snapshot.cluster.requests.values().map(|it| &**it);
     let mut requests: Vec<&RequestInfo> = requests
@@ -73,12 +73,12 @@ fn query_forms(text: &str) -> Vec<String> {
     all.map(|it| it.to_lowercase()).collect()
 }
 
-fn names_of_limit(limit: &LimitObject) -> [String; 2] {
+fn names_of_limit(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<String> {
     let key = &limit.key;
-    [
-        format!("{}/{}", key.namespace, key.text()),
-        format!("{}/{}", key.kind.word(), key.text()),
-    ]
+    let names = std::iter::once(key.text()).chain(snapshot.cluster.lock_names.get(key));
+    let prefixes = [key.namespace.as_str(), key.kind.word()];
+    let prefixed = names.flat_map(|name| prefixes.map(|prefix| format!("{prefix}/{name}")));
+    prefixed.collect()
 }
 
 /// Returns the searchable names of a request and its owner.

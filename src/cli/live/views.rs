@@ -158,7 +158,7 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     });
     // Limits without a queue come last, sorted by name.
     limits.sort_by_cached_key(|it| {
-        let name = (it.namespace.clone(), it.key.clone());
+        let name = (it.namespace.clone(), it.displayed_key().to_owned());
         (it.since.is_none(), it.since, name)
     });
     let more = limits.len().saturating_sub(ROWS_MAX);

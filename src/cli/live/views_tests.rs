@@ -12,6 +12,7 @@ use super::request_row::RequestRow;
 use super::views::{All, Limit, Route, View, commands, view};
 use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
 use crate::cli::query::controller_health::{ControllerHealth, Controllers};
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::rows;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
@@ -336,7 +337,7 @@ fn rate_limit_usage_decreases_with_refill() {
         &[],
     );
     api.data["status"]["level"] = json!({"units": 50_000, "unitsPerSlot": 10_000});
-    let observed = ObservedLimit::new(fixtures::read(&api), NOW);
+    let observed = ObservedLimit::new(fixtures::read(&api), LockNames::default(), NOW);
     let used = |seconds: u64| rows::used(&observed.as_of(Micros(NOW.0 + seconds * 1_000_000)));
     assert_eq!([0, 9, 10, 25, 90].map(used), [5, 5, 4, 3, 0]);
 }
@@ -443,5 +444,29 @@ fn name_reasons_have_suggestions() {
             (&*explanation.reason, explanation.command.as_deref()),
             (reason, Some(command))
         );
+    }
+}
+
+#[test]
+fn hashed_lock_is_displayed_and_found_by_its_name() {
+    let name = "feature/ABC\n12";
+    let key = crate::cli::args::lock_name::hashed(name, "team").unwrap();
+    let pod = waiting("deploy", 1, json!({"sluice.dev/locks": key.text()}));
+    let mut snapshot = live_snapshot(&[lock(key.name.as_str(), json!({}), &[])], &[pod]);
+    snapshot.cluster.lock_names.record_name(&key, name);
+    let row = all(&snapshot).limits.remove(0);
+    assert_eq!(
+        (row.displayed_key(), &row.key),
+        (r"feature/ABC\n12", &key.text())
+    );
+    let detail = why(&snapshot, "deploy").answer.limits.remove(0);
+    assert_eq!(detail.lock_name.as_deref(), Some(name));
+    match view(
+        &snapshot,
+        &Route::Search("lock/feature/abc".to_owned()),
+        None,
+    ) {
+        View::Found(found) => assert_eq!(found.limits, [row]),
+        other => panic!("{other:?}"),
     }
 }

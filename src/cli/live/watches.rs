@@ -28,6 +28,7 @@ use crate::cli::args::connection;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::PAGE_SIZE;
 use crate::cli::query::controller_health::Controllers;
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::snapshot::Visibility;
 use crate::cli::query::waiting::HiddenRequests;
 use crate::cli::query::{claims, jobs, pods};
@@ -213,8 +214,12 @@ impl Live {
         let read = |kind| {
             let clock = self.clock.clone();
             move |wire: ParseGuard<LimitWire>| {
-                let limit = limit_of(kind, wire.read().ok()?);
-                Some(ObservedLimit::new(limit, Micros(clock.micros())))
+                let wire = wire.read().ok()?;
+                let annotations = wire.annotations().clone();
+                let limit = limit_of(kind, wire);
+                let mut name = LockNames::default();
+                name.record(&limit.key, &annotations);
+                Some(ObservedLimit::new(limit, name, Micros(clock.micros())))
             }
         };
         let (limits, locks) = (read(LimitKind::Limit), read(LimitKind::Lock));

@@ -9,11 +9,12 @@ use kube::Client;
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
 use serde_json::Value;
 
+use super::lock_names::LockNames;
 use super::request;
 use super::workload::Workload;
 use crate::api::ConcurrencyLimitSpec;
 use crate::cli::args::Server;
-use crate::cli::args::{connection, kind};
+use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_all, list_pages};
 use crate::client::ServerClock;
@@ -60,11 +61,27 @@ pub(in crate::cli) async fn list(
     kind: LimitKind,
     namespace: Option<&str>,
 ) -> Result<Vec<LimitObject>, CliError> {
+    list_named(client, clock, kind, namespace, &mut LockNames::default()).await
+}
+
+/// Like [`list`], but also adds the names of hashed locks to `names`.
+pub(in crate::cli) async fn list_named(
+    client: &Client,
+    clock: &ServerClock,
+    kind: LimitKind,
+    namespace: Option<&str>,
+    names: &mut LockNames,
+) -> Result<Vec<LimitObject>, CliError> {
     let resource = kind::resource(kind);
     let api = connection::api(client, &resource, namespace);
     let objects = list_all(&api, &resource.plural, |_| true).await?;
     let now = Micros(clock.micros());
-    let read = objects.into_iter().map(|it| read(kind, it, now));
+    let read = objects.into_iter().map(|object: DynamicObject| {
+        let annotations = object.metadata.annotations.clone().unwrap_or_default();
+        let limit = read(kind, object, now);
+        names.record(&limit.key, &annotations);
+        limit
+    });
     Ok(read.collect())
 }
 
@@ -74,8 +91,18 @@ pub(in crate::cli) async fn list_both(
     clock: &ServerClock,
     namespace: Option<&str>,
 ) -> Result<Vec<LimitObject>, CliError> {
+    list_both_named(client, clock, namespace, &mut LockNames::default()).await
+}
+
+/// Like [`list_both`], but also adds the names of hashed locks to `names`.
+pub(in crate::cli) async fn list_both_named(
+    client: &Client,
+    clock: &ServerClock,
+    namespace: Option<&str>,
+    names: &mut LockNames,
+) -> Result<Vec<LimitObject>, CliError> {
     let mut found = list(client, clock, LimitKind::Limit, namespace).await?;
-    found.extend(list(client, clock, LimitKind::Lock, namespace).await?);
+    found.extend(list_named(client, clock, LimitKind::Lock, namespace, names).await?);
     Ok(found)
 }
 
@@ -111,6 +138,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             kind::short(other.kind),
             other.text()
         )
+    } else if let Some(name) = find_as_lock_name(server, target).await {
+        format!("a lock was created on demand with that name: use lock/{name}")
     } else if namespace_is_missing(server, namespace.as_str()).await {
         let name = target.text();
         if server.namespace == namespace.as_str() {
@@ -148,6 +177,14 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         )
     };
     CliError::Missing(format!("{target} does not exist; {remedy}"))
+}
+
+/// Returns the key of a limit with its namespace, if that is the name of an existing lock.
+async fn find_as_lock_name(server: &Server, target: &LimitKey) -> Option<String> {
+    let name = format!("{}/{}", target.namespace, target.text());
+    let lock = lock_name::hashed(&name, &server.namespace);
+    let lock = lock.filter(|_| target.kind == LimitKind::Limit)?;
+    find(server, &lock).await.ok()?.map(|_| name)
 }
 
 /// Finds a limit or lock of the same name in another namespace that serves the current one.

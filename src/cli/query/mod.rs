@@ -2,6 +2,7 @@
 //!
 //! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
 //! - [`limits`], [`family`]: limits and locks, and the family of a per-worker limit.
+//! - [`lock_names`]: the names of locks that were created on demand.
 //! - [`request`], [`pods`], [`claims`], [`jobs`], [`waiting`]: waiting requests and holders.
 //!   [`workload`]: the owners of pods.
 //! - [`events`]: the controller's events. [`request_status`]: the reason why a request is waiting,
@@ -27,6 +28,7 @@ pub(super) mod health;
 pub(super) mod holds;
 pub(super) mod jobs;
 pub(super) mod limits;
+pub(super) mod lock_names;
 pub(super) mod named_slots;
 pub(super) mod overtaking;
 pub(super) mod pods;

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::controller_health::ControllerHealth;
 use super::holds;
+use super::lock_names::LockNames;
 use super::named_slots::{self, PausedName};
 use super::request::{self, HolderInfo};
 use crate::cli::output::format::{self, Time};
@@ -24,6 +25,9 @@ pub(in crate::cli) struct LimitRow {
     pub(in crate::cli) key: String,
     /// Name of the object.
     pub(in crate::cli) name: String,
+    /// Name with which a lock was created on demand. Only if the key is its hash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) lock_name: Option<String>,
     /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
@@ -126,6 +130,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         namespace: limit.key.namespace.to_string(),
         key: limit.key.text(),
         name: limit.key.name.to_string(),
+        lock_name: None,
         slots: spec
             .filter(|_| limit.key.kind == LimitKind::Limit)
             .map(|spec| spec.capacity),
@@ -140,6 +145,14 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         ready: ready.map(|it| it.holds),
         reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
         message: ready.map_or(broken, |it| it.message.to_string()),
+    }
+}
+
+/// Like [`limit`], with the name of a hashed lock.
+pub(in crate::cli) fn named_limit(object: &LimitObject, names: &LockNames) -> LimitRow {
+    LimitRow {
+        lock_name: names.get(&object.key),
+        ..limit(object)
     }
 }
 
@@ -168,7 +181,7 @@ pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String
     for row in rows {
         table.row([
             row.namespace.as_str().into(),
-            row.short().into(),
+            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key)).into(),
             row.slots_text().into(),
             Cell::toned(row.in_use_text(), row.load()),
             row.waiting.to_string().into(),

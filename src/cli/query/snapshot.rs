@@ -13,6 +13,7 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::controller_health::Controllers;
+use super::lock_names::LockNames;
 use super::request::RequestInfo;
 use super::waiting::{HiddenRequests, Reader};
 use super::{events, limits};
@@ -32,6 +33,8 @@ pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
 pub(in crate::cli) struct Snapshot {
     pub(in crate::cli) ledger: Ledger,
     pub(in crate::cli) limits: BTreeMap<LimitKey, LimitObject>,
+    /// The names of the hashed locks among `limits`.
+    pub(in crate::cli) lock_names: LockNames,
     /// The time of the read, on the server's clock.
     pub(in crate::cli) now: Micros,
     /// The health of the controllers.
@@ -76,7 +79,8 @@ impl Snapshot {
         priority_max: Option<i32>,
     ) -> Result<Self, CliError> {
         let mut visibility = Visibility::default();
-        let found = read_limits(server, namespaces, &mut visibility).await?;
+        let mut lock_names = LockNames::default();
+        let found = read_limits(server, namespaces, &mut visibility, &mut lock_names).await?;
         let labels = match found.iter().any(limits::has_namespace_selector) {
             true => read_labels(server, namespaces, &mut visibility).await?,
             false => Labels::new(),
@@ -102,6 +106,7 @@ impl Snapshot {
         let views = requests.iter().map(|it| it.view.clone()).collect();
         let requests = requests.into_iter().map(Arc::new);
         Ok(Self {
+            lock_names,
             controllers,
             visibility,
             requests: requests.map(|it| (it.view.uid.clone(), it)).collect(),
@@ -165,6 +170,7 @@ impl Snapshot {
         Self {
             ledger,
             limits,
+            lock_names: LockNames::default(),
             now,
             controllers: Controllers::default(),
             visibility: Visibility::default(),
@@ -222,14 +228,15 @@ async fn read_limits(
     server: &Server,
     namespaces: &BTreeSet<String>,
     visibility: &mut Visibility,
+    names: &mut LockNames,
 ) -> Result<Vec<LimitObject>, CliError> {
-    match limits::list_both(&server.client, &server.clock, None).await {
+    match limits::list_both_named(&server.client, &server.clock, None, names).await {
         Err(error) if error.is_forbidden() => {}
         found => return found,
     }
     let (mut found, mut readable_namespaces) = (Vec::new(), BTreeSet::new());
     for namespace in namespaces {
-        match limits::list_both(&server.client, &server.clock, Some(namespace)).await {
+        match limits::list_both_named(&server.client, &server.clock, Some(namespace), names).await {
             Ok(more) => {
                 found.extend(more);
                 readable_namespaces.insert(namespace.clone());

@@ -32,6 +32,14 @@ pub(crate) struct LimitWire {
     status: Option<Box<RawValue>>,
 }
 
+impl LimitWire {
+    /// Returns the annotations, including those that the ledger does not use.
+    #[cfg(feature = "cli")]
+    pub(crate) fn annotations(&self) -> &BTreeMap<String, String> {
+        &self.metadata.annotations
+    }
+}
+
 impl Wire for LimitWire {
     const KIND_NAME: &'static str = "limit or lock";
 

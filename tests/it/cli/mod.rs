@@ -14,6 +14,7 @@ mod holds_page;
 mod http_proxy;
 mod kubeconfig;
 mod live;
+mod lock_names;
 mod log;
 mod lost;
 mod named_slots;

@@ -8,7 +8,7 @@ use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
 /// Runs each script, and checks its exit code and that its output has one string but not another.
-fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
+pub(super) fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
     for (text, expected, present, absent) in cases {
         let (code, stdout, stderr) = run_to_exit(&mut script(fixture, text));
         let output = stdout + &stderr;

@@ -390,6 +390,21 @@ impl Store for Cluster {
         self.create_for(key, "", lock).await.map(drop)
     }
 
+    async fn create_hashed_lock(
+        &self,
+        key: &str,
+        name: &str,
+        spec: &LockSpec,
+    ) -> Result<(), StoreError> {
+        let lock = |object_name: &str| {
+            let mut lock = Lock::new(object_name, spec.clone());
+            let annotation = (names::LOCK_NAME.to_owned(), name.to_owned());
+            lock.metadata.annotations = Some([annotation].into());
+            lock
+        };
+        self.create_for(key, "", lock).await.map(drop)
+    }
+
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
         let statuses = self.limit_statuses_with_names(wanted).await;
         statuses.into_iter().map(|(status, _)| status).collect()

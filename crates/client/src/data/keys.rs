@@ -42,6 +42,12 @@ pub fn lock_entries(text: String, mode: LockMode) -> Vec<(String, LockMode)> {
     }
 }
 
+/// Returns the keys in a list of locks, or none if the list is invalid.
+pub(super) fn lock_references(text: &str) -> Vec<String> {
+    let mentions = parse(names::LOCKS, text).unwrap_or_default();
+    mentions.iter().map(key_of).collect()
+}
+
 /// Returns false for a bare name, which keeps the common case free of allocations for parsing.
 fn needs_parsing(text: &str) -> bool {
     let is_bare = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'.';
@@ -145,6 +151,7 @@ mod tests {
                 ..Draft::default()
             }),
             "onDemand" => OnDemandLock::new(text).key().ok().map(Value::from),
+            "onDemandReferences" => Some(json!(OnDemandLock::new(text).references())),
             other => panic!("unknown kind {other}"),
         }
     }

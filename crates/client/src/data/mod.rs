@@ -52,7 +52,7 @@ pub use lease_state::{LeaseState, Loss};
 pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
 pub use obstacles::{Explanation, Obstacles};
 pub use on_demand::OnDemandLock;
-pub(crate) use on_demand::{hash, lock_of, with_idle_default};
+pub(crate) use on_demand::{hash, lock_named, lock_of, with_idle_default};
 pub(crate) use plan::{
     Draft, Plan, lease_or_default, merged, resolve_keys, resolved_key, whole_seconds,
 };

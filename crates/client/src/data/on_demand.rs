@@ -5,7 +5,7 @@ use sluice_api::key::QualifiedKey;
 use sluice_api::lock::LockSpec;
 use sluice_api::status::LockMode;
 
-use super::AcquireError;
+use super::{AcquireError, keys};
 
 /// Prefix of the locks that represent strings that are not valid lock keys.
 const HASHED: &str = "sha256:";
@@ -19,6 +19,10 @@ const NAME_BYTES_MAX: usize = 1_024;
 ///
 /// The name is any string of 1 to 1,024 bytes. The lock is in the client's namespace, and a `/` is
 /// part of its name. Creating it needs the `create` permission on `locks.sluice.dev`.
+///
+/// A name that is not a valid key is hashed, and recorded in the lock's `sluice.dev/name`
+/// annotation. If it also reads as a request for existing locks, as `platform/production` or
+/// `a,b` may, the lock is not created and the request fails with [`AcquireError::Invalid`].
 ///
 /// # Examples
 ///
@@ -76,10 +80,22 @@ impl OnDemandLock {
                 "the name of the lock has {length} bytes; expected 1 to {NAME_BYTES_MAX}"
             )));
         }
-        Ok(match self.name.contains('/') {
-            true => hashed(&self.name),
-            false => lock_of(&self.name),
-        })
+        Ok(lock_named(&self.name))
+    }
+
+    /// Returns the key of the lock if it is the hash of a valid name.
+    #[doc(hidden)]
+    pub fn hashed_key(&self) -> Option<String> {
+        self.key().ok().filter(|key| *key != self.name)
+    }
+
+    /// Returns the keys of the locks that the name refers to in a request that creates nothing.
+    /// Empty if it is not a valid request, or refers only to this lock.
+    pub(crate) fn references(&self) -> Vec<String> {
+        match self.hashed_key() {
+            Some(_) => keys::lock_references(&self.name),
+            None => Vec::new(),
+        }
     }
 }
 
@@ -101,7 +117,15 @@ pub(crate) fn with_idle_default(mut spec: LockSpec) -> LockSpec {
     spec
 }
 
-/// Returns the lock key for an arbitrary string.
+/// Returns the lock key for a name of any length, in which a `/` does not select a namespace.
+pub(crate) fn lock_named(name: &str) -> String {
+    match name.contains('/') {
+        true => hashed(name),
+        false => lock_of(name),
+    }
+}
+
+/// Returns the lock key for a string that is a reference if it is valid, and otherwise a name.
 pub(crate) fn lock_of(key: &str) -> String {
     let is_lock = QualifiedKey::parse(key).is_ok_and(|parsed| {
         parsed.key.check_lock().is_ok() && !parsed.key.as_str().starts_with(HASHED)

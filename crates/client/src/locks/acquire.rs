@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::key_holder::KeyHolder;
 use super::{Guard, LockError, Locks};
 use crate::claim::Slots;
-use crate::data::{AcquireError, TryAcquireError, locked, sleep, whole_seconds};
+use crate::data::{AcquireError, OnDemandLock, TryAcquireError, locked, sleep, whole_seconds};
 use crate::store::{Store, create_lock};
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 use sluice_api::status::LockMode;
@@ -129,8 +129,13 @@ impl Locks {
             return Ok(false);
         };
         let (lock, template) = (key_holder.lock.clone(), template.clone());
+        let named = OnDemandLock::new(key_holder.key).template(template.clone());
         let create = |store: Arc<dyn Store>| async move {
-            create_lock(store.as_ref(), &lock, &template).await
+            // A reference has no name to record, and neither has a key that exceeds a name's bounds.
+            match named.hashed_key().is_some_and(|it| it == lock) {
+                true => named.create(store.as_ref()).await,
+                false => create_lock(store.as_ref(), &lock, &template).await,
+            }
         };
         let created = self.client.engine().call_store(create).await;
         let created = created.unwrap_or(Err(AcquireError::Closed));

@@ -1,7 +1,7 @@
 //! Maps a key and a holder to a lock and a unique claim name.
 
 use super::LockError;
-use crate::data::{AcquireError, hash, lock_of};
+use crate::data::{AcquireError, hash};
 
 /// A key and a holder, with the lock and claim name derived from them.
 pub(super) struct KeyHolder<'a> {
@@ -14,8 +14,7 @@ pub(super) struct KeyHolder<'a> {
 }
 
 impl<'a> KeyHolder<'a> {
-    pub(super) fn new(key: &'a str, holder: &'a str) -> Self {
-        let lock = lock_of(key);
+    pub(super) fn new(key: &'a str, lock: String, holder: &'a str) -> Self {
         // The length prefix distinguishes (`a`, `bc`) from (`ab`, `c`).
         let text = format!("{}:{lock}{holder}", lock.len());
         let id = format!("lock-{}", hash(&text));
@@ -49,6 +48,7 @@ mod tests {
     use sluice_api::key::QualifiedKey;
 
     use super::*;
+    use crate::data::lock_of;
 
     #[test]
     fn valid_lock_keys_are_unchanged_and_others_are_hashed() {
@@ -84,10 +84,11 @@ mod tests {
             ("1:a", "b"),
             ("a", ""),
         ]
-        .map(|(key, holder)| KeyHolder::new(key, holder).id);
+        .map(|(key, holder)| KeyHolder::new(key, lock_of(key), holder).id);
         let unique: std::collections::BTreeSet<&String> = ids.iter().collect();
         assert_eq!(unique.len(), ids.len());
         assert!(ids.iter().all(|id| id.len() <= 253));
-        assert_eq!(KeyHolder::new("a", "b").id, KeyHolder::new("a", "b").id);
+        let id = || KeyHolder::new("a", lock_of("a"), "b").id;
+        assert_eq!(id(), id());
     }
 }

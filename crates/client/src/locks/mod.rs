@@ -21,7 +21,7 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::claim::Slots;
 use crate::client::Client;
-use crate::data::{locked, with_idle_default};
+use crate::data::{lock_named, lock_of, locked, with_idle_default};
 use crate::store::{ClaimVersion, Store, StoreError};
 use sluice_api::claim::ClaimPhase;
 use sluice_api::lock::LockSpec;
@@ -123,6 +123,8 @@ pub struct Locks {
     client: Client,
     held: Arc<Mutex<HashMap<String, Arc<Entry>>>>,
     template: Option<LockSpec>,
+    /// Whether a `/` in a key is part of a name, instead of selecting a namespace.
+    keys_are_names: bool,
 }
 
 /// The guard for one key and holder. The mutex is locked while an acquisition is in progress.
@@ -141,6 +143,7 @@ impl Client {
             client: self.clone(),
             held: Arc::default(),
             template: None,
+            keys_are_names: false,
         }
     }
 }
@@ -153,6 +156,13 @@ impl Locks {
     /// `idle_seconds`, which defaults to one hour.
     pub fn create_missing(mut self, template: LockSpec) -> Self {
         self.template = Some(with_idle_default(template));
+        self
+    }
+
+    /// Treats every key as the name of an [`OnDemandLock`](crate::OnDemandLock), in which a `/`
+    /// does not select a namespace.
+    pub fn keys_as_names(mut self) -> Self {
+        self.keys_are_names = true;
         self
     }
 
@@ -169,6 +179,14 @@ impl Locks {
             true => it.who,
             false => it.holder,
         }))
+    }
+
+    /// Returns the key of the lock that a caller's key identifies.
+    fn lock_of(&self, key: &str) -> String {
+        match self.keys_are_names {
+            true => lock_named(key),
+            false => lock_of(key),
+        }
     }
 
     fn held(&self) -> MutexGuard<'_, HashMap<String, Arc<Entry>>> {
@@ -230,7 +248,7 @@ impl LockManager for Locks {
         acquire_timeout: Option<Duration>,
         hold_timeout: Option<Duration>,
     ) -> Result<bool, LockError> {
-        let key_holder = KeyHolder::new(key, holder);
+        let key_holder = KeyHolder::new(key, self.lock_of(key), holder);
         let acquired = self
             .acquire_lock(&key_holder, acquire_timeout, hold_timeout)
             .await;
@@ -242,7 +260,7 @@ impl LockManager for Locks {
     }
 
     async fn release(&self, key: &str, holder: &str) -> Result<(), LockError> {
-        let key_holder = KeyHolder::new(key, holder);
+        let key_holder = KeyHolder::new(key, self.lock_of(key), holder);
         let released = self.release_lock(&key_holder).await;
         let entry = self.entry(&key_holder.id);
         self.remove_if_unused(&key_holder.id, entry);
@@ -254,7 +272,7 @@ impl LockManager for Locks {
     }
 
     async fn is_lock_holder(&self, key: &str, holder: &str) -> Result<bool, LockError> {
-        let key_holder = KeyHolder::new(key, holder);
+        let key_holder = KeyHolder::new(key, self.lock_of(key), holder);
         let own = self.held().get(&key_holder.id).cloned().and_then(|entry| {
             let guard = entry.try_lock().ok()?;
             guard.as_ref().map(|guard| guard.slots.check().is_ok())

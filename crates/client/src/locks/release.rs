@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::error::unknown;
 use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
-use crate::data::{Found, HeldBy, Loss, Wanted, lock_of};
+use crate::data::{Found, HeldBy, Loss, Wanted};
 use crate::store::{StoreError, explain};
 
 /// How long a release waits for the lock's status to reflect it.
@@ -102,7 +102,7 @@ impl Locks {
     pub(super) async fn read_lock(&self, key: &str) -> Result<Found, LockError> {
         let wanted = [Wanted {
             lock: true,
-            key: lock_of(key),
+            key: self.lock_of(key),
         }];
         let statuses =
             self.call_store(|store| async move { Ok(store.limit_statuses(&wanted).await) });

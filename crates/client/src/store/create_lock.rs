@@ -1,10 +1,11 @@
 //! Creates locks on demand, with the caller's permissions.
 
-use sluice_api::key::QualifiedKey;
+use futures::future::join_all;
+use sluice_api::key::quoted;
 use sluice_api::lock::LockSpec;
 
-use super::{Store, StoreError};
-use crate::data::{AcquireError, OnDemandLock, Wanted, advice};
+use super::{Store, StoreError, probe_lock};
+use crate::data::{AcquireError, LimitStatus, OnDemandLock, Wanted, advice};
 
 /// Creates a lock, and succeeds if it already exists.
 pub(crate) async fn create_lock(
@@ -12,13 +13,18 @@ pub(crate) async fn create_lock(
     key: &str,
     spec: &LockSpec,
 ) -> Result<(), AcquireError> {
-    let failed = |why: &str| format!("failed to create missing lock {key}: {why}");
-    match store.create_lock(key, spec).await {
+    outcome(key, store.create_lock(key, spec).await)
+}
+
+/// Converts the response to the creation of the lock that messages call `label`.
+fn outcome(label: &str, response: Result<(), StoreError>) -> Result<(), AcquireError> {
+    let failed = |why: &str| format!("failed to create missing lock {label}: {why}");
+    match response {
         Ok(()) | Err(StoreError::Exists(_)) => Ok(()),
         Err(StoreError::Forbidden(why)) => Err(AcquireError::Forbidden(failed(&why))),
         Err(StoreError::Invalid(why)) => Err(AcquireError::Invalid(failed(&why))),
         Err(StoreError::NotFound(why)) => Err(AcquireError::Missing {
-            request: format!("lock {key}"),
+            request: format!("lock {label}"),
             detail: advice::not_found(&why),
         }),
         Err(error) => Err(AcquireError::Unavailable(failed(&error.to_string()))),
@@ -29,28 +35,53 @@ impl OnDemandLock {
     /// Creates the lock unless it exists, for callers that write their own claims.
     #[doc(hidden)]
     pub async fn create(&self, store: &dyn Store) -> Result<(), AcquireError> {
-        let (name, key) = (&self.name, self.key()?);
-        if exists(store, &key).await {
+        let key = self.key()?;
+        if status(store, &key).await.found.is_some() {
             return Ok(());
         }
-        // The caller may have meant `namespace/key`, whose holders this lock would not exclude.
-        let is_qualified = QualifiedKey::parse(name).is_ok_and(|it| it.namespace.is_some());
-        if is_qualified && exists(store, name).await {
-            return Err(AcquireError::Invalid(format!(
-                "cannot create lock {name} on demand: it would not exclude the holders of the existing lock with \
-                 that namespace and name; request that lock without creating it, or use another name"
-            )));
+        if key == self.name {
+            return create_lock(store, &key, &self.template).await;
         }
-        create_lock(store, &key, &self.template).await
+        self.check_references(store).await?;
+        let created = store.create_hashed_lock(&key, &self.name, &self.template);
+        outcome(&quoted(&self.name), created.await)
+    }
+
+    /// Fails if the name also refers to an existing lock, as in `namespace/key` or a list. The
+    /// caller probably meant that lock, whose holders the new one would not exclude.
+    async fn check_references(&self, store: &dyn Store) -> Result<(), AcquireError> {
+        let (name, references) = (quoted(&self.name), self.references());
+        let found = join_all(references.iter().map(|it| exists(store, it))).await;
+        for (reference, found) in references.iter().zip(found) {
+            match found {
+                Ok(false) => {}
+                Ok(true) => {
+                    return Err(AcquireError::Invalid(format!(
+                        "cannot create lock {name} on demand: it would not exclude the holders of the existing lock \
+                         {reference}; request that lock without creating it, or use another name"
+                    )));
+                }
+                Err(error) => return outcome(&name, Err(error)),
+            }
+        }
+        Ok(())
     }
 }
 
-/// Returns whether a lock exists and is readable.
-async fn exists(store: &dyn Store, key: &str) -> bool {
+/// Returns whether a lock exists. One that the caller can neither read nor acquire does not count.
+async fn exists(store: &dyn Store, key: &str) -> Result<bool, StoreError> {
+    match status(store, key).await {
+        LimitStatus { found: Some(_), .. } => Ok(true),
+        LimitStatus { missing: true, .. } => Ok(false),
+        _ => probe_lock::is_available(store, key).await,
+    }
+}
+
+async fn status(store: &dyn Store, key: &str) -> LimitStatus {
     let wanted = [Wanted {
         lock: true,
         key: key.to_owned(),
     }];
-    let statuses = store.limit_statuses(&wanted).await;
-    statuses.iter().any(|status| status.found.is_some())
+    let mut statuses = store.limit_statuses(&wanted).await;
+    statuses.pop().unwrap_or_default()
 }

@@ -9,14 +9,18 @@
 //! | `claim` | the claim types for creates, reads, writes and watches |
 //! | `in_process` | the synchronous extension for in-process stores |
 //! | `create_lock` | creation of locks on demand |
+//! | `probe_lock` | whether a lock exists, without permission to read it |
+//! | `find_lock` | reads a lock by its key or by its name |
 //! | `explain` | why a request is not granted, as a message and as values |
 //! | `name_status` | how slot names restrict a limit's grants |
 
 mod claim;
 mod create_lock;
 pub(crate) mod explain;
+mod find_lock;
 pub mod in_process;
 mod name_status;
+mod probe_lock;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -32,6 +36,7 @@ pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 // The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 pub(crate) use create_lock::create_lock;
+pub(crate) use find_lock::find_lock;
 #[doc(hidden)]
 pub use in_process as at_once;
 pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};
@@ -222,6 +227,18 @@ pub trait Store: Debug + Send + Sync + 'static {
 
     /// Creates a lock. Fails with [`StoreError::Exists`] if the key is in use.
     async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError>;
+
+    /// Like [`Store::create_lock`], but also records the `name` whose hash is `key`, if the store
+    /// can display it.
+    async fn create_hashed_lock(
+        &self,
+        key: &str,
+        name: &str,
+        spec: &LockSpec,
+    ) -> Result<(), StoreError> {
+        let _ = name;
+        self.create_lock(key, spec).await
+    }
 
     /// Reads the state of these limits and locks, as far as the caller has permission.
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus>;

@@ -49,7 +49,7 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
     };
     // Most histories need few of the optional columns, and can have many rows.
     let columns: [Column<'_>; 11] = [
-        ("LIMIT", view.limits.len() > 1, &|row| row.limit.to_string()),
+        ("LIMIT", view.limits.len() > 1, &|row| view.label(row.limit)),
         (
             "NAMESPACE",
             any(&|row| row.namespace != row.limit.0.namespace.as_str()),
@@ -128,7 +128,7 @@ fn completeness(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     }
     let names = |test: &dyn Fn(&Summary<'_>) -> bool| {
         let matching = view.limits.iter().filter(|it| test(it));
-        let names = matching.clone().map(|it| it.limit.to_string());
+        let names = matching.clone().map(|it| view.label(it.limit));
         let names = names.take(LISTED_MAX).collect::<Vec<_>>().join(", ");
         match matching.count() {
             0 => None,
@@ -175,7 +175,7 @@ fn summary(view: &View<'_>) -> String {
             None => number(limit.peak),
         };
         let cells = [
-            limit.limit.to_string(),
+            view.label(limit.limit),
             number(limit.in_use),
             peak,
             duration(limit.peak.map(|_| limit.at_capacity_seconds)),

@@ -1,15 +1,25 @@
 //! The limits and locks that KEY and `--namespace` select.
 //!
 //! There is no current namespace without a kubeconfig, so a key without a namespace matches in all
-//! of them. A key also matches the workers of a family, and a lock of the same name.
+//! of them. A key also matches the workers of a family, a lock of the same name, and a
+//! lock that was created on demand with KEY as its name.
 
-use crate::cli::args::{kind, target};
+use crate::cli::args::{kind, lock_name, target};
 use crate::cli::error::CliError;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// A filter for limits and locks. The default matches all of them.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Selection {
+    /// KEY as a key.
+    by_key: Filter,
+    /// KEY as the name of a hashed lock.
+    by_name: Option<(String, Filter)>,
+}
+
+/// Conditions on a limit or lock. An absent one always holds.
+#[derive(Clone, Default, Debug)]
+struct Filter {
     kind: Option<LimitKind>,
     namespace: Option<String>,
     /// The object name.
@@ -23,22 +33,51 @@ impl Selection {
         namespace: Option<&str>,
     ) -> Result<Self, CliError> {
         let Some(key) = key else {
-            return Ok(Self {
+            let by_key = Filter {
                 kind: is_lock.then_some(LimitKind::Lock),
                 namespace: namespace.map(str::to_owned),
                 name: None,
-            });
+            };
+            let by_name = None;
+            return Ok(Self { by_key, by_name });
         };
-        let target = target::parse(key, is_lock, namespace.unwrap_or_default())?;
-        let prefix = key.split_once('/').and_then(|it| kind::parse(it.0));
-        Ok(Self {
-            kind: (is_lock || prefix.is_some()).then_some(target.kind),
-            namespace: Some(target.namespace.to_string()).filter(|it| !it.is_empty()),
-            name: Some(target.name.to_string()),
-        })
+        let namespace = namespace.unwrap_or_default();
+        let by_name = lock_name::of(key, true).and_then(|name| {
+            let lock = lock_name::hashed(name, namespace)?;
+            Some((name.to_owned(), Filter::of(&lock, true)))
+        });
+        let has_kind = is_lock
+            || key
+                .split_once('/')
+                .is_some_and(|it| kind::parse(it.0).is_some());
+        let by_key = match (target::parse(key, is_lock, namespace), &by_name) {
+            (Ok(target), _) => Filter::of(&target, has_kind),
+            (Err(_), Some((_, filter))) if has_kind => filter.clone(),
+            (Err(invalid), _) => return Err(invalid),
+        };
+        Ok(Self { by_key, by_name })
+    }
+
+    /// Returns KEY as the name of a lock, if that name is hashed.
+    pub(super) fn lock_name(&self) -> Option<&str> {
+        self.by_name.as_ref().map(|(name, _)| name.as_str())
     }
 
     pub(super) fn contains(&self, key: &LimitKey) -> bool {
+        self.by_key.contains(key) || self.by_name.as_ref().is_some_and(|it| it.1.contains(key))
+    }
+}
+
+impl Filter {
+    fn of(target: &LimitKey, has_kind: bool) -> Self {
+        Self {
+            kind: has_kind.then_some(target.kind),
+            namespace: Some(target.namespace.to_string()).filter(|it| !it.is_empty()),
+            name: Some(target.name.to_string()),
+        }
+    }
+
+    fn contains(&self, key: &LimitKey) -> bool {
         let is_named = |name: &str| {
             let rest = key.name.as_str().strip_prefix(name);
             rest.is_some_and(|it| it.is_empty() || it.starts_with("--"))

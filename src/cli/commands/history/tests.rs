@@ -128,6 +128,25 @@ fn adoption_continues_lease_until_last_release() {
 }
 
 #[test]
+fn name_selects_its_hashed_lock_and_the_lock_with_that_key() {
+    let hashed = |name| crate::cli::args::lock_name::hashed(name, "a").unwrap();
+    let reference = target::parse("lock/feature/login", false, "").unwrap();
+    let all = [hashed("feature/login"), hashed("feature/ABC_12"), reference];
+    for (key, namespace, expected) in [
+        ("lock/feature/login", None, [true, false, true]),
+        ("feature/login", Some("a"), [true, false, true]),
+        ("lock/feature/login", Some("b"), [false, false, true]),
+        ("climit/feature/login", None, [false, false, false]),
+        ("lock/feature/ABC_12", None, [false, true, false]),
+    ] {
+        let selection = Selection::new(Some(key), false, namespace).unwrap();
+        let selected = all.each_ref().map(|it| selection.contains(it));
+        assert_eq!(selected, expected, "{key}");
+    }
+    assert!(Selection::new(Some("GPU"), false, None).is_err());
+}
+
+#[test]
 fn keys_and_holders_select_rows() {
     let all = ["a/db", "b/db", "lock/a/db", "a/db:w1", "a/dbx"];
     for (key, namespace, expected) in [

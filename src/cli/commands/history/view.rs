@@ -1,9 +1,13 @@
 //! Applies `--at`, `--since` and `--holder` to a history. The types are the JSON output.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::log::{End, History, Interval, LimitHistory, SECOND};
+use crate::api::key::quoted;
 use crate::cli::output::format::Time;
+use crate::cli::query::lock_names::LockNames;
 use crate::ledger::{LimitKey, LimitKind, Micros};
 
 /// The period that the user selected.
@@ -22,6 +26,9 @@ pub(super) struct View<'a> {
     pub(super) items: Vec<Row<'a>>,
     pub(super) coverage: CoverageView,
     pub(super) limits: Vec<Summary<'a>>,
+    /// The known names of hashed locks, by their `limit` field.
+    #[serde(rename = "lockNames", skip_serializing_if = "BTreeMap::is_empty")]
+    lock_names: BTreeMap<String, String>,
     pub(super) notes: Vec<String>,
 }
 
@@ -130,7 +137,24 @@ impl<'a> View<'a> {
                 gaps: gaps.collect(),
             },
             limits,
+            lock_names: BTreeMap::new(),
             notes: Vec::new(),
+        }
+    }
+
+    /// Adds the names of the hashed locks in this view. The log has only their keys.
+    pub(super) fn add_lock_names(&mut self, names: &LockNames) {
+        let limits = self.limits.iter().map(|it| it.limit);
+        let named = limits.filter_map(|it| Some((it.to_string(), names.get(it.0)?)));
+        self.lock_names.extend(named);
+    }
+
+    /// Returns the text that tables and messages display for a limit or lock.
+    pub(super) fn label(&self, limit: LimitName<'_>) -> String {
+        let key = limit.to_string();
+        match self.lock_names.get(&key) {
+            Some(name) => format!("lock/{}/{}", limit.0.namespace, quoted(name)),
+            None => key,
         }
     }
 }

@@ -268,7 +268,7 @@ impl Screen {
                     "{} {}/{}: {} in use of {}, {} waiting{state}  {at}",
                     line.kind,
                     line.namespace,
-                    line.key,
+                    line.displayed_key(),
                     line.in_use,
                     slots(line),
                     line.blocked
@@ -351,7 +351,7 @@ impl Screen {
     fn limit_cells(&self, it: &LiveLimitRow, bar: u16) -> [String; 8] {
         [
             it.namespace.clone(),
-            format::short(it.kind, &it.key),
+            format::short(it.kind, it.displayed_key()),
             columns::bar(it.in_use, it.slots, bar),
             it.in_use.to_string(),
             slots(it),

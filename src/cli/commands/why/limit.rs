@@ -11,6 +11,7 @@ use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, Output};
 use crate::cli::query::holds::{self, Hold};
+use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::request::{self, HolderInfo};
 use crate::cli::query::unhealthy::{self, CLAIMS_MAX, DESCRIBED_MAX};
 use crate::cli::query::{limits, named_slots, rows};
@@ -22,6 +23,8 @@ struct LimitExplanation {
     kind: String,
     namespace: String,
     name: String,
+    #[serde(rename = "lockName", skip_serializing_if = "Option::is_none")]
+    lock_name: Option<String>,
     /// `AwaitingProof`, or the reason of the `Ready` condition.
     reason: String,
     message: String,
@@ -38,6 +41,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let object = limits::get(server, key).await?;
     let now = Micros(server.clock.micros());
+    let names = LockNames::of(key, &object);
     let limit = limits::read(key.kind, object, now);
     let report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
     notes.extend(server.warnings([key.namespace.as_str()]).await);
@@ -65,6 +69,7 @@ pub(super) async fn run(
         kind: kind::resource(key.kind).kind,
         namespace: row.namespace,
         name: row.name,
+        lock_name: names.get(key),
         reason: match report.unhealthy.iter().any(|it| it.needs_proof) {
             true => Reason::AwaitingProof.to_string(),
             false if row.reason.is_empty() => Reason::NoController.to_string(),
@@ -80,7 +85,8 @@ pub(super) async fn run(
         lines.extend(holds::lines(&explanation.holds, now));
         let cli_target = qualified_args(key);
         format!(
-            "{key}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue\n",
+            "{}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue\n",
+            names.label(key),
             explanation.reason,
             lines.join("\n")
         )

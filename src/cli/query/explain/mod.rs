@@ -134,6 +134,9 @@ pub(in crate::cli) struct LimitDetail {
     pub(in crate::cli) namespace: String,
     /// Key of the limit or lock.
     pub(in crate::cli) key: String,
+    /// Name with which a lock was created on demand. Only if the key is its hash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) lock_name: Option<String>,
     /// Number of slots held or requested. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u32>,
@@ -230,6 +233,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             kind: key.kind.word(),
             namespace: key.namespace.to_string(),
             key: key.text(),
+            lock_name: snapshot.lock_names.get(&key),
             slots,
             slot_names: lease.map(named_slots::held).unwrap_or_default(),
             mode,

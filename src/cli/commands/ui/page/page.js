@@ -66,7 +66,8 @@ setInterval(() => document.querySelectorAll("time").forEach(node => {
 
 const path = it => `${it.namespace}/${it.key ?? it.name}`;
 const link = it => `#/${it.kind}/${path(it)}`;
-const named = it => [h("span.faint", {}, `${it.namespace}/`), it.key ?? it.name];
+/** A lock's name is a user's text, so its writing direction must not affect its neighbours. */
+const named = it => [h("span.faint", {}, `${it.namespace}/`), it.lockName ? h("bdi", {}, it.lockName) : it.key ?? it.name];
 const command = text => h("span.command", {}, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
 
 /** Text in which commands between backticks can be copied, and times are those of this place. A user's text, quoted as ("..."), stays as it is. */
@@ -217,7 +218,7 @@ function slotNames(it) {
 function limit(it) {
   const waiter = it => h("tr", { "data-key": link(it) }, h("td.place", {}, it.place ?? "–"), who(it),
     h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)));
-  return [path(it),
+  return [it.lockName ?? path(it),
     h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), slotNames(it), limitTable("Workers", "quiet", it.workers),
     h("div.columns", { "data-key": "columns" },
       holders("Holding", it.holders),

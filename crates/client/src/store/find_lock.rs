@@ -1,0 +1,39 @@
+//! Reads the lock that a string identifies, either as a key or as the name of a lock that was
+//! created on demand.
+
+use sluice_api::key::QualifiedKey;
+use tracing::warn;
+
+use super::{Store, explain};
+use crate::data::{LimitStatus, OnDemandLock, Wanted};
+
+/// Returns the status of the lock with this key, or else with this name. The status is labelled
+/// with `text` in both cases.
+pub(crate) async fn find_lock(store: &dyn Store, text: &str) -> LimitStatus {
+    let keys = std::iter::once(text.to_owned()).chain(OnDemandLock::new(text).hashed_key());
+    let wanted: Vec<Wanted> = keys.map(|key| Wanted { lock: true, key }).collect();
+    let mut statuses = explain::statuses(store, &wanted).await.into_iter();
+    let by_key = statuses.next().unwrap_or_default();
+    let Some(by_name) = statuses.next() else {
+        return by_key;
+    };
+    let is_named = match (&by_key.found, &by_name.found) {
+        (Some(_), Some(_)) => {
+            warn!(
+                target: "sluice::client", lock = text, other = by_name.key(),
+                "string is the key of one lock and the name of another; reporting the first"
+            );
+            false
+        }
+        (Some(_), None) => false,
+        (None, Some(_)) => true,
+        (None, None) => by_key.missing || QualifiedKey::check(text).is_err(),
+    };
+    match is_named {
+        true => LimitStatus {
+            what: by_key.what,
+            ..by_name
+        },
+        false => by_key,
+    }
+}

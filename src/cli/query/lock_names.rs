@@ -1,0 +1,95 @@
+//! The names of locks that were created on demand, whose keys are hashes.
+//!
+//! Whoever can edit a lock can edit its name, so a name counts only if its hash is the lock's key.
+//! A name is a user's text. Suggested commands therefore use the key, which needs no quoting.
+
+use std::collections::BTreeMap;
+
+use kube::ResourceExt as _;
+use kube::api::DynamicObject;
+
+use crate::api::key::quoted;
+use crate::api::names;
+use crate::cli::args::lock_name;
+use crate::ledger::LimitKey;
+
+/// The verified names of locks.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(in crate::cli) struct LockNames(BTreeMap<LimitKey, String>);
+
+impl LockNames {
+    /// Returns the name of one limit or lock, if it has any.
+    pub(in crate::cli) fn of(key: &LimitKey, object: &DynamicObject) -> Self {
+        let mut found = Self::default();
+        found.record(key, object.annotations());
+        found
+    }
+
+    /// Records the name in the annotations of a limit or lock, if its hash matches.
+    pub(in crate::cli) fn record(
+        &mut self,
+        key: &LimitKey,
+        annotations: &BTreeMap<String, String>,
+    ) {
+        if let Some(name) = annotations.get(names::LOCK_NAME) {
+            self.record_name(key, name);
+        }
+    }
+
+    /// Records a name, if its hash matches.
+    pub(in crate::cli) fn record_name(&mut self, key: &LimitKey, name: &str) {
+        if lock_name::hashed(name, key.namespace.as_str()).as_ref() == Some(key) {
+            self.0.insert(key.clone(), name.to_owned());
+        }
+    }
+
+    /// Adds the names of other locks.
+    pub(in crate::cli) fn extend(&mut self, other: &Self) {
+        self.0.extend(other.0.clone());
+    }
+
+    /// Returns the name of a lock, unescaped.
+    pub(in crate::cli) fn get(&self, key: &LimitKey) -> Option<String> {
+        self.0.get(key).cloned()
+    }
+
+    /// Returns the subject of a message about a limit or lock, with its name escaped and truncated.
+    pub(in crate::cli) fn label(&self, key: &LimitKey) -> String {
+        match self.0.get(key) {
+            Some(name) => format!("lock {} in namespace {}", quoted(name), key.namespace),
+            None => key.to_string(),
+        }
+    }
+
+    /// Replaces the hashed locks in one of the ledger's messages with their labels, for display.
+    pub(in crate::cli) fn substitute(&self, message: &str) -> String {
+        let replace =
+            |text: String, key: &LimitKey| text.replace(&key.to_string(), &self.label(key));
+        self.0.keys().fold(message.to_owned(), replace)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_is_displayed_only_if_its_hash_matches() {
+        let name = "feature/\u{1b}[2J";
+        let key = lock_name::hashed(name, "team").unwrap();
+        let mut names = LockNames::default();
+        for forged in ["production", "feature/other", "", &key.text()] {
+            names.record_name(&key, forged);
+        }
+        names.record_name(&key.other_kind(), name);
+        assert_eq!(names, LockNames::default());
+        assert_eq!(names.label(&key), key.to_string());
+        names.record_name(&key, name);
+        assert_eq!(names.get(&key).as_deref(), Some(name));
+        let command = format!("run `sluice resume {}`", key.short());
+        assert_eq!(
+            names.substitute(&format!("{key} is paused; {command}")),
+            format!(r#"lock "feature/\u{{1b}}[2J" in namespace team is paused; {command}"#)
+        );
+    }
+}
