@@ -97,7 +97,8 @@ impl Backend {
 
     async fn connected(&self) -> Result<&Connected, CliError> {
         let connect = || async {
-            let builder = Client::builder().config(self.config.clone());
+            // A command acquires once, and a pooled claim's lease has another token than its use.
+            let builder = Client::builder().config(self.config.clone()).own_claims();
             let mut builder = builder.namespace(self.namespace.clone());
             if let Some(pod) = &self.pod {
                 builder = builder.pod(pod.clone());

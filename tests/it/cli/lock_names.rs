@@ -147,3 +147,12 @@ async fn lock_of_another_namespace_is_detected_without_read_permission() {
         .await;
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn creator_of_a_lock_is_listed_with_its_token() {
+    let fixture = Fixture::new("cli-lock-token").await;
+    let find = format!(r#"{S} holders lock/main | grep -c " ${{SLUICE_LOCK_TOKENS#*=}} ""#);
+    let script = format!("{S} lock --create main -- sh -c '{find}'");
+    check(&fixture, &[(&script, 0, "1", "error")]);
+    fixture.finish().await;
+}
