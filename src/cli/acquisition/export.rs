@@ -12,19 +12,22 @@ pub(in crate::cli) fn commands(
     lock_tokens: &str,
     variables: &NameVariables,
 ) -> String {
-    let export =
-        |name: &str, value: &str| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
     let mut lines = vec![
-        export("SLUICE_CLAIM", claim),
-        export("SLUICE_TOKENS", tokens),
-        export("SLUICE_LOCK_TOKENS", lock_tokens),
+        variable("SLUICE_CLAIM", claim),
+        variable("SLUICE_TOKENS", tokens),
+        variable("SLUICE_LOCK_TOKENS", lock_tokens),
     ];
     lines.extend(variables.iter().filter_map(|(name, value)| match value {
-        Some(value) => Some(export(name, value)),
+        Some(value) => Some(variable(name, value)),
         // Only if it is set, so that scripts without named limits receive only `export` lines.
         None => std::env::var_os(name).map(|_| format!("unset {name}\n")),
     }));
     lines.concat()
+}
+
+/// Returns the shell command that exports one variable.
+pub(in crate::cli) fn variable(name: &str, value: &str) -> String {
+    format!("export {name}='{}'\n", value.replace('\'', r"'\''"))
 }
 
 /// Returns `result`. If it is an error and `is_exported` is set, first prints a command that fails

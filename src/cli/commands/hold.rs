@@ -63,8 +63,9 @@ pub(in crate::cli) struct Arguments {
     /// duration of a limit that has one.
     #[arg(long = "for", value_name = "TIME", value_parser = parse_hold_time)]
     duration: Duration,
-    /// Print shell commands that export the same variables as `sluice acquire --export`. On
-    /// failure, print a command that fails with the same exit code.
+    /// Print shell commands that export the same variables as `sluice acquire --export`, and
+    /// SLUICE_HOLD_OWNER, which stops child scripts from releasing the inherited claim. On failure,
+    /// print a command that fails with the same exit code.
     #[arg(long, conflicts_with = "format")]
     export: bool,
     #[command(flatten)]

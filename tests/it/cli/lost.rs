@@ -123,12 +123,26 @@ async fn only_inherited_claims_cannot_be_released() {
         ("inner-by-name", trap("claim")),
         ("cleanup", trap("1")),
         ("step", format!("{acquire} $PPID > $1; :")),
+        (
+            "hold-step",
+            "sluice hold -n $NS gpu --for 1h --export; :".to_owned(),
+        ),
     ] {
         std::fs::write(folder.path().join(file), text).unwrap();
     }
     let own = format!(r#"eval "$({acquire} $$ --export)""#);
     let release = r#"sluice release -n $NS --claim "$SLUICE_CLAIM""#;
+    let hold = r#"eval "$(sluice hold -n $NS gpu --for 1h --export)""#;
+    let finish = "sluice release -n $NS claim/$SLUICE_CLAIM > /dev/null";
     let cases = [
+        (format!("{hold}; bash inner; {finish}"), false),
+        (format!("{hold}; (bash inner; :) | cat; {finish}"), false),
+        (format!("{hold}; {release}"), true),
+        (format!("{hold}; bash cleanup $SLUICE_CLAIM"), true),
+        (
+            "bash hold-step > vars; . ./vars; bash inner".to_owned(),
+            true,
+        ),
         (format!("{own}; bash inner"), false),
         (format!("{own}; (timeout 60 bash inner; :) | cat"), false),
         (format!("{own}; exec bash -c 'bash inner; :'"), false),

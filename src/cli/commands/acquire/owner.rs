@@ -3,20 +3,37 @@
 //!
 //! A child script's exit trap runs `sluice release --claim "$SLUICE_CLAIM"` even if that script
 //! acquired nothing, and must not release its caller's claim. Each keeper therefore records its
-//! owner in its environment. If the owner is not an ancestor of `sluice release`, as in a later CI
-//! step, the release is allowed. Tested in `tests/it/cli/lost.rs`.
+//! owner in its environment. A hold has no keeper, so `sluice hold --export` exports the owner
+//! instead. If the owner is not an ancestor of `sluice release`, as in a later CI step, the release
+//! is allowed. Tested in `tests/it/cli/lost.rs`.
 
 use std::os::unix::ffi::OsStringExt as _;
 
 use nix::unistd::Pid;
 
+use crate::cli::acquisition::export;
 use crate::cli::process::guardian;
 use crate::cli::process::processes::{self, Process, arguments, environment};
 
 /// The keeper's environment variable that identifies the script that ran `sluice acquire`.
 pub(super) const VARIABLE: &str = "SLUICE_ACQUIRED_BY";
 
-/// Returns the value of [`VARIABLE`] for the script that invoked this `sluice acquire`.
+/// The exported variable that identifies a hold and the script that exported it.
+const HOLD_VARIABLE: &str = "SLUICE_HOLD_OWNER";
+
+/// Returns the shell command that records the calling script as the owner of a hold.
+pub(in crate::cli) fn export_hold(claim: &str) -> String {
+    export::variable(HOLD_VARIABLE, &format!("{claim}@{}", caller()))
+}
+
+/// Returns the script that exported the hold `claim`, if this process inherited that record.
+fn owner_of_hold(claim: &str) -> Option<String> {
+    let record = std::env::var(HOLD_VARIABLE).ok()?;
+    let (hold, script) = record.split_once('@')?;
+    (hold == claim).then(|| script.to_owned())
+}
+
+/// Returns the value of [`VARIABLE`] for the script that invoked this command.
 pub(super) fn caller() -> String {
     let own: Vec<Vec<u8>> = std::env::args_os()
         .skip(1)
@@ -33,9 +50,13 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
     let value = format!("={claim}").into_bytes();
     let inherits = |pid: Pid| environment(pid).iter().any(|it| it.ends_with(&value));
     // A keeper that inherited the name predates its own claim, so it holds a different one.
+    let has_keeper = |script: &str| {
+        let keepers = processes::with_variable(VARIABLE, script);
+        keepers.into_iter().any(|it| !inherits(it))
+    };
+    let hold_owner = owner_of_hold(claim);
     let is_owner = |pid: Pid| {
-        let keepers = script_of(pid).map(|it| processes::with_variable(VARIABLE, &it));
-        keepers.into_iter().flatten().any(|it| !inherits(it))
+        script_of(pid).is_some_and(|it| hold_owner.as_ref() == Some(&it) || has_keeper(&it))
     };
     let mut has_inheritor = false;
     for ancestor in processes::ancestors() {

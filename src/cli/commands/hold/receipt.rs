@@ -15,6 +15,7 @@ use crate::cli::acquisition::held::{display_key, format_tokens};
 use crate::cli::acquisition::keys::OnDemandNames;
 use crate::cli::acquisition::name_variables::NameVariables;
 use crate::cli::acquisition::{export, name_variables};
+use crate::cli::commands::acquire::owner;
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, format, local_time};
@@ -66,12 +67,8 @@ pub(super) fn print(
             lock_tokens,
             ..
         } = &result;
-        return output::print(&export::commands(
-            claim,
-            tokens,
-            lock_tokens,
-            &variables(grants)?,
-        ));
+        let commands = export::commands(claim, tokens, lock_tokens, &variables(grants)?);
+        return output::print(&(commands + &owner::export_hold(claim)));
     }
     arguments.output.one(&result, || {
         let held: Vec<String> = grants
