@@ -9,6 +9,7 @@ mod keeper;
 pub(in crate::cli) mod owner;
 mod parent;
 mod programs;
+pub(in crate::cli) mod release_notice;
 pub(in crate::cli) mod watcher;
 
 use std::collections::BTreeMap;

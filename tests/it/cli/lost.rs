@@ -1,14 +1,15 @@
 //! Tests which child processes of a `sluice acquire` script are terminated when the slots are lost,
 //! and which slots a nested script can release.
 
+use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
 use super::acquire::script;
 use super::holder_of;
 use super::run::{is_alive, send, wait_for_line_in};
-use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Link, Proxy};
 
 /// Starts a long-running program that writes its process ID to a file.
 const WORK: &str = r#"sh -c 'echo $$ > work; exec sleep 600'"#;
@@ -40,6 +41,32 @@ async fn lost_slots_terminate_the_scripts_child() {
         .eventually("the program to exit", async || !is_alive(&work))
         .await;
     assert_eq!(running.wait().unwrap().code(), None);
+    fixture.finish().await;
+}
+
+/// The keeper cannot observe the release, and its lease expires.
+#[tokio::test]
+async fn script_survives_its_own_release_while_the_keeper_is_disconnected() {
+    let fixture = Fixture::with_limit("cli-lost-released", "gpu", 1).await;
+    let (folder, proxy) = (tempfile::tempdir().unwrap(), Proxy::to_server(&fixture));
+    let text = r#"
+        KUBECONFIG=$PROXIED sluice acquire -n $NS --parent $$ --slots gpu --lease 15s -o json > grant || exit
+        sed -n 's/.*"keeper": //p' grant > keeper
+        read -r
+        sluice release -n $NS --claim "$(sed -n 's/.*"claim": "\(.*\)".*/\1/p' grant)" || exit
+        read -r; exit 0"#;
+    let mut script = script(&fixture, text);
+    let script = script.env("PROXIED", proxy.kubeconfig(&fixture));
+    let mut running = script.current_dir(folder.path()).spawn().unwrap();
+    let keeper = pid(&fixture, folder.path(), "keeper").await;
+    proxy.set(Link::Blackholed);
+    let mut input = running.stdin.take().unwrap();
+    writeln!(input).unwrap();
+    fixture.holders("gpu", []).await;
+    let has_exited = async || !is_alive(&keeper);
+    fixture.within(60, "the keeper to exit", has_exited).await;
+    drop(input);
+    assert_eq!(running.wait().unwrap().code(), Some(0));
     fixture.finish().await;
 }
 

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::ipc::KeeperMessage;
 use super::parent::{Parent, own_start_time, terminate};
 use super::programs::Programs;
+use super::release_notice::ReleaseNotice;
 use super::watcher::{Watcher, WatcherMessage};
 use super::{Acquired, Arguments, OnLoss, default_holder};
 use crate::cli::acquisition::backend::{Backend, Detail};
@@ -30,6 +31,9 @@ use crate::client::Loss;
 pub(in crate::cli) const NAME: &str = "keeper";
 /// How often the keeper polls the parent and its programs.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the keeper waits for a release notice after it finds its claim deleted. The slots of a
+/// claim that was deleted without a release stay held until its lease expires.
+const NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the keeper checks why the request is still waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -72,15 +76,24 @@ async fn keep(
     };
     let lease = held.slots.lease().map(|(_, lease)| lease);
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
-    let watcher = (on_loss == OnLoss::Term)
-        .then(|| Watcher::start(pid, &WatcherMessage::Held(held.deadlines(), Vec::new())));
+    let (notice, uid) = (
+        ReleaseNotice::listen(),
+        held.slots.uid().unwrap_or_default(),
+    );
+    let watcher = (on_loss == OnLoss::Term).then(|| {
+        Watcher::start(
+            pid,
+            &uid,
+            &WatcherMessage::Held(held.deadlines(), Vec::new()),
+        )
+    });
     let granted = KeeperMessage::Granted(acquired(&held, backend), held.name_variables.clone());
     // Once the grant is reported the script may start programs, so its exit alone no longer
     // releases the slots.
     if send(&granted).is_err() || confirmation.await != Ok(true) {
         return release(held).await;
     }
-    hold(held, parent, programs, watcher).await
+    hold(held, parent, programs, watcher, notice).await
 }
 
 /// Holds the slots until they are released or lost, or until the parent and its programs have exited.
@@ -89,12 +102,21 @@ async fn hold(
     parent: &Parent,
     mut programs: Programs,
     mut watcher: Option<io::Result<Watcher>>,
+    mut notice: ReleaseNotice,
 ) -> Result<u8, CliError> {
+    let uid = held.slots.uid().unwrap_or_default();
     let mut lost = std::pin::pin!(held.slots.lost());
     loop {
         tokio::select! {
+            biased;
+            // Without a watcher, a loss terminates nothing. Renewals continue, in case the signal
+            // had another sender.
+            () = notice.received() => watcher = None,
             loss = &mut lost => {
-                let is_released = loss == Loss::ReleasedByAnother;
+                let is_released = match loss {
+                    Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, notice.received()).await.is_ok(),
+                    loss => loss == Loss::ReleasedByAnother,
+                };
                 let message = if is_released { WatcherMessage::Done } else { WatcherMessage::Lost };
                 let is_notified = watcher.is_none_or(|it| it.and_then(|mut it| it.send(&message)).is_ok());
                 let running = programs.running();
@@ -112,7 +134,7 @@ async fn hold(
         if let Some(it) = &mut watcher {
             let message = WatcherMessage::Held(held.deadlines(), programs.running());
             if !it.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
-                *it = Watcher::start(parent.pid().as_raw(), &message);
+                *it = Watcher::start(parent.pid().as_raw(), &uid, &message);
             }
         }
     }

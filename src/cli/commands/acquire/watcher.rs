@@ -13,6 +13,7 @@ use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use super::parent::{Parent, own_start_time, terminate};
+use super::release_notice;
 use crate::cli::process::clock::{self, Moment};
 use crate::cli::process::deadlines::{DeadlineAction, DeadlineTracker, Deadlines};
 use crate::cli::process::guardian::current_exe_command;
@@ -54,12 +55,13 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Spawns a watcher and sends it the first message.
-    pub(super) fn start(parent: i32, held: &WatcherMessage) -> io::Result<Self> {
+    /// Spawns a watcher for the claim with this UID, and sends it the first message.
+    pub(super) fn start(parent: i32, uid: &str, held: &WatcherMessage) -> io::Result<Self> {
         let mut child = current_exe_command()
             .arg0("slots-watcher")
             .arg(NAME)
             .args([parent.to_string(), own_start_time().to_string()])
+            .env(release_notice::VARIABLE, uid)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -6,6 +6,7 @@ use kube::api::{Api, DynamicObject};
 use serde_json::json;
 
 use crate::cli::args::{ObjectName, Server};
+use crate::cli::commands::acquire::release_notice;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::patch_json;
 use crate::cli::output;
@@ -39,6 +40,7 @@ pub(super) async fn release(
     ]);
     let released = patch_json(&api, name, operations).await;
     released.map_err(|source| failed(format!("failed to release {label}"), source))?;
+    release_notice::send(object.metadata.uid.as_deref().unwrap_or_default());
     let free = poll::poll_until(deadline, async || {
         let now = find(&api, name, &label).await?;
         let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
