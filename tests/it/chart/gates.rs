@@ -188,6 +188,7 @@ async fn controller_monitors_every_required_policy() {
                 "sluice-edit-hint",
                 "sluice-job-hint",
                 "sluice-limit-hint",
+                "sluice-lock-hint",
                 "sluice-tool-hint",
                 "sluice-end",
             ]

@@ -7,7 +7,9 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use kube::api::{Api, PostParams};
 use serde_json::{Value, json};
+use sluice::api::{Lock, LockSpec, names};
 
 use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
 use super::grammar::WORKLOADS;
@@ -18,9 +20,15 @@ use crate::support::tools::run_to_exit;
 impl PolicyCluster {
     /// Applies an object as an administrator in a dry run, and returns kubectl's warnings.
     fn apply_warnings(&self, object: &Value) -> String {
+        self.apply_warnings_with("--server-side=false", object)
+    }
+
+    /// Like [`Self::apply_warnings`], with one more flag for kubectl.
+    fn apply_warnings_with(&self, flag: &str, object: &Value) -> String {
         let arguments = [
             "apply",
             "--dry-run=server",
+            flag,
             "-n",
             &self.namespace,
             "-f",
@@ -327,6 +335,41 @@ async fn update_repeats_name_warning_only_if_cause_changes() {
         warning.contains("paused name old has no effect"),
         "{warning}"
     );
+}
+
+#[tokio::test]
+async fn permanent_manifest_for_a_lock_created_on_demand_causes_a_warning() {
+    let cluster = policy_cluster("hint-idle").await;
+    let locks: Api<Lock> = Api::namespaced(cluster.plane.client(), &cluster.namespace);
+    let as_sdk = PostParams {
+        field_manager: Some(names::FIELD_MANAGER.to_owned()),
+        ..PostParams::default()
+    };
+    let on_demand = LockSpec {
+        idle_seconds: Some(3_600),
+        ..LockSpec::default()
+    };
+    locks
+        .create(&as_sdk, &Lock::new("main", on_demand))
+        .await
+        .unwrap();
+    let lock = |spec: Value| json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "Lock", "metadata": {"name": "main"}, "spec": spec});
+    let expected = "still has spec.idleSeconds";
+    for flag in ["--server-side=false", "--server-side"] {
+        let warnings = |spec| cluster.apply_warnings_with(flag, &lock(spec));
+        eventually("the warning", async || match warnings(json!({})) {
+            text if text.contains(expected) => Ok(()),
+            text => Err(text),
+        })
+        .await;
+        for seconds in [60, 3_600] {
+            // A server-side apply of another value is a conflict.
+            if seconds == 3_600 || flag != "--server-side" {
+                let text = warnings(json!({"idleSeconds": seconds}));
+                assert!(!text.contains(expected), "{flag} {seconds}: {text}");
+            }
+        }
+    }
 }
 
 #[tokio::test]
