@@ -202,6 +202,67 @@ pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(backend: &im
     assert_eq!(here.is_lock_holder("report", "a").await, Ok(false));
 }
 
+pub(crate) async fn lock_is_held_until_the_last_process_of_its_holder_exits(
+    backend: &impl Backend,
+) {
+    let lease = Duration::from_secs(15);
+    let spec = LockSpec {
+        lease_duration_seconds: Some(15),
+        ..LockSpec::default()
+    };
+    let process = async || {
+        backend
+            .client()
+            .await
+            .lock_manager()
+            .create_missing(spec.clone())
+    };
+    let outlives = async |key: &str, exits: usize| {
+        let (mut processes, other) = (vec![process().await, process().await], process().await);
+        for locks in &processes {
+            assert_eq!(locks.acquire(key, "a", Some(TIMEOUT), None).await, Ok(true));
+        }
+        drop(processes.remove(exits));
+        let past_expiry = Some(lease + lease / 3);
+        assert_eq!(
+            other.acquire(key, "b", past_expiry, None).await,
+            Ok(false),
+            "{key}"
+        );
+        assert_eq!(
+            processes[0].is_lock_holder(key, "a").await,
+            Ok(true),
+            "{key}"
+        );
+        drop(processes);
+        assert_eq!(
+            other.acquire(key, "b", Some(TIMEOUT), None).await,
+            Ok(true),
+            "{key}"
+        );
+        other.release(key, "b").await.unwrap();
+    };
+    tokio::join!(outlives("first-exits", 0), outlives("second-exits", 1));
+}
+
+pub(crate) async fn any_process_of_a_holder_releases_its_lock(backend: &impl Backend) {
+    backend.lock("report").await;
+    let processes = [locks(backend).await, locks(backend).await];
+    for releasing in [0, 1, 0, 1] {
+        for locks in &processes {
+            assert_eq!(
+                locks.acquire("report", "a", Some(TIMEOUT), None).await,
+                Ok(true)
+            );
+        }
+        processes[releasing].release("report", "a").await.unwrap();
+        for locks in &processes {
+            assert_eq!(locks.is_locked("report").await, Ok(false));
+            assert_eq!(locks.is_lock_holder("report", "a").await, Ok(false));
+        }
+    }
+}
+
 pub(crate) async fn released_lock_goes_to_the_waiting_request(backend: &impl Backend) {
     backend.lock("report").await;
     let locks = backend.client().await.lock_manager();

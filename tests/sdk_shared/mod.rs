@@ -138,6 +138,8 @@ macro_rules! all_sdk_tests {
             release_after_the_hold_time_is_an_error, keys_with_dots_are_separate_locks,
             blocking_code_releases_a_lock_of_async_code, only_the_holder_can_release_a_lock,
             acquiring_a_lock_again_does_not_extend_the_hold,
+            lock_is_held_until_the_last_process_of_its_holder_exits,
+            any_process_of_a_holder_releases_its_lock,
             released_lock_goes_to_the_waiting_request, missing_locks_are_created_only_on_request,
             each_branch_gets_its_own_lock_in_one_step, advice_follows_from_the_cause,
             name_belongs_to_one_holder_until_it_is_released,

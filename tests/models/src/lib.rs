@@ -18,6 +18,7 @@ mod cluster;
 mod copies;
 mod election;
 mod grant;
+mod holders;
 mod jobs;
 mod leader;
 mod lease;
@@ -48,6 +49,7 @@ pub fn configurations() -> Vec<Configuration> {
         ("names", names::configurations()),
         ("reuse", reuse::configurations()),
         ("copies", copies::configurations()),
+        ("holders", holders::configurations()),
         ("jobs", jobs::configurations()),
     ];
     let named = models.into_iter().flat_map(|(model, all)| {

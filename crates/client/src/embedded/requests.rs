@@ -139,6 +139,14 @@ fn check_renewal(stored: &StoredClaim, seq: i64) -> Result<(), StoreError> {
     Ok(())
 }
 
+/// Checks that no other lock manager of the same holder has renewed the claim since `last`.
+fn check_last_renewal(stored: &StoredClaim, last: i64) -> Result<(), StoreError> {
+    match stored.spec.renew.seq == last {
+        true => Ok(()),
+        false => Err(StoreError::Refused("the claim has been renewed".to_owned())),
+    }
+}
+
 impl Embedded {
     /// Updates a claim if its UID and session match and `check` passes. Returns the updated claim.
     fn update(
@@ -249,6 +257,18 @@ impl Store for Embedded {
         self.update(at, check, |stored| stored.spec.renew.seq = seq)
     }
 
+    async fn renew_after(
+        &self,
+        at: &ClaimAt,
+        last: i64,
+        seq: i64,
+        _copies: Option<i32>,
+    ) -> Result<ClaimVersion, StoreError> {
+        let check =
+            |stored: &StoredClaim| check_last_renewal(stored, last).and(check_renewal(stored, seq));
+        self.update(at, check, |stored| stored.spec.renew.seq = seq)
+    }
+
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError> {
         let check = |stored: &StoredClaim| {
             check_renewal(stored, swap.new_seq)?;
@@ -267,6 +287,11 @@ impl Store for Embedded {
 
     async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
         self.update(at, |_| Ok(()), |stored| stored.spec.release = true)
+    }
+
+    async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
+        let check = |stored: &StoredClaim| check_last_renewal(stored, last);
+        self.update(at, check, |stored| stored.spec.release = true)
     }
 
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError> {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{Either, select};
-use tokio::sync::oneshot;
 
+use super::error::unknown;
+use super::guard::{Guard, Tenure};
 use super::key_holder::KeyHolder;
-use super::{Guard, LockError, Locks};
+use super::{LockError, Locks};
 use crate::claim::Slots;
-use crate::data::{AcquireError, OnDemandLock, TryAcquireError, locked, sleep, whole_seconds};
-use crate::store::{Store, create_lock};
+use crate::data::{AcquireError, OnDemandLock, TryAcquireError, whole_seconds};
+use crate::store::{ClaimVersion, Store, StoreError, create_lock};
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 use sluice_api::status::LockMode;
 
@@ -43,18 +44,20 @@ impl Locks {
         let Some(mut guard) = guard else {
             return Ok(false);
         };
-        if guard.as_ref().is_some_and(|it| it.slots.check().is_ok()) {
+        if let Some(held) = guard.as_ref().filter(|it| it.check().is_ok()) {
             // Another process may just have released the lock for this holder. If the read fails,
             // trust the lease.
-            let known = self.granted(key_holder).await;
-            if !matches!(known, Ok(None)) {
+            let is_same =
+                |claim: Option<ClaimVersion>| claim.is_some_and(|it| it.uid == held.claim.uid);
+            if self.granted(key_holder).await.map_or(true, is_same) {
                 return Ok(true);
             }
         }
         // Drop a lost guard before requesting the lock again.
         *guard = None;
         loop {
-            if self.is_held_elsewhere(key_holder).await? {
+            *guard = self.join(key_holder).await?;
+            if guard.is_some() {
                 return Ok(true);
             }
             match self
@@ -66,7 +69,8 @@ impl Locks {
                 .await
             {
                 Ok(slots) => {
-                    *guard = Some(self.spawn_watcher(&key_holder.id, slots, hold));
+                    let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
+                    *guard = Some(self.guard(claim, Tenure::Sole(slots), hold));
                     return Ok(true);
                 }
                 Err(AcquireError::Timeout { .. }) => return Ok(false),
@@ -78,6 +82,15 @@ impl Locks {
                         return Ok(false);
                     }
                     self.client.engine().sleep(RETRY_INTERVAL).await;
+                }
+                // Another process of the holder may have renewed the claim before this one was
+                // notified of the grant.
+                Err(error @ AcquireError::Unavailable(_)) => {
+                    *guard = self.join(key_holder).await.ok().flatten();
+                    return guard
+                        .as_ref()
+                        .map(|_| true)
+                        .ok_or_else(|| key_holder.failed(error));
                 }
                 Err(error) => return Err(key_holder.failed(error)),
             }
@@ -104,7 +117,7 @@ impl Locks {
                 .collect::<String>(),
         );
         if let Some(hold) = hold {
-            // `spawn_watcher` enforces the exact duration.
+            // The guard's task enforces the exact duration.
             let seconds = whole_seconds(hold).unsigned_abs();
             request = request.max_hold(Duration::from_secs(seconds.into()));
         }
@@ -143,36 +156,25 @@ impl Locks {
         Ok(true)
     }
 
-    /// Spawns a task that drops the guard when the lock is lost or its hold timeout expires. The
-    /// claim also carries the timeout, in whole seconds, in case this process exits first.
-    fn spawn_watcher(&self, id: &str, slots: Slots, hold: Option<Duration>) -> Guard {
-        let (stop, stopped) = oneshot::channel();
-        let (lost, uid) = (slots.lost(), slots.uid());
-        let (held, id) = (Arc::downgrade(&self.held), id.to_owned());
-        self.client.engine().spawn(async move {
-            tokio::select! {
-                biased;
-                _ = stopped => return,
-                _ = lost => {}
-                () = sleep(hold) => {}
-            }
-            let Some(held) = held.upgrade() else { return };
-            let entry = locked(&held).get(&id).cloned();
-            let Some(entry) = entry else { return };
-            let mut guard = entry.lock().await;
-            if guard.as_ref().is_some_and(|it| it.slots.uid() == uid) {
-                // No notification is needed, because the caller set the hold timeout.
-                *guard = None;
-            }
-        });
-        Guard {
-            slots,
-            _stop_watcher: stop,
+    /// Renews the holder's claim if it is granted, and returns a guard for it. The process that
+    /// created the claim may have exited.
+    async fn join(&self, key_holder: &KeyHolder<'_>) -> Result<Option<Guard>, LockError> {
+        let Some(found) = self.granted(key_holder).await? else {
+            return Ok(None);
+        };
+        if self.client.engine().is_closed() {
+            return Err(key_holder.failed(AcquireError::Closed));
         }
-    }
-
-    /// Returns whether the same holder has the lock in another process.
-    async fn is_held_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<bool, LockError> {
-        Ok(self.granted(key_holder).await?.is_some())
+        let claim = self.shared_claim(key_holder, found.uid);
+        let renewing = claim.clone();
+        let renewed = self.call_store(|_| async move { renewing.renew().await });
+        match renewed.await {
+            Ok(lease) => Ok(lease.map(|it| self.guard(claim, Tenure::Shared(it), None))),
+            Err(StoreError::Forbidden(why)) => Err(key_holder.failed(AcquireError::Forbidden(format!(
+                "failed to renew the claim that this holder has in another process: {why}; run all processes of a \
+                 holder as the same user"
+            )))),
+            Err(error) => Err(unknown(key_holder.key, error)),
+        }
     }
 }

@@ -3,13 +3,16 @@
 //! A holder is a string, and callers that pass the same string are the same holder, even across
 //! processes. Each pair of key and holder maps to one uniquely named claim (`key_holder`). The
 //! ledger grants these claims like any others, which guarantees mutual exclusion; this module only
-//! stores the guards of the locks acquired through it (`acquire`, `release`). `tests/embedded.rs`
-//! and `tests/it/sdk` run the same tests against it.
+//! stores the guards of the locks acquired through it (`acquire`, `guard`, `release`), and renews
+//! the claims that several processes hold (`shared`). `tests/embedded.rs` and `tests/it/sdk` run
+//! the same tests against it.
 
 mod acquire;
 mod error;
+mod guard;
 mod key_holder;
 mod release;
+mod shared;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,18 +20,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use tokio::sync::{Mutex as AsyncMutex, oneshot};
+use tokio::sync::Mutex as AsyncMutex;
 
-use crate::claim::Slots;
 use crate::client::Client;
 use crate::data::{lock_named, lock_of, locked, with_idle_default};
 use crate::store::{ClaimVersion, Store, StoreError};
-use sluice_api::claim::ClaimPhase;
 use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
 use error::unknown;
+use guard::Guard;
 use key_holder::KeyHolder;
+use shared::{SharedClaim, is_granted};
 
 /// An interface for locks identified by a key and a holder name, modelled on Prefect's lock
 /// managers.
@@ -68,6 +71,10 @@ pub trait LockManager: fmt::Debug + Send + Sync {
     ///
     /// If `holder` already holds the lock, this returns `true` and leaves the hold timeout
     /// unchanged. Acquisitions are not counted: a single release frees the lock.
+    ///
+    /// If the holder acquired the lock in another process, this process renews it too, and so holds
+    /// it even if the other has exited. Both must authenticate as the same user. Without a release,
+    /// such a lock is freed one lease after the last of them exits.
     async fn acquire(
         &self,
         key: &str,
@@ -102,7 +109,8 @@ pub trait LockManager: fmt::Debug + Send + Sync {
 /// pods and other requests that name it. Any other string is hashed to a lock of its own. Acquiring
 /// a lock that does not exist is an error unless [`Locks::create_missing`] is enabled.
 ///
-/// Clones share their held locks. Dropping the last clone releases them all.
+/// Clones share their held locks. Dropping the last clone releases them all, except those that
+/// another lock manager has acquired for the same holder, which are left to expire.
 ///
 /// # Examples
 ///
@@ -129,12 +137,6 @@ pub struct Locks {
 
 /// The guard for one key and holder. The mutex is locked while an acquisition is in progress.
 type Entry = AsyncMutex<Option<Guard>>;
-
-struct Guard {
-    slots: Slots,
-    /// Dropping this stops the task that watches for the loss of the lock.
-    _stop_watcher: oneshot::Sender<()>,
-}
 
 impl Client {
     /// Returns a [`LockManager`], for code written against Prefect's lock managers.
@@ -216,7 +218,18 @@ impl Locks {
             .call_store(|store| async move { store.get(&id).await })
             .await;
         let found = found.map_err(|error| unknown(key_holder.key, error))?;
-        Ok(found.filter(|claim| claim.status.phase == ClaimPhase::Granted && !claim.is_ending()))
+        Ok(found.filter(is_granted))
+    }
+
+    /// Returns the handle for the incarnation of a holder's claim with this UID.
+    fn shared_claim(&self, key_holder: &KeyHolder<'_>, uid: String) -> SharedClaim {
+        let engine = self.client.engine();
+        SharedClaim {
+            store: Arc::clone(engine.store()),
+            clock: engine.clock(),
+            name: key_holder.id.clone(),
+            uid,
+        }
     }
 
     /// Runs a request on the client's I/O thread, because a blocking caller has no runtime.
@@ -275,7 +288,7 @@ impl LockManager for Locks {
         let key_holder = KeyHolder::new(key, self.lock_of(key), holder);
         let own = self.held().get(&key_holder.id).cloned().and_then(|entry| {
             let guard = entry.try_lock().ok()?;
-            guard.as_ref().map(|guard| guard.slots.check().is_ok())
+            guard.as_ref().map(|guard| guard.check().is_ok())
         });
         match (own, self.granted(&key_holder).await) {
             (Some(false), _) => Ok(false),

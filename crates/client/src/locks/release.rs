@@ -4,9 +4,11 @@
 use std::time::{Duration, Instant};
 
 use super::error::unknown;
+use super::guard::Guard;
 use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
-use crate::data::{Found, HeldBy, Loss, Wanted};
+use crate::claim::Slots;
+use crate::data::{Found, HeldBy, Loss, ReleaseError, Wanted};
 use crate::store::{StoreError, explain};
 
 /// How long a release waits for the lock's status to reflect it.
@@ -19,20 +21,40 @@ impl Locks {
             Some(entry) => entry.try_lock().ok().and_then(|mut guard| guard.take()),
             None => None,
         };
-        let tokens = match guard {
-            Some(guard) => {
-                if let Err(loss) = guard.slots.check() {
-                    return Err(self.not_holder(key_holder, &describe_loss(&loss)).await);
-                }
-                let hold = guard.slots.hold();
-                let tokens = hold.map(|hold| hold.grant(|it| it.recorded_tokens.clone()));
-                let released = guard.slots.release().await;
-                released.map_err(|error| unknown(key_holder.key, error))?;
-                tokens.unwrap_or_default()
-            }
+        let guard = guard.filter(|it| !it.is_over());
+        if let Some(Err(loss)) = guard.as_ref().map(Guard::check) {
+            return Err(self.not_holder(key_holder, &describe_loss(&loss)).await);
+        }
+        let tokens = match guard.and_then(Guard::into_slots) {
+            Some(slots) => self.release_slots(key_holder, slots).await?,
             None => self.release_elsewhere(key_holder).await?,
         };
         self.wait_until_freed(key_holder, tokens).await
+    }
+
+    /// Releases a lock that this process acquired, and returns its tokens.
+    async fn release_slots(
+        &self,
+        key_holder: &KeyHolder<'_>,
+        slots: Slots,
+    ) -> Result<Vec<i64>, LockError> {
+        let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
+        let hold = slots.hold();
+        let tokens = hold.map(|hold| hold.grant(|it| it.recorded_tokens.clone()));
+        match slots.release().await {
+            Ok(())
+            | Err(ReleaseError::Lost {
+                loss: Loss::Adopted,
+                ..
+            }) => {}
+            Err(error) => return Err(unknown(key_holder.key, error)),
+        }
+        // That release had no effect if another process of the holder has just renewed the claim.
+        let released = self.call_store(|_| async move { claim.release().await });
+        released
+            .await
+            .map_err(|error| unknown(key_holder.key, error))?;
+        Ok(tokens.unwrap_or_default())
     }
 
     /// Releases a lock that the same holder acquired in another process, and returns its tokens.

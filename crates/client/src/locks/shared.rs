@@ -1,0 +1,138 @@
+//! Shared renewal: every process of a holder renews the holder's claim.
+//!
+//! A process that finds its holder's claim granted cannot know whether the claim's creator is still
+//! running, so it holds the lock only once it has renewed the claim itself. Each process then
+//! renews every third of a lease, and relies only on its own renewals. The session and the timeouts
+//! of the claim stay unchanged.
+//!
+//! No process knows whether it is the last, so none releases the claim when it exits. The creator's
+//! release at exit is conditional on its own last renewal, and fails once another process has
+//! renewed. `tests/models/src/holders.rs` models this.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sluice_api::claim::ClaimPhase;
+
+use crate::data::{Clock, Stamp, lease_or_default};
+use crate::store::{ClaimVersion, Store, StoreError};
+
+/// Maximum number of consecutive renewals that may conflict with those of other processes.
+const CONFLICTS_MAX: usize = 16;
+/// Minimum safety margin before the end of a lease, as for any other holder.
+const SAFETY_MARGIN_MIN: Duration = Duration::from_secs(2);
+
+/// The lease that one process has secured for a shared claim.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SharedLease {
+    /// When the last acknowledged renewal was sent.
+    pub(super) since: Stamp,
+    /// How long the lease is valid from then.
+    pub(super) validity: Duration,
+    /// The lease duration of the claim.
+    pub(super) duration: Duration,
+}
+
+impl SharedLease {
+    /// Returns the time until the lease expires, or zero if it has.
+    pub(super) fn remaining(&self, now: Stamp) -> Duration {
+        self.validity.saturating_sub(now.at_most_since(self.since))
+    }
+}
+
+/// One incarnation of a holder's claim.
+#[derive(Clone, Debug)]
+pub(super) struct SharedClaim {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) name: String,
+    pub(super) uid: String,
+}
+
+impl SharedClaim {
+    /// Renews the claim. Returns `None` if it is no longer granted.
+    pub(super) async fn renew(&self) -> Result<Option<SharedLease>, StoreError> {
+        let mut conflicts = 0;
+        loop {
+            let Some(claim) = self.read().await? else {
+                return Ok(None);
+            };
+            let (at, last, since) = (claim.at(), claim.spec.renew.seq, self.clock.now());
+            let renewal = self
+                .store
+                .renew_after(&at, last, last.saturating_add(1), None);
+            match renewal.await {
+                Ok(claim) => return Ok(is_granted(&claim).then(|| lease_of(&claim, since))),
+                Err(StoreError::NotFound(_)) => return Ok(None),
+                Err(StoreError::Refused(_)) if conflicts < CONFLICTS_MAX => conflicts += 1,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Renews the claim until it is lost, and returns the cause. The first renewal is due after
+    /// `delay`, and each new lease is passed to `on_renewal`.
+    pub(super) async fn keep_renewed(
+        &self,
+        mut lease: SharedLease,
+        mut delay: Duration,
+        on_renewal: impl Fn(SharedLease),
+    ) -> &'static str {
+        let remaining = |lease: &SharedLease| lease.remaining(self.clock.now());
+        loop {
+            tokio::time::sleep(delay.min(remaining(&lease))).await;
+            let timeout = (lease.duration / 6).min(self.store.request_timeout());
+            let renewed = match remaining(&lease) {
+                Duration::ZERO => None,
+                left => tokio::time::timeout(timeout.min(left), self.renew())
+                    .await
+                    .ok(),
+            };
+            match renewed {
+                // A late response must not revive an expired lease.
+                _ if remaining(&lease).is_zero() => return "no renewal was acknowledged in time",
+                Some(Ok(None)) => return "the claim was released or revoked",
+                Some(Ok(Some(renewed))) => {
+                    (lease, delay) = (renewed, renewed.duration / 3);
+                    on_renewal(renewed);
+                }
+                Some(Err(error)) => delay = error.pause().max(lease.duration / 30),
+                None => delay = lease.duration / 30,
+            }
+        }
+    }
+
+    /// Releases the claim, whichever process renewed it last. A revoked claim needs that too,
+    /// because the controller otherwise waits a lease for its holders to stop.
+    pub(super) async fn release(&self) -> Result<(), StoreError> {
+        let claim = self.store.get(&self.name).await?;
+        let Some(claim) = claim.filter(|it| it.uid == self.uid && !it.spec.release) else {
+            return Ok(());
+        };
+        match self.store.release(&claim.at()).await {
+            Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the claim if it is still granted.
+    async fn read(&self) -> Result<Option<ClaimVersion>, StoreError> {
+        let claim = self.store.get(&self.name).await?;
+        Ok(claim.filter(|it| it.uid == self.uid && is_granted(it)))
+    }
+}
+
+/// Returns whether a claim is granted, and neither released nor being deleted.
+pub(super) fn is_granted(claim: &ClaimVersion) -> bool {
+    claim.status.phase == ClaimPhase::Granted && !claim.is_ending()
+}
+
+fn lease_of(claim: &ClaimVersion, since: Stamp) -> SharedLease {
+    let duration = lease_or_default(claim.status.lease_duration_seconds);
+    let margin = (duration / 10).max(SAFETY_MARGIN_MIN);
+    SharedLease {
+        since,
+        validity: duration.saturating_sub(margin),
+        duration,
+    }
+}
