@@ -156,6 +156,11 @@ class Worker:
         """See `sluice.spent`."""
         self._client._spent([(f"{key}:{self.name}", slots) for key, slots in _spent(names, n)])
 
+    def back_off(self, names: str | Iterable[str], time: Time) -> None:
+        """See `sluice.back_off`. Other workers are not suspended."""
+        families = [names] if isinstance(names, str) else names
+        self._client.back_off([f"{key}:{self.name}" for key in families], time)
+
 
 def _take(client: Client, names: Names, occupy: int, options: Taking, worker: str | None = None) -> Request:
     slots, common = for_rate(occupy, options)
@@ -244,7 +249,7 @@ def spent(names: str | Iterable[str] | Mapping[str, int], n: int | None = None) 
 def back_off(names: str | Iterable[str], time: Time) -> None:
     """Stops all clients from taking slots of rate limits for `time`, such as the seconds of a `Retry-After` header.
 
-    Requests that are already waiting can still be granted, unless their priority is below 0. Returns immediately.
+    Returns immediately. This process's requests wait from then on, and all others a round trip later, at every priority.
     """
     client().back_off(names, time)
 

@@ -273,6 +273,14 @@ def test_back_offs_stop_queued_calls_and_overlap(backend: Backend, client: sluic
     assert 1.5 < max(later - earlier for earlier, later in pairwise(sorted(granted))) < 9
 
 
+def test_back_off_of_a_worker_suspends_no_other() -> None:
+    with sluice.embedded({"customer:*": "100/s"}) as client:
+        client.worker("one").back_off("customer", "1h")
+        with pytest.raises(sluice.NotFree, match="back-off"):
+            client.worker("one").rate_limit("customer", wait=False)
+        client.worker("other").rate_limit("customer", wait=False)
+
+
 def test_examples_charge_the_reported_usage(provider: type[Provider]) -> None:
     kinds = ("llm-tokens", "llm-input", "llm-output")
     limits = {"llm-calls": "1000/s", **{kind: {"slots": 100_000, "decay": NEVER} for kind in kinds}}

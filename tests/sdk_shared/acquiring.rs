@@ -212,7 +212,7 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(backend: &impl Back
     let lost = first.lost();
     // A request that differs does not harm the first one, whichever process sends it.
     for (other, differs) in [
-        (request(&client).timeout(TIMEOUT / 2), "timeout"),
+        (request(&client).priority(-1), "priority"),
         (request(&backend.client().await).occupy(2), "slots"),
     ] {
         let conflict = other.acquire().await.unwrap_err();
@@ -221,6 +221,12 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(backend: &impl Back
         };
         assert_eq!(id, "task-7");
         assert_eq!(*detail, format!("different {differs}"));
+        assert_eq!(first.check(), Ok(()));
+    }
+    // The timeout is irrelevant once the claim is granted, and a request that tries once takes nothing over.
+    for client in [&client, &backend.client().await] {
+        let full = request(client).try_acquire().await.unwrap_err();
+        assert!(full.to_string().contains("with this id"), "{full}");
         assert_eq!(first.check(), Ok(()));
     }
     // The next request takes over the claim once the application has dropped the first guard, which is notified immediately.

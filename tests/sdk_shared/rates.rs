@@ -168,9 +168,19 @@ pub(crate) async fn debt_does_not_wait_for_holders(backend: &impl Backend) {
     client.spent("llm", 500);
     let take = client.rate_limit("llm").timeout(TIMEOUT).acquire().await;
     take.unwrap();
-    backend.wait_for_usage("llm", 4, 0).await;
-    let limit = client.look("llm").await.remove(0);
-    assert_eq!(limit.found.unwrap().coming_back, 6);
+    let started = Instant::now();
+    while client
+        .look("llm")
+        .await
+        .remove(0)
+        .found
+        .unwrap()
+        .coming_back
+        != 6
+    {
+        assert!(started.elapsed() < TIMEOUT, "the take was not for 6 slots");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     holder.release().await.unwrap();
     backend.empty("llm").await;
 }

@@ -154,6 +154,13 @@ fn observed_status(
     {
         return Some(with_reason(&status, reason, message));
     }
+    // The claim of a back-off may be in a namespace that the user cannot read.
+    if let Some((reason, message)) = reported
+        && Reason::parse(reason) == Reason::BackingOff
+        && !snapshot.ledger.names(uid).iter().all(knows_all)
+    {
+        return Some(with_reason(&status, reason, message));
+    }
     if status.reason() == Reason::LimitNotFound
         && let Some(missing) = &status.limit
         && let Some(message) = snapshot.missing_limit_message(uid, missing)

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use serde_json::json;
+use sluice::api::ClaimPhase;
 use sluice::client::{AcquireError, Loss};
 
 use super::helpers::{LEASE, client, empty, finish_empty};
@@ -36,11 +37,10 @@ async fn id_of_a_finished_claim_can_be_reused() {
     let client = client(&fixture).await;
     let request = || client.concurrency("gpu").occupy(2).id("job").acquire();
     assert!(matches!(request().await, Err(AcquireError::Denied { .. })));
-    assert_eq!(
-        fixture.all_claims().await.len(),
-        1,
-        "the denied claim must still exist"
-    );
+    fixture.claim_gone("job").await;
+    // An older client leaves its denied claim behind.
+    fixture.claim("job").slots("gpu", 2).create().await;
+    fixture.claim_is("job", ClaimPhase::Denied).await;
     fixture.edit_limit("gpu", json!({"slots": 2})).await;
     let first = request().await.unwrap();
     let uid = first.uid();

@@ -102,7 +102,7 @@ impl Caller {
             if hold.lease_state().is_some() || hold.intent() != Intent::Keep {
                 return;
             }
-            if let Ok((why, _)) = diagnose(&engine, &hold, plan.wanted(), LONG_WAIT, false).await {
+            if let Ok((why, _)) = diagnose(&engine, &hold, &plan, LONG_WAIT, false).await {
                 info!(target: "sluice::client", request = plan.summary, why, "waiting");
             }
         });
@@ -259,8 +259,14 @@ impl Caller {
         let kind = || EventKind::TimedOut { waited };
         let events = self.engine.events();
         events.emit(&claim, uid.as_deref(), description, kind);
-        let (request, wanted) = (description.clone(), self.plan.wanted());
-        let diagnosis = diagnose(&self.engine, &self.hold, wanted, waited, !from_controller);
+        let request = description.clone();
+        let diagnosis = diagnose(
+            &self.engine,
+            &self.hold,
+            &self.plan,
+            waited,
+            !from_controller,
+        );
         let explanation = self.explanation.clone();
         let mut respond = Box::pin(async move {
             let error = match diagnosis.await {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, try_join};
+use futures::future::{BoxFuture, try_join3};
 
-use crate::data::{Obstacles, Wanted};
+use crate::data::{Obstacles, Plan};
 use crate::engine::{Diagnosis, Engine};
 use crate::hold::Hold;
 use crate::store::explain;
@@ -22,10 +22,11 @@ const SKIPPED: &str = "the cause was not queried, because many requests of this 
 pub(super) fn diagnose(
     engine: &Engine,
     hold: &Hold,
-    wanted: Vec<Wanted>,
+    plan: &Plan,
     waited: Duration,
     probe: bool,
 ) -> BoxFuture<'static, Diagnosis> {
+    let (wanted, has_id) = (plan.wanted(), plan.id.is_some());
     let (store, name) = (Arc::clone(engine.store()), hold.name().to_owned());
     let has_claim = !hold.uid().is_empty();
     let claim = match has_claim {
@@ -42,9 +43,16 @@ pub(super) fn diagnose(
             }
         };
         let cause = explain::explain(store, &wanted, waited, claim.as_deref()).map(Ok);
-        try_join(cause, responds).await.map(|(cause, ())| cause)
+        let occupant = async {
+            match has_id {
+                true => Ok(explain::occupant(store, &name).await),
+                false => Ok(None),
+            }
+        };
+        let ((cause, obstacles), occupant, ()) = try_join3(cause, occupant, responds).await?;
+        Ok((occupant.unwrap_or(cause), obstacles))
     };
-    if has_claim {
+    if has_claim || has_id {
         return read.boxed();
     }
     match engine.diagnoses.join(key, read) {

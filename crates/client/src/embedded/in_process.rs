@@ -76,13 +76,7 @@ impl Direct for Embedded {
     fn let_go(&self, id: &DirectId) -> Option<ClaimVersion> {
         self.shared.with(|server| {
             server.detach(&id.0);
-            let stored = server.stored(&id.0)?;
-            let (read, rejected) = (stored.read(), is_rejected(stored));
-            if rejected {
-                // No other caller can read this claim.
-                server.discard(&id.0);
-            }
-            Some(read)
+            server.stored(&id.0).map(StoredClaim::read)
         })
     }
 
@@ -117,9 +111,4 @@ fn with_keys(takes: &[Take]) -> Vec<(LimitKey, Take)> {
         ))
     };
     takes.iter().filter_map(with_keys).collect()
-}
-
-/// Returns whether the claim was denied or timed out, and so holds nothing.
-pub(super) fn is_rejected(stored: &StoredClaim) -> bool {
-    matches!(stored.phase(), ClaimPhase::Denied | ClaimPhase::TimedOut)
 }

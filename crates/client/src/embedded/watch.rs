@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
-use super::in_process::is_rejected;
 use super::store::EmbeddedShared;
 use crate::store::Watched;
 use sluice_core::Uid;
@@ -51,12 +50,7 @@ impl SessionWatch {
                     ready.push_back(Watched::Gone { name, uid });
                     continue;
                 };
-                let rejected = is_rejected(stored).then(|| stored.view.uid.clone());
                 ready.push_back(Watched::Version(Box::new(stored.read())));
-                if let Some(uid) = rejected {
-                    // The client has observed the final phase. A deletion event would mask it.
-                    server.discard(&uid);
-                }
             }
         });
     }

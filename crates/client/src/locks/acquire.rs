@@ -109,6 +109,10 @@ impl Locks {
         // The key is final, so `Request::lock` must not parse it again.
         let lock = (key_holder.lock.clone(), LockMode::Exclusive);
         request.draft.locks.push(lock);
+        let template = self.template.clone();
+        let named = template.map(|it| OnDemandLock::new(key_holder.key).template(it));
+        let is_named = |it: &OnDemandLock| it.key().is_ok_and(|key| key == key_holder.lock);
+        request.draft.on_demand.extend(named.filter(is_named));
         request = request.holder(
             key_holder
                 .holder

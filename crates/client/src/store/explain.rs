@@ -92,6 +92,18 @@ pub(crate) async fn brief(
     detail(waited, &limits, &state.names, status.as_ref())
 }
 
+/// Explains the wait of a request whose ID is the name of a granted claim. Its limits may be free.
+pub(crate) async fn occupant(store: &dyn Store, id: &str) -> Option<String> {
+    let read = tokio::time::timeout(READ_TIMEOUT, store.get(id)).await;
+    let claim = read.ok()?.ok()??;
+    (claim.status.phase == ClaimPhase::Granted && !claim.is_ending()).then(|| {
+        format!(
+            "claim {id} is held by an earlier acquisition with this id, until that releases it or stops renewing it for one \
+             lease; a timeout above the lease takes it over"
+        )
+    })
+}
+
 /// Shows each holder that has a description by that description alone. Claim names are long and
 /// random.
 fn abbreviate(statuses: &mut [LimitStatus]) {

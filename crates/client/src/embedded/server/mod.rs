@@ -290,16 +290,6 @@ impl EmbeddedServer {
             .handle(self.now, Command::RequestVanished(Box::new(stored.view)));
     }
 
-    /// Deletes a denied or timed-out claim after its client has observed the result.
-    pub(super) fn discard(&mut self, uid: &Uid) {
-        if let Some(stored) = self.claims.get_mut(uid) {
-            // Hide the deletion from watches: the last version that they delivered has the final
-            // phase.
-            stored.spec.session.clear();
-        }
-        self.delete(uid);
-    }
-
     fn remove(&mut self, uid: &Uid) -> Option<Box<StoredClaim>> {
         let stored = self.claims.remove(uid)?;
         let was_pending = stored.phase() == ClaimPhase::Pending;
