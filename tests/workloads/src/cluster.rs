@@ -9,10 +9,7 @@ use futures::stream::BoxStream;
 use sluice::controller::transport::{Kind, Watched};
 use sluice::controller::{self, Config};
 use sluice::election::LeaseNews;
-use sluice::ledger::{
-    ClaimOptions, Decay, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, MemoryBounds, Mode, Name,
-    NamedSlots, Span,
-};
+use sluice::ledger::{ClaimOptions, LimitKey, LimitSpec, MemoryBounds, Name};
 use sluice_client::{Clock, Stamp};
 use sluice_sim::rng::Rng;
 use sluice_sim::server::{Call, Change, Server, Setup};
@@ -20,10 +17,11 @@ use sluice_sim::transport::{Connection, ModelTransport, Response};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::workload::{Edit, Limit, Workload};
+use crate::limit_spec::{self, NAMESPACE};
+use crate::workload::{Edit, Workload};
 
-/// The namespace of all limits and claims.
-pub(crate) const NAMESPACE: &str = "default";
+/// The namespace of the claims of guests.
+pub(crate) const GUEST_NAMESPACE: &str = "guest";
 /// The API server handles one write at a time, and each takes this long.
 const WRITE_TIME: Duration = Duration::from_micros(500);
 
@@ -35,7 +33,8 @@ pub(crate) struct Cluster(Arc<Shared>);
 struct Shared {
     started: Instant,
     latency: Duration,
-    keys: Vec<LimitKey>,
+    reordering: Duration,
+    limits: Vec<(LimitKey, LimitSpec)>,
     changed: Notify,
     state: Mutex<State>,
 }
@@ -55,19 +54,20 @@ impl Cluster {
             ..Setup::default()
         });
         server.set_namespace(&NAMESPACE.into(), Default::default());
-        let mut keys = Vec::new();
-        for (index, limit) in workload.limits.iter().enumerate() {
-            let (kind, spec) = spec_of(*limit);
-            let name = Workload::name(index);
-            let key = LimitKey::new(kind, NAMESPACE.into(), name.as_str().into());
-            server.create_limit(&key, spec);
-            keys.push(key);
+        server.set_namespace(&GUEST_NAMESPACE.into(), Default::default());
+        let limits = (0..workload.limits.len()).map(|index| limit_spec::initial(workload, index));
+        let limits: Vec<(LimitKey, LimitSpec)> = limits.collect();
+        for (index, (key, spec)) in limits.iter().enumerate() {
+            if !workload.settings(index).is_on_demand {
+                server.create_limit(key, spec.clone());
+            }
         }
         let started = Instant::now();
         let cluster = Self(Arc::new(Shared {
             started,
             latency: workload.latency,
-            keys,
+            reordering: workload.reordering,
+            limits,
             changed: Notify::new(),
             state: Mutex::new(State {
                 server,
@@ -75,11 +75,11 @@ impl Cluster {
                 busy_until: started,
             }),
         }));
-        let transport = ModelTransport(cluster.clone());
+        let (config, transport) = (config(workload), ModelTransport(cluster.clone()));
         tokio::spawn(async move {
             let (_stop, stopped) = watch::channel(false);
             // A controller that exits makes the run miss its deadline.
-            let _ = controller::run(config(), transport, stopped).await;
+            let _ = controller::run(config, transport, stopped).await;
         });
         cluster
     }
@@ -112,15 +112,28 @@ impl Cluster {
 
     /// Applies an operator's edit to the limit with this index.
     pub(crate) fn edit(&self, limit: usize, edit: Edit) {
-        self.with(|server| {
-            server.edit_spec(&self.0.keys[limit], |spec| match edit {
-                Edit::Resize(slots) => spec.capacity = slots.into(),
-                Edit::Pause => spec.mode = Mode::Paused,
-                Edit::Resume => spec.mode = Mode::Active,
-                Edit::PauseName(name) => set_paused(spec, name, true),
-                Edit::ResumeName(name) => set_paused(spec, name, false),
-            });
-        });
+        let (key, initial) = &self.0.limits[limit];
+        self.with(|server| limit_spec::apply(server, key, initial, edit));
+    }
+
+    /// Returns the extra delay of a client's request.
+    pub(crate) fn reordering(&self) -> Duration {
+        let rng = &mut self.state().rng;
+        match !self.0.reordering.is_zero() && rng.one_in(4) {
+            true => self
+                .0
+                .reordering
+                .mul_f64(rng.between(0, 100) as f64 / 100.0),
+            false => Duration::ZERO,
+        }
+    }
+
+    /// Waits for the end of a network stall, if it is in progress.
+    pub(crate) async fn unstalled(&self, stalled: Option<(Duration, Duration)>) {
+        let (from, until) = stalled.unwrap_or_default();
+        if (from..until).contains(&self.elapsed()) {
+            self.sleep_until(until).await;
+        }
     }
 
     fn latency(&self) -> Duration {
@@ -222,56 +235,13 @@ impl Connection for Cluster {
     }
 }
 
-fn slot_name(number: u32) -> Name {
-    number.to_string().into()
-}
-
-fn set_paused(spec: &mut LimitSpec, name: u32, is_paused: bool) {
-    let Some(names) = &mut spec.names else { return };
-    let mut paused = names.paused().clone();
-    match is_paused {
-        true => paused.insert(slot_name(name), "maintenance".into()),
-        false => paused.remove(&slot_name(name)),
-    };
-    *names = Arc::new(NamedSlots::clone(names).with_paused(paused));
-}
-
-fn spec_of(limit: Limit) -> (LimitKind, LimitSpec) {
-    let span = |time: Duration| Span::seconds(time.as_secs());
-    match limit {
-        Limit::Lock => (LimitKind::Lock, LimitSpec::new(LOCK_UNITS)),
-        Limit::Slots {
-            slots,
-            lock_delay,
-            named,
-        } => {
-            let mut spec = LimitSpec::new(slots.into());
-            spec.lock_delay = span(lock_delay);
-            spec.names = named.then(|| Arc::new(NamedSlots::new((0..slots).map(slot_name))));
-            (LimitKind::Limit, spec)
-        }
-        Limit::Rate {
-            slots,
-            refill,
-            period,
-        } => {
-            let mut spec = LimitSpec::new(slots.into());
-            spec.decay = Some(Decay {
-                slots: refill,
-                period: span(period),
-            });
-            (LimitKind::Limit, spec)
-        }
-    }
-}
-
-fn config() -> Config {
+fn config(workload: &Workload) -> Config {
     Config {
         namespaces: Vec::new(),
         metrics_address: None,
         health_address: None,
         priority_max: None,
-        events: false,
+        events: workload.events,
         claims: ClaimOptions::default(),
         memory: MemoryBounds::default(),
         guards: vec!["sluice-guard".to_owned()],

@@ -1,5 +1,6 @@
 //! The SDK's [`Store`] on the simulated cluster. It sends the same conditional patches as the store for an API server.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -9,23 +10,28 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde_json::{Value, json};
 use sluice::api::claim::ClaimSpecExtension;
+use sluice::api::key::QualifiedKey;
 use sluice::api::limit::ConcurrencyLimitSpec;
 use sluice::api::lock::LockSpec;
 use sluice::controller::transport::{Address, Failure, Kind, PatchOperation, Subresource};
-use sluice::ledger::{Level, LimitKey, LimitKind, Mode};
-use sluice_client::convert::api_decay;
+use sluice::ledger::{Level, LimitKey, LimitKind, LimitSpec, Mode};
+use sluice_client::convert::{api_decay, limit_spec, lock_spec};
 use sluice_client::store::{
     ClaimAt, ClaimVersion, Found, LimitStatus, NewClaim, Store, StoreError, Swap, Wanted, Watched,
 };
 use sluice_sim::server::{Change, SeenClaim, Server, Writer};
 
-use crate::cluster::{Cluster, NAMESPACE};
+use crate::cluster::{Cluster, GUEST_NAMESPACE};
+use crate::limit_spec::NAMESPACE;
+use crate::workload::Process;
 
 /// The connection of one process to the simulated cluster.
 #[derive(Debug)]
 pub(crate) struct Connection {
     cluster: Cluster,
     writer: Writer,
+    namespace: &'static str,
+    stalled: Option<(Duration, Duration)>,
     /// Processes with the same address find each other's idle-claims files.
     address: String,
     is_cut: AtomicBool,
@@ -33,11 +39,23 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(cluster: &Cluster, process: usize, address: String) -> Arc<Self> {
+    pub(crate) fn new(
+        cluster: &Cluster,
+        index: usize,
+        process: &Process,
+        run_id: impl Display,
+    ) -> Arc<Self> {
+        let namespace = if process.is_guest {
+            GUEST_NAMESPACE
+        } else {
+            NAMESPACE
+        };
         Arc::new(Self {
             cluster: cluster.clone(),
-            writer: Writer::Holder(process),
-            address,
+            writer: Writer::Holder(index),
+            namespace,
+            stalled: process.stalled,
+            address: format!("{run_id}/{namespace}/{}", process.host),
             is_cut: AtomicBool::new(false),
             reads: AtomicUsize::new(0),
         })
@@ -63,7 +81,39 @@ impl Connection {
         }
         self.reads
             .fetch_add(usize::from(!is_write), Ordering::Relaxed);
-        self.cluster.request(is_write, handle).await
+        let (cluster, stalled) = (self.cluster.clone(), self.stalled);
+        let delay = cluster.reordering();
+        if delay.is_zero() && stalled.is_none() {
+            return cluster.request(is_write, handle).await;
+        }
+        // A delayed request still arrives if its caller has given up.
+        let response = tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            cluster.unstalled(stalled).await;
+            let response = cluster.request(is_write, handle).await;
+            cluster.unstalled(stalled).await;
+            response
+        });
+        response
+            .await
+            .map_err(|error| StoreError::Unknown(error.to_string()))?
+    }
+
+    async fn create_object(
+        &self,
+        kind: LimitKind,
+        key: &str,
+        spec: Result<LimitSpec, String>,
+    ) -> Result<(), StoreError> {
+        let (key, spec) = (
+            resolve(kind, key, self.namespace)?,
+            spec.map_err(StoreError::Invalid)?,
+        );
+        self.send(true, move |server| match server.create_limit(&key, spec) {
+            true => Ok(()),
+            false => Err(StoreError::Exists(key.to_string())),
+        })
+        .await
     }
 
     async fn patch(
@@ -72,22 +122,20 @@ impl Connection {
         last: Option<i64>,
         changes: Vec<(&str, Value)>,
     ) -> Result<ClaimVersion, StoreError> {
-        let test = |path: &str, value| PatchOperation::Test {
-            path: path.to_owned(),
-            value,
-        };
-        let mut operations = vec![
-            test("/metadata/uid", json!(at.uid)),
-            test("/spec/session", json!(at.session)),
-        ];
+        let mut operations = preconditions(at);
         operations.extend(last.map(|seq| test("/spec/renew/seq", json!(seq))));
-        operations.extend(changes.into_iter().map(|(path, value)| {
-            let path = path.to_owned();
-            PatchOperation::Add { path, value }
-        }));
+        operations.extend(changes.into_iter().map(|(path, value)| add(path, value)));
+        self.send_patch(at, operations).await
+    }
+
+    async fn send_patch(
+        &self,
+        at: &ClaimAt,
+        operations: Vec<PatchOperation>,
+    ) -> Result<ClaimVersion, StoreError> {
         let address = Address {
             kind: Kind::Claim,
-            namespace: Some(NAMESPACE.into()),
+            namespace: Some(self.namespace.into()),
             name: at.name.as_str().into(),
         };
         let writer = self.writer;
@@ -105,7 +153,7 @@ impl Connection {
 #[async_trait]
 impl Store for Connection {
     fn namespace(&self) -> &str {
-        NAMESPACE
+        self.namespace
     }
 
     fn address(&self) -> Option<String> {
@@ -132,8 +180,9 @@ impl Store for Connection {
         extension: &ClaimSpecExtension,
     ) -> Result<ClaimVersion, StoreError> {
         let (writer, claim, extension) = (self.writer, claim.clone(), extension.clone());
+        let namespace = self.namespace;
         self.send(true, move |server| {
-            let (namespace, name) = (NAMESPACE.into(), (&*claim.name).into());
+            let (namespace, name) = (namespace.into(), (&*claim.name).into());
             match server.create_extended_claim(writer, &namespace, &name, &claim.spec, &extension) {
                 Ok(claim) => Ok(version(&claim)),
                 Err(failure) => Err(StoreError::Exists(failure.to_string())),
@@ -143,9 +192,9 @@ impl Store for Connection {
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
-        let name = name.into();
+        let (namespace, name) = (self.namespace.into(), name.into());
         self.send(false, move |server| {
-            let claim = server.claim_at(&NAMESPACE.into(), &name);
+            let claim = server.claim_at(&namespace, &name);
             Ok(claim.map(|claim| version(claim)))
         })
         .await
@@ -170,8 +219,14 @@ impl Store for Connection {
         self.patch(at, Some(last), renewal(seq, copies)).await
     }
 
-    async fn adopt(&self, _: &Swap) -> Result<ClaimVersion, StoreError> {
-        Err(unsupported("take over a claim"))
+    async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError> {
+        let operations = vec![
+            test("/metadata/uid", json!(swap.at.uid)),
+            test("/metadata/resourceVersion", json!(swap.version.to_string())),
+            add("/spec/session", json!(swap.session)),
+            add("/spec/renew", json!({"seq": swap.new_seq})),
+        ];
+        self.send_patch(&swap.at, operations).await
     }
 
     async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
@@ -206,39 +261,66 @@ impl Store for Connection {
             let Change::Claim { before, now } = change else {
                 return None;
             };
-            let last = now.as_ref().or(before.as_ref())?;
-            (last.claim.spec.session == session).then(|| match now {
-                Some(now) => Watched::Version(Box::new(version(now))),
-                None => Watched::Gone {
+            // A claim that another session takes over leaves the watch's selection, as if it were deleted.
+            let is_own = |it: &&Arc<SeenClaim>| it.claim.spec.session == session;
+            match now.as_ref().filter(is_own) {
+                Some(now) => Some(Watched::Version(Box::new(version(now)))),
+                None => before.as_ref().filter(is_own).map(|last| Watched::Gone {
                     name: last.claim.name.to_string(),
                     uid: last.claim.uid.to_string(),
-                },
-            })
+                }),
+            }
         });
         let list = existing.into_iter().chain([Watched::Caught]);
-        futures::stream::iter(list).chain(changes).boxed()
+        let (cluster, stalled) = (self.cluster.clone(), self.stalled);
+        let deliver = move |event| {
+            let cluster = cluster.clone();
+            async move {
+                cluster.unstalled(stalled).await;
+                event
+            }
+        };
+        futures::stream::iter(list)
+            .chain(changes)
+            .then(deliver)
+            .boxed()
     }
 
-    async fn create_limit(&self, _: &str, _: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
-        Err(unsupported("create a limit"))
+    async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
+        self.create_object(LimitKind::Limit, key, limit_spec(spec.clone()))
+            .await
     }
 
-    async fn create_lock(&self, _: &str, _: &LockSpec) -> Result<(), StoreError> {
-        Err(unsupported("create a lock"))
+    async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
+        self.create_object(LimitKind::Lock, key, lock_spec(spec.clone()))
+            .await
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
         let reads = wanted.iter().map(|wanted| async {
-            let wanted = wanted.clone();
-            let status = self.send(false, move |server| Ok(status(server, &wanted)));
+            let (wanted, namespace) = (wanted.clone(), self.namespace);
+            let status = self.send(false, move |server| status(server, &wanted, namespace));
             status.await.unwrap_or_default()
         });
         futures::future::join_all(reads).await
     }
 }
 
-fn unsupported(operation: &str) -> StoreError {
-    StoreError::Invalid(format!("workloads never {operation}"))
+fn test(path: &str, value: Value) -> PatchOperation {
+    let path = path.to_owned();
+    PatchOperation::Test { path, value }
+}
+
+fn add(path: &str, value: Value) -> PatchOperation {
+    let path = path.to_owned();
+    PatchOperation::Add { path, value }
+}
+
+fn preconditions(at: &ClaimAt) -> Vec<PatchOperation> {
+    vec![
+        test("/metadata/uid", json!(at.uid)),
+        test("/spec/session", json!(at.session)),
+    ]
 }
 
 fn renewal(seq: i64, copies: Option<i32>) -> Vec<(&'static str, Value)> {
@@ -259,31 +341,47 @@ fn version(seen: &SeenClaim) -> ClaimVersion {
     }
 }
 
-fn status(server: &Server, wanted: &Wanted) -> LimitStatus {
+/// Returns the ledger's key for a key that a client in this namespace wrote.
+fn resolve(kind: LimitKind, key: &str, namespace: &str) -> Result<LimitKey, StoreError> {
+    let key = QualifiedKey::parse(key).map_err(|why| StoreError::Invalid(why.to_string()))?;
+    let (namespace, name) = (
+        key.namespace.as_deref().unwrap_or(namespace),
+        key.key.object_name(),
+    );
+    Ok(LimitKey::new(kind, namespace.into(), name.as_str().into()))
+}
+
+fn status(server: &Server, wanted: &Wanted, namespace: &str) -> Result<LimitStatus, StoreError> {
     let (kind, what) = match wanted.lock {
         true => (LimitKind::Lock, "lock"),
         false => (LimitKind::Limit, "limit"),
     };
-    let key = LimitKey::new(kind, NAMESPACE.into(), wanted.key.as_str().into());
-    let found = server.limit(&key).and_then(|limit| {
-        let (spec, status) = (limit.spec.read()?, limit.status.read()?);
-        let level = status.level.map_or(0, Level::slots);
-        Some(Found {
-            slots: i64::try_from(spec.capacity).ok().filter(|_| !wanted.lock),
-            held: status.in_use,
-            waiting: status.waiting,
-            coming_back: i64::try_from(level).unwrap_or(i64::MAX),
-            decay: spec.decay.map(api_decay),
-            idle: match spec.mode {
-                Mode::Paused => "is paused".to_owned(),
-                _ => String::new(),
-            },
-            ..Found::default()
-        })
-    });
-    LimitStatus {
+    let key = resolve(kind, &wanted.key, namespace)?;
+    let is_readable = key.namespace.as_str() == namespace;
+    let found = server
+        .limit(&key)
+        .filter(|_| is_readable)
+        .and_then(|limit| {
+            let (spec, status) = (limit.spec.read()?, limit.status.read()?);
+            let level = status.level.map_or(0, Level::slots);
+            let tokens = status.entries().filter_map(|it| it.token.0.try_into().ok());
+            Some(Found {
+                slots: i64::try_from(spec.capacity).ok().filter(|_| !wanted.lock),
+                held: status.in_use,
+                waiting: status.waiting,
+                coming_back: i64::try_from(level).unwrap_or(i64::MAX),
+                decay: spec.decay.map(api_decay),
+                idle: match spec.mode {
+                    Mode::Paused => "is paused".to_owned(),
+                    _ => String::new(),
+                },
+                tokens: tokens.collect(),
+                ..Found::default()
+            })
+        });
+    Ok(LimitStatus {
         what: format!("{what} {}", wanted.key),
-        missing: found.is_none(),
+        missing: is_readable && found.is_none(),
         found,
-    }
+    })
 }

@@ -1,4 +1,4 @@
-//! Generates a [`Workload`] from a seed.
+//! Mixed workloads: random requests from many tasks, in a mostly constant environment.
 //!
 //! Each seed enables a random subset of the features (swarm testing). Enabling all of them in every run would rarely
 //! leave a claim pool hot for long enough to go wrong.
@@ -73,6 +73,7 @@ pub fn generate(seed: u64) -> Workload {
         changes,
         limits: generator.limits,
         processes,
+        ..Workload::default()
     }
 }
 
