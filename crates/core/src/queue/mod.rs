@@ -67,6 +67,8 @@ struct ShapeQueue {
     pinned: Option<Rank>,
     /// The limits that had insufficient capacity when a pass last found this queue blocked.
     shortfalls: Vec<Shortfall>,
+    /// The request that was the head at that time.
+    blocked_head: Option<Rank>,
 }
 
 /// The queues of all shapes.
@@ -118,8 +120,21 @@ impl Queues {
         if let Some(shape_queue) = self.by_shape.get_mut(&head.shape) {
             let first = shape_queue.queue.first();
             shape_queue.pinned = first.filter(|_| head.is_pinned).cloned();
+            shape_queue.blocked_head = first.cloned();
             shape_queue.shortfalls.clone_from(&head.shortfalls);
         }
+    }
+
+    /// Returns `true` if a request is queued behind one of its shape that a pass could not grant.
+    pub(crate) fn is_behind_blocked(&self, state: &QueueState) -> bool {
+        let QueueState::Queued(id, rank) = state else {
+            return false;
+        };
+        let blocked = self
+            .by_shape
+            .get(id)
+            .and_then(|it| it.blocked_head.as_ref());
+        blocked.is_some_and(|blocked| blocked < rank && self.head(*id) == Some(blocked))
     }
 
     /// Returns `true` if the queue named by `state` contains the request, or if `state` names no
@@ -216,6 +231,7 @@ impl Queues {
                 blocked_on: None,
                 pinned: None,
                 shortfalls: Vec::new(),
+                blocked_head: None,
             },
         );
         id

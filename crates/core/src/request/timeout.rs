@@ -65,8 +65,10 @@ impl Request {
         let is_transient = || match context.wait_cause(&self.queue_state) {
             None | Some(Cause::Unsettled | Cause::NotCounted(_) | Cause::ChildPending(_)) => true,
             // There is capacity, and only a scheduling pass can determine whether it is reserved
-            // for other requests.
-            Some(Cause::Reserved(_)) => !self.claim.tried,
+            // for other requests. A pass tries only the head of each queue.
+            Some(Cause::Reserved(_)) => {
+                !self.claim.tried && !context.queues.is_behind_blocked(&self.queue_state)
+            }
             // Only the write that ends the back-off is outstanding.
             Some(Cause::BackingOff(key)) => {
                 context.back_off_of(&key, &self.view.namespace).is_none()
