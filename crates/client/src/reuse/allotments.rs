@@ -109,14 +109,15 @@ impl<U> Allotment<U> {
         }
     }
 
-    /// Returns whether more than half of the recent refill was wasted.
+    /// Returns whether more than a quarter of the recent refill was wasted. A saturated limit would
+    /// otherwise deliver less than three quarters of its rate.
     fn is_underused(&mut self, now: Stamp) -> bool {
         let refill_time = self.bucket.refill_time(now);
         if now.at_least_since(self.samples[1].0) >= QUANTUM {
             self.samples = [self.samples[1], (now, refill_time)];
         }
         let (since, before) = self.samples[0];
-        refill_time.saturating_sub(before) * 2 < now.at_least_since(since)
+        refill_time.saturating_sub(before) * 4 < now.at_least_since(since) * 3
     }
 }
 

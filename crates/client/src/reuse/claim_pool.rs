@@ -195,6 +195,13 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         index.is_ok_and(|index| pool.waiting.remove(index).is_some())
     }
 
+    /// Returns whether an acquisition is waiting in this pool's queue.
+    pub(super) fn has_waiters(&self, pool: &str) -> bool {
+        self.pools
+            .get(pool)
+            .is_some_and(|it| !it.waiting.is_empty())
+    }
+
     /// Returns the next order, if the pending orders do not cover the demand.
     pub(super) fn order(&mut self, pool: &str, now: Stamp) -> Option<PendingClaim<P>> {
         let pool = self.pools.get_mut(pool)?;

@@ -39,7 +39,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::claim::{AcquireRequest, PendingAcquire, RecallCallback, Slots, begin};
 use crate::data::{AcquireError, Plan, SeededBug, locked};
@@ -81,6 +81,8 @@ pub(crate) struct ReuseCache {
     is_disabled: AtomicBool,
     /// Whether the idle reaper task is running.
     reaper_running: AtomicBool,
+    /// Makes the orders of pools without waiters withdraw their claims.
+    withdraw_orders: Notify,
 }
 
 impl ReuseCache {
@@ -92,6 +94,7 @@ impl ReuseCache {
             rates: Rates::default(),
             is_disabled: AtomicBool::new(false),
             reaper_running: AtomicBool::new(false),
+            withdraw_orders: Notify::new(),
         })
     }
 
@@ -402,6 +405,7 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
         tokio::select! {
             biased;
             fetched = &mut held => return cache.fetched(&pool, order.id, fetched),
+            () = abandoned(&cache, &pool) => return cache.pools().end_order(&pool, order.id),
             () = tokio::time::sleep(interval) => {}
         }
         if !cache.engine.has_bug(SeededBug::NoLocalEviction) {
@@ -425,5 +429,15 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
             return pools.end_order(&pool, order.id);
         }
         was_too_many = is_too_many;
+    }
+}
+
+/// Waits until a short timeout has left a pool without waiters.
+async fn abandoned(cache: &ReuseCache, pool: &str) {
+    loop {
+        cache.withdraw_orders.notified().await;
+        if !cache.pools().has_waiters(pool) {
+            return;
+        }
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::claim_pool::LONG_WAIT;
 use super::{ReuseCache, ReusedClaim};
-use crate::claim::{AcquireRequest, Caller, PendingAcquire, launch};
+use crate::claim::{AcquireRequest, Caller, PendingAcquire, REPORT_TIMEOUT, launch};
 use crate::data::AcquireError;
 use crate::engine::TaskCountGuard;
 use crate::hold::{Hold, Intent};
@@ -73,7 +73,7 @@ impl Waiting {
         match received {
             Some(Ok(copy)) => return self.complete(copy),
             Some(Err(error)) => self.caller.fail(error),
-            None if self.cache.pools().leave(&self.pool, self.ticket) => {}
+            None if self.leave() => {}
             None => {
                 // A claim arrived just as the caller gave up, so return it to the pool.
                 if let Ok(Ok(copy)) = served.try_recv() {
@@ -82,6 +82,22 @@ impl Waiting {
             }
         }
         self.hold.finish(Ok(()));
+    }
+
+    /// Leaves the pool's queue. Returns false if the acquisition has already been served.
+    fn leave(&self) -> bool {
+        let mut pools = self.cache.pools();
+        let has_left = pools.leave(&self.pool, self.ticket);
+        // A short timeout is followed by a try-once claim, which the pool's own order would block.
+        let is_short = self
+            .caller
+            .plan()
+            .timeout
+            .is_some_and(|it| it < REPORT_TIMEOUT);
+        if has_left && is_short && !pools.has_waiters(&self.pool) {
+            self.cache.withdraw_orders.notify_waiters();
+        }
+        has_left
     }
 
     fn complete(mut self, copy: ReusedClaim) {

@@ -35,7 +35,9 @@ impl Ledger {
         let (Some(claim), Some(reuse)) = (&view.claim, view.reuse()) else {
             return;
         };
-        if claim.phase == ClaimPhase::Pending {
+        // An order that was withdrawn during its grant has a lease until the abort is durable. A
+        // try-once request must not fail on that lease.
+        if claim.phase == ClaimPhase::Pending && !claim.release {
             return;
         }
         let granted = view.granted.iter().flat_map(|it| it.leases.iter());
@@ -200,7 +202,11 @@ impl Ledger {
             let unrefilled = limit.map_or(0, |it| it.unrefilled(self.context.now.tick));
             sum([self.soon_free(key, requester), recallable, unrefilled].into_iter()) >= units(key)
         };
-        if !head.shortfalls.iter().all(is_recallable) {
+        let is_recallable = head.shortfalls.iter().all(is_recallable);
+        // A client cannot recall its own claims. If its order is pinned, the requests behind it can
+        // only proceed by recalling for it too.
+        let is_pinned_order = head.is_pinned && shape.client.is_some();
+        if !is_recallable && !is_pinned_order {
             return;
         }
         for shortfall in &head.shortfalls {
@@ -211,7 +217,9 @@ impl Ledger {
             ));
             let all = all.or_default();
             *all = all.saturating_add(units(key).saturating_mul(count));
-            self.recall_units(key, *all, requester_for(shortfall));
+            if is_recallable {
+                self.recall_units(key, *all, requester_for(shortfall));
+            }
         }
     }
 
@@ -259,8 +267,18 @@ impl Ledger {
                     self.work_queue.request(&uid);
                     let deadline = now.after(RECALL_TIMEOUT);
                     self.work_queue.wake(deadline, Timer::Level(key.clone()));
+                    self.mark_allotments(key, requester.within);
                 }
             }
+        }
+    }
+
+    /// Marks the other allotments of a limit after one was recalled. Such recalls can serve every
+    /// request within a quantum, at the expense of a busy client, while underused allotments remain.
+    fn mark_allotments(&mut self, key: &LimitKey, within: Option<&Name>) {
+        let spec = self.context.limits.get(key).and_then(Limit::spec);
+        if spec.is_some_and(|spec| spec.decay.is_some()) {
+            self.recall_all(key, within);
         }
     }
 }
