@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use sluice::controller::transport::{Kind, Watched};
 use sluice::controller::{self, Config};
 use sluice::election::LeaseNews;
-use sluice::ledger::{ClaimOptions, LimitKey, LimitSpec, MemoryBounds, Name};
+use sluice::ledger::{ClaimOptions, LedgerBug, LimitKey, LimitSpec, MemoryBounds, Name};
 use sluice_client::{Clock, Stamp};
 use sluice_sim::rng::Rng;
 use sluice_sim::server::{Call, Change, Server, Setup};
@@ -48,7 +48,7 @@ struct State {
 
 impl Cluster {
     /// Creates the workload's limits and starts a controller on the current runtime.
-    pub(crate) fn start(workload: &Workload) -> Self {
+    pub(crate) fn start(workload: &Workload, bug: Option<LedgerBug>) -> Self {
         let mut server = Server::new(Setup {
             guards: true,
             ..Setup::default()
@@ -75,7 +75,7 @@ impl Cluster {
                 busy_until: started,
             }),
         }));
-        let (config, transport) = (config(workload), ModelTransport(cluster.clone()));
+        let (config, transport) = (config(workload, bug), ModelTransport(cluster.clone()));
         tokio::spawn(async move {
             let (_stop, stopped) = watch::channel(false);
             // A controller that exits makes the run miss its deadline.
@@ -235,7 +235,7 @@ impl Connection for Cluster {
     }
 }
 
-fn config(workload: &Workload) -> Config {
+fn config(workload: &Workload, bug: Option<LedgerBug>) -> Config {
     Config {
         namespaces: Vec::new(),
         metrics_address: None,
@@ -245,7 +245,7 @@ fn config(workload: &Workload) -> Config {
         claims: ClaimOptions::default(),
         memory: MemoryBounds::default(),
         guards: vec!["sluice-guard".to_owned()],
-        process: Some("controller".to_owned()),
+        process: Some(bug.map_or("controller".to_owned(), LedgerBug::process)),
         election: None,
         also_ready: None,
     }

@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod rule_bugs;
 mod scenarios;
 mod tables;
 
@@ -17,24 +18,6 @@ use sluice_workloads::{
 const SEEDS: u64 = 60;
 /// Each seeded bug must be found within this many seeds.
 const SEEDS_PER_BUG: u64 = 300;
-/// The violations that known faults of the SDK and the ledger cause.
-const EXPECTED_FAILURES: &[&str] = &[
-    "BackOff",
-    "BaselineStalled",
-    "Claims",
-    "Closed",
-    "Cost",
-    "Debt",
-    "Error",
-    "FalseError",
-    "LateError",
-    "Overlap",
-    "Progress",
-    "Rate",
-    "Throughput",
-    "Wait",
-    "Writes",
-];
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
@@ -53,7 +36,7 @@ fn name(violation: &Violation) -> String {
 }
 
 /// Checks the workloads of the selected seeds. For a single seed, a failure includes the history.
-fn check_seeds(generate: fn(u64) -> Workload, expected: &[&str]) {
+fn check_seeds(generate: fn(u64) -> Workload) {
     let first = number("SLUICE_SEED");
     let count = number("SLUICE_SEEDS").unwrap_or(if first.is_some() { 1 } else { SEEDS });
     let first = first.unwrap_or(1);
@@ -62,9 +45,8 @@ fn check_seeds(generate: fn(u64) -> Workload, expected: &[&str]) {
     let failures = Mutex::new(Vec::new());
     thread_pool::each(threads, &seeds, |seed| {
         let workload = generate(*seed);
-        let mut violations = violations(&workload, Options::default());
+        let violations = violations(&workload, Options::default());
 
-        violations.retain(|it| !expected.contains(&name(it).as_str()));
         let mut failures = failures.lock().unwrap();
         if let Some(violation) = violations.first().filter(|_| count == 1) {
             let own_claims = matches!(
@@ -93,12 +75,12 @@ fn check_seeds(generate: fn(u64) -> Workload, expected: &[&str]) {
 
 #[test]
 fn generated_workloads_are_safe_fast_cheap_and_leak_nothing() {
-    check_seeds(generate, &["LateError"]);
+    check_seeds(generate);
 }
 
 #[test]
 fn generated_focused_workloads_keep_every_guarantee() {
-    check_seeds(generate_focused, EXPECTED_FAILURES);
+    check_seeds(generate_focused);
 }
 
 #[test]

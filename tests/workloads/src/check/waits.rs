@@ -28,7 +28,10 @@ pub(super) fn check(run: Run<'_>, baseline: Run<'_>) -> Result<(), Violation> {
     {
         let (step, waited) = (run.step(call), waited(run, call));
         // Concurrent equal requests are queued in a random order, so any of them may be the last.
-        let is_peer = |it: &&Call| it.task == call.task || baseline.step(it).demand == step.demand;
+        let is_equal = |it: &Call| baseline.step(it).demand == step.demand;
+        // So are the dedicated claims that a process creates in one instant.
+        let is_simultaneous = |it: &Call| it.task.0 == call.task.0 && it.from == call.from;
+        let is_peer = |it: &&Call| it.task == call.task || is_equal(it) || is_simultaneous(it);
         let peers = baseline.outcome.calls.iter().filter(is_peer);
         let longest = peers
             .map(|it| self::waited(baseline, it))

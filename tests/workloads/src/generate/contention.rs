@@ -58,7 +58,7 @@ impl Builder {
     fn two_crowded_limits(&mut self) {
         let (limit, work) =
             self.rng
-                .one_of(&[(rate(2, 3), 0), (rate(8, 6), 0), (semaphore(1), 250)]);
+                .one_of(&[(rate(2, 3), 0), (rate(6, 6), 0), (semaphore(1), 250)]);
         let process = self.process();
         for index in 0..2 {
             self.limit(limit).reserve_after = Some(Duration::from_secs(2));

@@ -5,8 +5,6 @@ use std::time::Duration;
 use super::builder::{Builder, ENDLESS, rate, semaphore};
 use crate::workload::{Edit, GiveUp, Limit, Step};
 
-/// Whether a lock manager's holder is killed and restarted.
-const RESTARTS_LOCK_MANAGER: bool = true;
 /// After a disruption, a client may use ordinary claims for 20 s, and then needs a moment to obtain allotments.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(24);
 
@@ -71,7 +69,7 @@ impl Builder {
 
     /// A holder is killed, and its replacement makes the same request, while a third process may compete.
     pub(super) fn restart(&mut self) {
-        let is_managed = self.rng.one_in(3) && RESTARTS_LOCK_MANAGER;
+        let is_managed = self.rng.one_in(3);
         let limit = if is_managed || self.rng.one_in(2) {
             Limit::Lock
         } else {
@@ -113,7 +111,7 @@ impl Builder {
     pub(super) fn stall(&mut self) {
         let limit = self
             .rng
-            .one_of(&[rate(1, 1), rate(2, 2), rate(8, 6), semaphore(2)]);
+            .one_of(&[rate(1, 1), rate(2, 2), rate(6, 6), semaphore(2)]);
         self.only_limit(limit);
         let (process, count) = (self.process(), self.number(4, 20));
         let work = Duration::from_millis(if limit.is_rate() { 0 } else { 300 });
@@ -134,9 +132,10 @@ impl Builder {
     /// A busy client has a limit to itself, and is disrupted once.
     pub(super) fn recovery(&mut self) {
         self.without_guests();
+        // An allotment's refill is rounded down, so a rate that its slots do not divide may have none.
         let limit = self
             .rng
-            .one_of(&[rate(8, 10), rate(8, 10), rate(4, 8), semaphore(2)]);
+            .one_of(&[rate(8, 8), rate(5, 10), rate(4, 8), semaphore(2)]);
         self.only_limit(limit);
         let (process, count) = (self.process(), self.number(1, 2));
         let work = Duration::from_millis(if limit.is_rate() { 0 } else { 150 });

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::ready;
 use std::time::Duration;
 
+use sluice::ledger::LedgerBug;
 use sluice_client::{CancellationToken, Client, Locks, SeededBug, random};
 use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinSet;
@@ -35,6 +36,8 @@ pub struct Options {
     pub deadline: Option<Duration>,
     /// A deliberate bug in every client.
     pub bug: Option<SeededBug>,
+    /// A deliberate bug in the controller.
+    pub ledger_bug: Option<LedgerBug>,
 }
 
 /// The state shared by the tasks of one process.
@@ -70,7 +73,7 @@ fn locked(outcome: &Mutex<Outcome>) -> MutexGuard<'_, Outcome> {
 }
 
 async fn run_all(workload: &Workload, options: Options) -> Outcome {
-    let cluster = Cluster::start(workload);
+    let cluster = Cluster::start(workload, options.ledger_bug);
     let outcome = Arc::<Mutex<Outcome>>::default();
     let (operator, changes) = (cluster.clone(), workload.changes.clone());
     tokio::spawn(async move {

@@ -177,9 +177,7 @@ impl Context {
     /// Reports that the work used this many slots more than were taken.
     pub(super) fn spent(&self, step: &Step, limit: usize, slots: i64) {
         match self.worker(step) {
-            Some(_) => self
-                .client
-                .spent(format!("{}:{WORKER}", self.key(step, limit)), slots),
+            Some(worker) => worker.spent(self.key(step, limit), slots),
             None => self.client.spent(self.key(step, limit), slots),
         }
     }
@@ -187,9 +185,7 @@ impl Context {
     /// Suspends a rate limit.
     pub(super) fn back_off(&self, step: &Step, limit: usize, time: Duration) {
         match self.worker(step) {
-            Some(_) => self
-                .client
-                .back_off(format!("{}:{WORKER}", self.key(step, limit)), time),
+            Some(worker) => worker.back_off(self.key(step, limit), time),
             None => self.client.back_off(self.key(step, limit), time),
         }
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use sluice_workloads::workload::{Change, Edit, GiveUp, LEASE, Limit, Process, Step, Task};
+use sluice_workloads::workload::{
+    Change, Edit, GiveUp, LEASE, Limit, Process, Settings, Step, Task,
+};
 use sluice_workloads::{Options, Outcome, Violation, Workload, check, check_run, run};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -265,6 +267,82 @@ fn check_finds_a_shared_name() {
         matches!(checked, Err(Violation::SharedName(..))),
         "{checked:?}"
     );
+}
+
+#[test]
+fn short_timeout_does_not_lose_to_the_order_of_its_own_pool() {
+    let hasty = Step {
+        give_up: Some(GiveUp::Timeout(millis(100))),
+        ..step(&[(0, 1)], millis(2))
+    };
+    let mut slow = workload(&[slots(1)], vec![vec![task(SECOND, hasty, 20)]]);
+    slow.latency = millis(60);
+    assert_eq!(run_checked(&slow).gave_up, []);
+}
+
+#[test]
+fn try_once_behind_an_equal_blocked_request_fails_promptly() {
+    // The second take reserves the refill for ten seconds, and the third is queued behind it.
+    let take = |start, slots| task(start, step(&[(0, slots)], Duration::ZERO), 1);
+    let mut hasty = take(SECOND * 3, 1);
+    hasty.steps[0].give_up = Some(GiveUp::Timeout(Duration::ZERO));
+    let tasks = [
+        take(Duration::ZERO, 20),
+        take(millis(100), 20),
+        take(SECOND, 1),
+        hasty,
+    ];
+    let queue = workload(&[rate(20, 2, 1)], tasks.map(|it| vec![it]).into());
+    let gave_up = run_checked(&queue).gave_up;
+    assert!(
+        matches!(gave_up[..], [(_, at)] if at < SECOND * 3 + millis(300)),
+        "{gave_up:?}"
+    );
+}
+
+#[test]
+fn pinned_order_for_an_allotment_does_not_starve_other_clients() {
+    // Three allotments of five slots and the held slot leave too few for the fourth.
+    let call = step(&[(0, 1)], Duration::ZERO);
+    let holder = Step {
+        holds_rate: true,
+        ..step(&[(0, 1)], SECOND * 30)
+    };
+    let tasks = [
+        task(Duration::ZERO, holder, 1),
+        task(millis(100), call.clone(), 200),
+        task(SECOND * 5, call, 1),
+    ];
+    let mut fair = workload(&[rate(20, 8, 1)], tasks.map(|it| vec![it]).into());
+    fair.settings.insert(
+        0,
+        Settings {
+            is_fair: true,
+            ..Settings::default()
+        },
+    );
+    let granted = first_use(&run_checked(&fair), (2, 0));
+    assert!(granted < SECOND * 10, "{granted:?}");
+}
+
+#[test]
+fn half_used_allotments_are_released_for_a_busy_client() {
+    // Each light client uses 2.2 of the 4 slots per second that an allotment refills.
+    let call = step(&[(0, 1)], Duration::ZERO);
+    let light = Step {
+        delay: millis(450),
+        ..call.clone()
+    };
+    let mut processes = vec![vec![task(Duration::ZERO, light, 35)]; 5];
+    processes.push(vec![task(SECOND * 3, call, 100); 3]);
+    let outcome = run_checked(&workload(&[rate(6, 24, 1)], processes));
+    let steady = SECOND * 8..SECOND * 14;
+    let calls = outcome
+        .uses
+        .iter()
+        .filter(|it| steady.contains(&it.from))
+        .count();
+    assert!(calls >= 18 * 6, "{calls}");
 }
 
 /// Violates the assumption that calls report through `spent` in the order of their takes.

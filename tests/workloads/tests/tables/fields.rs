@@ -4,8 +4,8 @@ use sluice_workloads::workload::{Edit, Limit};
 
 use super::Coverage::{self, Excluded, Generated};
 use super::options::{
-    FAMILY, ID, IF_MISSING, LOCKS, MAX_HOLD, NAMES, ON_DEMAND, ONLY_LATEST, POD, PRIORITY, TAKES,
-    TIMEOUT,
+    DEBT, FAMILY, ID, IF_MISSING, LOCKS, MAX_HOLD, NAMES, ON_DEMAND, ONLY_LATEST, POD, PRIORITY,
+    TAKES, TIMEOUT,
 };
 use super::{ALWAYS, Table, has_edit, has_limit};
 
@@ -51,6 +51,7 @@ pub(super) const FIELDS: &Table = &[
     ("SlotClaim.", "takeover", ID),
     ("SlotClaim.", "onlyLatest", ONLY_LATEST),
     ("SlotClaim.slots.", "limit slots", ALWAYS),
+    ("SlotClaim.slots.", "minSlots", DEBT),
     ("SlotClaim.slots.", "worker", FAMILY),
     ("SlotClaim.locks.", "lock mode", LOCKS),
     ("SlotClaim.podRef.", "name uid", POD),

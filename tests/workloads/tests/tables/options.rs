@@ -42,7 +42,8 @@ pub(super) const TIMEOUT: Coverage = Generated(|it| has_request(it, has_timeout)
 pub(super) const PRIORITY: Coverage = Generated(|it| has_request(it, |step| step.priority != 0));
 pub(super) const IF_MISSING: Coverage =
     Generated(|it| has_request(it, |step| step.waits_if_missing));
-const DEBT: Coverage = Generated(|it| has_take(it, |step| step.debt > 0));
+const BACK_OFF: Coverage = Generated(|it| has_take(it, |step| step.back_off.is_some()));
+pub(super) const DEBT: Coverage = Generated(|it| has_take(it, |step| step.debt > 0));
 pub(super) const ON_DEMAND: Coverage = Generated(|it| {
     has_limit(it, |limit, settings| {
         settings.is_on_demand && limit == Limit::Lock
@@ -82,11 +83,11 @@ pub(super) const METHODS: &Table = &[
     ("Client::", "builder request concurrency namespace", ALWAYS),
     ("Client::", "rate_limit", TAKES),
     ("Client::", "spent", DEBT),
-    ("Client::", "back_off", Generated(|it| has_take(it, |step| step.back_off.is_some()))),
+    ("Client::", "back_off", BACK_OFF),
     ("Client::", "worker", FAMILY),
     ("Client::", "lock_manager", MANAGED),
     ("Client::", "after_fork", Generated(|it| it.has_kills())),
-    ("Client::", "look look_locks obstacles brief_obstacles", READ_ONLY),
+    ("Client::", "look look_locks look_lock_keys obstacles brief_obstacles", READ_ONLY),
     ("Client::", "try_default from_kube embedded", CONNECTION),
     ("Client::", "close end drain_guard scope", SHUTDOWN),
     ("Client::", "resume", HANDOVER),
@@ -124,10 +125,14 @@ pub(super) const METHODS: &Table = &[
     ("RateLimit::", "occupy", SHORTHAND),
     ("RateLimit::", "explain", READ_ONLY),
     ("Worker::", "request rate_limit", FAMILY),
+    ("Worker::", "spent", Generated(|it| it.settings(0).is_family && has_take(it, |step| step.debt > 0))),
+    ("Worker::", "back_off", Generated(|it| it.settings(0).is_family && has_take(it, |step| step.back_off.is_some()))),
     ("Worker::", "concurrency", SHORTHAND),
     ("Worker::", "name", READ_ONLY),
     ("Scope::", "request concurrency rate_limit client", SHUTDOWN),
     ("OnDemandLock::", "new shared key create", ON_DEMAND),
+    ("OnDemandLock::", "hashed_key", READ_ONLY),
+    ("Locks::", "keys_as_names", Excluded("only affects names that are not keys; see tests/cases/spellings.json")),
     ("OnDemandLock::", "template", Excluded("sets fields of a lock's spec, which have their own entries")),
     ("LockManager::", "acquire release", MANAGED),
     ("LockManager::", "is_locked is_lock_holder wait_for", READ_ONLY),
@@ -153,6 +158,9 @@ pub(super) const DRAFT: &Table = &[
     ("", "if_missing", IF_MISSING),
     ("", "template", TEMPLATE),
     ("", "own_claim", OWN_CLAIM),
+    ("", "on_demand", ON_DEMAND),
+    ("", "min_slots", DEBT),
+    ("", "is_back_off", BACK_OFF),
     ("", "only_latest", ONLY_LATEST),
     ("", "pod", POD),
 ];
