@@ -14,7 +14,7 @@ pub(super) fn check(run: Run<'_>) -> Result<(), Violation> {
             let is_own = process == back_off.process && !run.step_of(current.call).holds_rate;
             let is_suspended = is_total || is_guest(process) == is_guest(back_off.process);
             if is_own || is_suspended && current.from > back_off.from + RECALL_WITHIN {
-                return Err(Violation::BackOff(current.clone(), *back_off));
+                return Err(Violation::BackOff(Box::new(current.clone()), *back_off));
             }
         }
     }

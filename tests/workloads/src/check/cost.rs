@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sluice::api::claim::ClaimPhase;
+use sluice::api::claim::{ClaimKind, ClaimPhase};
 use sluice_sim::server::{Change, Claim, Writer};
 
 use super::{Run, Violation};
@@ -11,8 +11,10 @@ use crate::run::DEDICATED;
 
 /// The maximum number of waiting claims of one process on one limit, and separately of its try-once claims.
 pub(super) const PENDING_MAX: usize = 32;
-/// The claims that a process may have regardless of its number of tasks: allotments, and those being deleted.
+/// The claims that a process may have regardless of its number of tasks, such as those being deleted.
 const CLAIMS_BASE: usize = 64;
+/// The maximum number of allotments of one process on one limit.
+const ALLOTMENTS_MAX: usize = 128;
 /// The maximum number of writes for each call of a busy client.
 const WRITES_PER_CALL_MAX: f64 = 0.5;
 
@@ -59,7 +61,7 @@ fn pending_on(claim: &Claim) -> impl Iterator<Item = (&str, &str, bool)> {
 
 /// Checks that the claims of a process, in all phases, depend on its number of tasks and not on its number of calls.
 pub(super) fn check_claims(run: Run<'_>) -> Result<(), Violation> {
-    let (mut creators, mut counts) = (BTreeMap::new(), vec![0; run.workload.processes.len()]);
+    let (mut creators, mut counts) = (BTreeMap::new(), vec![[0; 2]; run.workload.processes.len()]);
     for entry in &run.outcome.log {
         match (&entry.change, entry.by) {
             (
@@ -69,14 +71,18 @@ pub(super) fn check_claims(run: Run<'_>) -> Result<(), Violation> {
                 },
                 Writer::Holder(index),
             ) => {
-                creators.insert(&now.claim.uid, index);
-                counts[index] += 1;
+                let spec = &now.claim.spec;
+                let class = usize::from(spec.reusable && spec.kind == ClaimKind::RateLimit);
+                creators.insert(&now.claim.uid, (index, class));
+                counts[index][class] += 1;
                 // Each task may have one claim that it gave up, or released, beside its current one.
                 let process = &run.workload.processes[index];
-                if counts[index] > CLAIMS_BASE + 2 * (process.tasks.len() + process.loops.len()) {
+                let others = CLAIMS_BASE + 2 * (process.tasks.len() + process.loops.len());
+                let allotments = ALLOTMENTS_MAX * run.workload.limits.len();
+                if counts[index][class] > [others, allotments][class] {
                     return Err(Violation::Claims(
                         index,
-                        counts[index],
+                        counts[index][class],
                         Duration::from_micros(entry.at),
                     ));
                 }
@@ -88,8 +94,8 @@ pub(super) fn check_claims(run: Run<'_>) -> Result<(), Violation> {
                 },
                 _,
             ) => {
-                if let Some(index) = creators.remove(&last.claim.uid) {
-                    counts[index] -= 1;
+                if let Some((index, class)) = creators.remove(&last.claim.uid) {
+                    counts[index][class] -= 1;
                 }
             }
             _ => {}

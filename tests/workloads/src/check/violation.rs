@@ -48,7 +48,7 @@ pub enum Violation {
     Debt(Use, Duration, f64),
     /// A call started during a back-off.
     #[error("{0:?} started during {1:?}")]
-    BackOff(Use, BackOff),
+    BackOff(Box<Use>, BackOff),
     /// An attempt failed although its limits existed and had the capacity.
     #[error("the error does not match the state: {0:?} of {1:?}")]
     FalseError(Box<Failure>, Call),
