@@ -249,7 +249,7 @@ def spent(names: str | Iterable[str] | Mapping[str, int], n: int | None = None) 
 def back_off(names: str | Iterable[str], time: Time) -> None:
     """Stops all clients from taking slots of rate limits for `time`, such as the seconds of a `Retry-After` header.
 
-    Returns immediately. This process's requests wait from then on, and all others a round trip later, at every priority.
+    Returns immediately. This process waits from then on, and all others a round trip later, at every priority.
     """
     client().back_off(names, time)
 
