@@ -66,9 +66,15 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
 async fn outdated_crds_fail_hold_without_leaking_slots() {
     let fixture = Fixture::builder("cli-hold-crd").on_api_server().await;
     let fixture = fixture.start().await;
-    let field =
-        "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/renew/properties/until";
-    let older = json!([{"op": "remove", "path": field}]);
+    let schema = "/spec/versions/0/schema/openAPIV3Schema";
+    let field = format!("{schema}/properties/spec/properties/renew/properties/until");
+    // The rule for back-offs is newer than the field, and does not compile without it.
+    let path = format!("{schema}/x-kubernetes-validations");
+    let crd = json!(sluice::api::claim::crd());
+    let rules = crd.pointer(&path).unwrap().as_array().unwrap();
+    let is_newer = |it: &serde_json::Value| it["rule"].to_string().contains("renew.until");
+    let rule = format!("{path}/{}", rules.iter().position(is_newer).unwrap());
+    let older = json!([{"op": "remove", "path": rule}, {"op": "remove", "path": field}]);
     fixture.kubectl(&format!(
         "patch crd slotclaims.sluice.dev --type=json -p '{older}'"
     ));

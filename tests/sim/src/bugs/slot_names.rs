@@ -105,8 +105,13 @@ fn hide_pauses_of_claims(object: &mut Object) {
     let claims = leases.filter(|lease| lease.kind == HolderKind::Claim);
     let held: Vec<Name> = claims.flat_map(Lease::names).cloned().collect();
     if let Parsed::Read(spec) = &mut limit.spec {
+        let before = spec.clone();
         for name in held {
             set_paused(spec, name.as_str(), None);
+        }
+        // Any edit recalls a reusable claim, so the edit must be hidden as well.
+        if *spec != before {
+            limit.generation -= 1;
         }
     }
 }
