@@ -1,4 +1,4 @@
-//! Parts of a `SlotClaim`'s spec that [`SlotClaimSpec`](crate::claim::SlotClaimSpec) cannot
+//! Parts of a `SlotClaim`'s spec that `SlotClaimSpec` cannot
 //! represent.
 //!
 //! A new field or variant in that type would break applications that build it with a struct literal

@@ -5,19 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Context;
+use super::{BackOff, Context};
 use crate::data::{LedgerBug, LimitKey, Name, Uid};
-
-/// A granted back-off.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct BackOff {
-    /// The namespace of the claim.
-    pub(crate) namespace: Name,
-    /// The name of the claim.
-    pub(crate) name: Name,
-    /// The limits that the claim names. They need not exist.
-    pub(crate) limits: Vec<LimitKey>,
-}
 
 /// All granted back-offs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

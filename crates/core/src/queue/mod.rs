@@ -38,14 +38,16 @@ mod replacement_credit;
 mod reservation;
 mod values;
 
-pub(crate) use back_offs::{BackOff, BackOffScope, BackOffs};
+pub(crate) use back_offs::{BackOffScope, BackOffs};
 pub(crate) use context::Context;
 pub(crate) use only_latest::{CreationOrder, OnlyLatestIndex, OnlyLatestKey};
 pub(crate) use order::{Rank, SortKey};
 pub(crate) use pass::{Pass, PassOutcome};
 pub(crate) use pooled_claims::{PooledClaims, RecallChoice};
 pub(crate) use replacement_credit::{ReplacementCredits, workload_of};
-pub(crate) use values::{Blocked, PooledClaim, QueueState, RecallRequester, Shape, Shortfall};
+pub(crate) use values::{
+    BackOff, Blocked, PooledClaim, QueueState, RecallRequester, Shape, Shortfall,
+};
 
 /// The ID of an interned shape.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

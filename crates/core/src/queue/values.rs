@@ -1,4 +1,4 @@
-//! Value types for the queues: shapes, queue states, shortfalls and pooled claims.
+//! Value types for the queues: shapes, queue states, shortfalls, pooled claims and back-offs.
 
 use std::collections::BTreeMap;
 
@@ -127,4 +127,15 @@ pub(crate) struct RecallRequester<'a> {
     /// The request's namespace, if that already holds its full share, so that only its own slots
     /// would help.
     pub(crate) within: Option<&'a Name>,
+}
+
+/// A granted back-off.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct BackOff {
+    /// The namespace of the claim.
+    pub(crate) namespace: Name,
+    /// The name of the claim.
+    pub(crate) name: Name,
+    /// The limits that the claim names. They need not exist.
+    pub(crate) limits: Vec<LimitKey>,
 }
