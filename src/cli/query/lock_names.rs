@@ -1,6 +1,7 @@
 //! The names of locks that were created on demand, whose keys are hashes.
 //!
-//! Whoever can edit a lock can edit its name, so a name counts only if its hash is the lock's key.
+//! Any user with permission to edit a lock can change its name, so a name is used only if its hash
+//! is the lock's key.
 //! A name is a user's text. Suggested commands therefore use the key, which needs no quoting.
 
 use std::collections::BTreeMap;

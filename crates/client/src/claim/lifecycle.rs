@@ -83,7 +83,7 @@ pub(super) struct ClaimLifecycle {
     retry_after: (Stamp, Duration),
     /// Whether the claim must be read because the watch may have missed a change.
     stale: bool,
-    /// Whether the caller has been told that the request is blocked.
+    /// Whether the caller has been notified that the request is blocked.
     is_blocked: bool,
     /// The attempt in which the controller last reported a missing limit or lock.
     missing_in: Option<i64>,

@@ -196,7 +196,7 @@ pub const REUSE_QUANTUM: Span = Span::seconds(2);
 /// The age at which such a claim is recalled, per pooled copy of its limit, if that is longer than
 /// [`REUSE_QUANTUM`]. Granting hundreds of slots again takes seconds.
 pub const REUSE_QUANTUM_PER_COPY: Span = Span(10);
-/// A claim whose timeout is at most this long is told that it is blocked before the timeout expires.
+/// A blocked claim whose timeout is at most this long gets a reason in its status before it expires.
 pub const SHORT_TIMEOUT_MAX: Span = Span::seconds(5);
 /// How long a request may wait for a refill before rate allotments are recalled from clients.
 pub const RATE_PATIENCE: Span = Span::seconds(2);

@@ -116,7 +116,7 @@ fn competitors<'a>(run: Run<'a>, call: &'a Call) -> impl Iterator<Item = &'a Cal
     concurrent.filter(move |it| run.step(it).demand.iter().any(is_shared))
 }
 
-/// Returns how long a call may wait for its turn, if its process has more different requests than pending claims.
+/// Returns how long a call may wait for admission, if its process has more different requests than pending claims.
 fn rotation(run: Run<'_>, call: &Call) -> Duration {
     let own = competitors(run, call).filter(|it| it.task.0 == call.task.0);
     let demands: BTreeSet<_> = own.map(|it| &run.step(it).demand).collect();

@@ -166,7 +166,7 @@ fn finds_a_try_that_overtakes_its_own_release() {
 }
 
 #[test]
-fn finds_a_claim_left_by_each_try() {
+fn finds_a_claim_leaked_by_each_try_once_request() {
     let expected = |it: &Violation| matches!(it, Violation::Claims(..));
     assert!(is_found(
         client(SeededBug::EndedClaimRetained),
