@@ -393,8 +393,7 @@ impl ClaimLease {
     /// Returns how long the holder may treat the lease as valid, measured from when the last
     /// acknowledged write was sent.
     fn validity(&self) -> Duration {
-        let margin = (self.duration / 10).max(SAFETY_MARGIN_MIN);
-        self.duration.saturating_sub(margin)
+        lease_validity(self.duration)
     }
 
     /// Returns the renewal interval: a third of the lease, with up to 10% jitter.
@@ -409,6 +408,12 @@ fn unit(jitter: f64) -> f64 {
     } else {
         0.5
     }
+}
+
+/// Returns how long a holder may rely on a lease of this duration, after its safety margin.
+pub(crate) fn lease_validity(duration: Duration) -> Duration {
+    let margin = (duration / 10).max(SAFETY_MARGIN_MIN);
+    duration.saturating_sub(margin)
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub use error::LockError;
 use error::unknown;
 use guard::Guard;
 use key_holder::KeyHolder;
-use shared::{SharedClaim, is_granted};
+use shared::SharedClaim;
 
 /// An interface for locks identified by a key and a holder name, modelled on Prefect's lock
 /// managers.
@@ -218,7 +218,7 @@ impl Locks {
             .call_store(|store| async move { store.get(&id).await })
             .await;
         let found = found.map_err(|error| unknown(key_holder.key, error))?;
-        Ok(found.filter(is_granted))
+        Ok(found.filter(ClaimVersion::is_held))
     }
 
     /// Returns the handle for the incarnation of a holder's claim with this UID.

@@ -12,15 +12,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sluice_api::claim::ClaimPhase;
-
 use crate::data::{Clock, Stamp, lease_or_default};
+use crate::hold::lease_validity;
 use crate::store::{ClaimVersion, Store, StoreError};
 
 /// Maximum number of consecutive renewals that may conflict with those of other processes.
 const CONFLICTS_MAX: usize = 16;
-/// Minimum safety margin before the end of a lease, as for any other holder.
-const SAFETY_MARGIN_MIN: Duration = Duration::from_secs(2);
 
 /// The lease that one process has secured for a shared claim.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +59,7 @@ impl SharedClaim {
                 .store
                 .renew_after(&at, last, last.saturating_add(1), None);
             match renewal.await {
-                Ok(claim) => return Ok(is_granted(&claim).then(|| lease_of(&claim, since))),
+                Ok(claim) => return Ok(claim.is_held().then(|| lease_of(&claim, since))),
                 Err(StoreError::NotFound(_)) => return Ok(None),
                 Err(StoreError::Refused(_)) if conflicts < CONFLICTS_MAX => conflicts += 1,
                 Err(error) => return Err(error),
@@ -118,21 +115,15 @@ impl SharedClaim {
     /// Returns the claim if it is still granted.
     async fn read(&self) -> Result<Option<ClaimVersion>, StoreError> {
         let claim = self.store.get(&self.name).await?;
-        Ok(claim.filter(|it| it.uid == self.uid && is_granted(it)))
+        Ok(claim.filter(|it| it.uid == self.uid && it.is_held()))
     }
-}
-
-/// Returns whether a claim is granted, and neither released nor being deleted.
-pub(super) fn is_granted(claim: &ClaimVersion) -> bool {
-    claim.status.phase == ClaimPhase::Granted && !claim.is_ending()
 }
 
 fn lease_of(claim: &ClaimVersion, since: Stamp) -> SharedLease {
     let duration = lease_or_default(claim.status.lease_duration_seconds);
-    let margin = (duration / 10).max(SAFETY_MARGIN_MIN);
     SharedLease {
         since,
-        validity: duration.saturating_sub(margin),
+        validity: lease_validity(duration),
         duration,
     }
 }

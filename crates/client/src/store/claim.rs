@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sluice_api::claim::{SlotClaim, SlotClaimSpec, SlotClaimStatus};
+use sluice_api::claim::{ClaimPhase, SlotClaim, SlotClaimSpec, SlotClaimStatus};
 
 /// One version of a claim, as read from a store.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,6 +34,11 @@ impl ClaimVersion {
     /// Returns whether the claim is in a final phase, or is being released or deleted.
     pub fn is_ending(&self) -> bool {
         self.spec.release || self.deleting || self.status.phase.is_final()
+    }
+
+    /// Returns whether the claim is granted, and neither released nor being deleted.
+    pub(crate) fn is_held(&self) -> bool {
+        self.status.phase == ClaimPhase::Granted && !self.is_ending()
     }
 }
 

@@ -96,7 +96,7 @@ pub(crate) async fn brief(
 pub(crate) async fn occupant(store: &dyn Store, id: &str) -> Option<String> {
     let read = tokio::time::timeout(READ_TIMEOUT, store.get(id)).await;
     let claim = read.ok()?.ok()??;
-    (claim.status.phase == ClaimPhase::Granted && !claim.is_ending()).then(|| {
+    claim.is_held().then(|| {
         format!(
             "claim {id} is held by an earlier acquisition with this id, until that releases it or stops renewing it for one \
              lease; a timeout above the lease takes it over"
