@@ -13,9 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::Heads;
-use super::reservation::{Reservation, ReservationState};
+use super::reservation::{Reservation, ReservationState, is_refill_due};
 use super::{Blocked, Context, Rank, Shape, ShapeId, Shortfall, SortKey};
-use crate::data::{Amount, LimitKey, Name, Sharing, Tick, Uid, Units};
+use crate::data::{Amount, LimitKey, Name, Sharing, Span, Tick, Uid, Units};
 use crate::limit::Limit;
 
 /// The remaining capacity of a limit or of a namespace's share. A grant takes both units and one
@@ -88,6 +88,8 @@ pub(crate) struct Pass {
     shares: BTreeMap<Name, BTreeMap<LimitKey, Remaining>>,
     /// Limits in which a blocked request has reserved capacity.
     reserved: BTreeSet<LimitKey>,
+    /// Limits whose next free units go to a blocked request that this pass has visited.
+    promised: BTreeSet<LimitKey>,
     /// Fair-sharing limits for which this pass has already visited a blocked request.
     blocked: BTreeSet<LimitKey>,
     /// The time at which each limit needs another pass, because its first blocked request will fit
@@ -245,8 +247,35 @@ impl Pass {
         };
         match reserved.within_share {
             true => self.take_share(namespace, key, taken, context),
-            false => self.take(namespace, key, amount, taken, context),
+            false => {
+                self.promised.insert(key.clone());
+                self.take(namespace, key, amount, taken, context);
+            }
         }
+    }
+
+    /// Returns the time until refills cover all of a request's shortfalls, or `None` if it also
+    /// waits for a release or for an earlier request.
+    fn refilled_in(
+        &self,
+        shape: &Shape,
+        shortfalls: &[Shortfall],
+        context: &Context,
+    ) -> Option<Span> {
+        let mut longest = None;
+        for Shortfall {
+            limit: key,
+            of_share,
+        } in shortfalls
+        {
+            let limit = context.limits.get(key)?;
+            if *of_share || limit.decay().is_none() || self.promised.contains(key) {
+                return None;
+            }
+            let at = limit.free_at(shape.demand.get(key)?.units())?;
+            longest = longest.max(Some(at.since(context.now.tick)));
+        }
+        longest
     }
 
     /// Returns the limits that have insufficient capacity for this shape, overall or within its
@@ -337,17 +366,21 @@ impl Pass {
         let now = context.now;
         let waited = now.server.since(sort_key.rank.arrival);
         let within_share = shortfalls.iter().any(|shortfall| shortfall.of_share);
+        let refilled_in = self.refilled_in(shape, shortfalls, context);
         let mut is_pinned = false;
         for (key, amount) in effective_demand(shape, context) {
             let Some(spec) = context.limits.get(key).and_then(Limit::spec) else {
                 continue;
             };
             let reservation = Reservation::new(key, spec, amount, shortfalls);
-            let state = reservation.state(waited);
+            let state = match refilled_in.is_some_and(|it| is_refill_due(spec, amount, it)) {
+                true => ReservationState::Active,
+                false => reservation.state(waited),
+            };
             if state == ReservationState::Expired {
                 continue;
             }
-            if let Some(expiry) = reservation.expires_after {
+            if let Some(expiry) = reservation.expires_after.filter(|it| waited < *it) {
                 let at = now.tick.after(expiry.minus(waited));
                 let soonest = self.wakeups.entry(key.clone()).or_insert(at);
                 *soonest = at.min(*soonest);

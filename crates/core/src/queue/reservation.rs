@@ -80,3 +80,16 @@ impl Reservation {
         }
     }
 }
+
+/// Returns whether a request must reserve `amount` of a rate limit now, because all of its other
+/// limits will have refilled for it within `refilled_in`.
+///
+/// Busy rate limits refill at different moments, so a request for two of them would otherwise find
+/// one or the other empty every time. The reservation starts no earlier than this limit needs to
+/// refill the amount, so it leaves almost nothing idle, and needs no delay and no expiry.
+pub(super) fn is_refill_due(spec: &LimitSpec, amount: Amount, refilled_in: Span) -> bool {
+    spec.decay.is_some_and(|decay| {
+        let refill = u128::from(amount.units()) * u128::from(decay.period.0);
+        u128::from(refilled_in.0) <= refill.div_ceil(u128::from(decay.slots.max(1)))
+    })
+}

@@ -61,7 +61,8 @@ impl Builder {
                 .one_of(&[(rate(2, 3), 0), (rate(6, 6), 0), (semaphore(1), 250)]);
         let process = self.process();
         for index in 0..2 {
-            self.limit(limit).reserve_after = Some(Duration::from_secs(2));
+            // Rate limits need no delay to serve a request for both.
+            self.limit(limit).reserve_after = (work > 0).then_some(Duration::from_secs(2));
             for _ in 0..self.number(17, 22) {
                 let step = Step {
                     demand: vec![(index, 1)],

@@ -220,3 +220,41 @@ fn decay_edit_preserves_the_level() {
     run_for(&mut harness, 1_000);
     assert_eq!(parts(&harness), 26_500);
 }
+
+/// Returns a harness in which `api` and `other` are saturated, and refill at different moments.
+fn two_busy_rates(other: Decay) -> Harness {
+    let mut harness = harness(1, decay(3, 1));
+    harness.server.create_limit(limit("other"), rated(1, other));
+    harness.drain();
+    for (name, request) in [("a", "api=1"), ("o", "other=1")] {
+        submit(&mut harness, rate_pod(name, request, ""));
+        run_for(&mut harness, 100);
+    }
+    submit(&mut harness, rate_pod("both", "api=1, other=1", ""));
+    run_for(&mut harness, 10);
+    for number in 0..100 {
+        for (name, request) in [("a", "api=1"), ("o", "other=1")] {
+            let name = format!("{name}{number:03}");
+            submit(&mut harness, rate_pod(&name, request, ""));
+        }
+    }
+    harness
+}
+
+#[test]
+fn request_for_two_busy_rates_is_granted_at_the_slower_refill() {
+    for (other, millis) in [(decay(3, 1), 400), (decay(7, 1), 400), (decay(1, 5), 5_100)] {
+        let mut harness = two_busy_rates(other);
+        run_for(&mut harness, millis);
+        let is_open = harness.server.pods[&uid("both")].is_gate_open();
+        assert!(is_open, "{other:?}");
+    }
+}
+
+#[test]
+fn request_that_waits_for_a_slow_rate_does_not_idle_a_fast_one() {
+    let mut harness = two_busy_rates(decay(1, 20));
+    run_for(&mut harness, 19_000);
+    assert!(!harness.server.pods[&uid("both")].is_gate_open());
+    assert!(opened(&harness) >= 2 + 56, "{}", opened(&harness));
+}
