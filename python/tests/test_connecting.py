@@ -33,16 +33,20 @@ def test_process_in_a_pod_uses_a_lease_unless_it_opts_in(backend: Backend, monke
     backend.create({"gpu": 1})
     for name in ("SLUICE_POD_NAME", "SLUICE_POD_UID", "SLUICE_CONTAINER"):
         monkeypatch.setenv(name, "app")
-    command = [os.environ["SLUICE_KUBECTL"], "get", "slotclaims", "-n", backend.namespace, "-o", "json"]
-
-    def pod_references() -> list[Any]:
-        return [claim["spec"].get("podRef") for claim in json.loads(subprocess.check_output(command))["items"]]
-
-    with backend.client().concurrency("gpu", timeout=TIMEOUT):
-        assert pod_references() == [None]
-        with pytest.raises(sluice.AcquireError):
-            backend.client(pod=True).concurrency("gpu", wait=False).acquire()
-        assert {"name": "app", "uid": "app"} in pod_references()
+    # A rejected claim is deleted immediately, so only a watch observes it.
+    command = [os.environ["SLUICE_KUBECTL"], "get", "slotclaims", "-n", backend.namespace, "--watch"]
+    command += [f"--request-timeout={TIMEOUT}s", "-o", r'jsonpath={.spec.podRef.name}/{.spec.podRef.uid}{"\n"}']
+    with (
+        backend.client().concurrency("gpu", timeout=TIMEOUT),
+        subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watch,
+    ):
+        try:
+            assert watch.stdout.readline() == "/\n"
+            with pytest.raises(sluice.AcquireError):
+                backend.client(pod=True).concurrency("gpu", wait=False).acquire()
+            assert "app/app\n" in watch.stdout
+        finally:
+            watch.kill()
 
 
 def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:

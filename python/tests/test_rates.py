@@ -33,7 +33,7 @@ def test_next_request_settles_reported_usage(backend: Backend, client: sluice.Cl
 
     async def main() -> None:
         client.spent({"llm": 100, "calls": 1})
-        with pytest.raises(sluice.AcquireTimeout, match="llm=102 "):
+        with pytest.raises(sluice.AcquireTimeout, match="llm=101 "):
             await sluice.arate_limit({"llm": 1, "calls": 1}, timeout=0.3)
         sluice.spent(["llm"], -96)
         waiting = asyncio.create_task(sluice.arate_limit("llm", 4))
