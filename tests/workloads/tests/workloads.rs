@@ -88,7 +88,9 @@ fn seed_replays_exactly() {
     for seed in 1..=20 {
         for workload in [generate(seed), generate_focused(seed)] {
             let [once, twice] = [(); 2].map(|()| run(&workload, Options::default()).history());
-            assert!(once == twice, "seed {seed}");
+            let mut lines = once.lines().zip(twice.lines());
+            let difference = lines.find(|(once, twice)| once != twice);
+            assert!(once == twice, "seed {seed}: {difference:#?}");
         }
     }
 }

@@ -33,8 +33,9 @@ pub(super) fn start_watch(engine: &Arc<Engine>) {
             }
         };
         tokio::select! {
-            () = dispatching => {}
+            biased;
             () = is_gone => {}
+            () = dispatching => {}
         }
     });
 }

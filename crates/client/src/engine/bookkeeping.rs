@@ -69,10 +69,9 @@ impl Engine {
         let inner = self.inner();
         let matches =
             |entry: &RegistryEntry| entry.plan.as_ref().is_some_and(|it| it.wanted() == wanted);
-        let mut claims = inner.names.iter();
-        claims
-            .find(|(_, entry)| matches(entry))
-            .map(|(name, _)| name.clone())
+        let claims = inner.names.iter().filter(|(_, entry)| matches(entry));
+        let oldest = claims.min_by_key(|(_, entry)| entry.task);
+        oldest.map(|(name, _)| name.clone())
     }
 
     /// Returns the update channels of all claim tasks.

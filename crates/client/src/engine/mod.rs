@@ -31,7 +31,7 @@ mod shutdown;
 mod single_flight;
 mod thread;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -117,7 +117,7 @@ pub(crate) struct Engine {
 
 #[derive(Default)]
 struct EngineState {
-    tasks: HashMap<u64, Arc<Hold>>,
+    tasks: BTreeMap<u64, Arc<Hold>>,
     names: HashMap<String, RegistryEntry>,
     orphans: HashSet<String>,
     /// UIDs of finished claims.

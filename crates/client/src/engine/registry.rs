@@ -149,7 +149,10 @@ impl Engine {
         let releasing = releasing.filter(|entry| entry.hold.intent() == Intent::Release);
         // A resumed claim has no plan, and may hold anything.
         let competing = releasing.filter(|entry| entry.plan.as_ref().is_none_or(competes));
-        competing.map(|entry| Arc::clone(&entry.hold)).collect()
+        let mut competing: Vec<&RegistryEntry> = competing.collect();
+        // Sort to keep simulations deterministic.
+        competing.sort_by_key(|entry| entry.task);
+        competing.iter().map(|it| Arc::clone(&it.hold)).collect()
     }
 }
 

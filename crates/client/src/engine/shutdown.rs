@@ -1,7 +1,7 @@
 //! Graceful shutdown: rejects new acquisitions and gives those in progress a limited time to
 //! finish. Tested by `tests/sdk_shared/lifecycle.rs` and `tests/it/sdk/shutdown.rs`.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ async fn drained(
     let deadline = Instant::now() + within;
     let mut changed = engine.changed.subscribe();
     // A pooled claim is not itself an acquisition.
-    let count = |tasks: &HashMap<u64, Arc<Hold>>| {
+    let count = |tasks: &BTreeMap<u64, Arc<Hold>>| {
         let acquisitions = tasks.values().filter(|hold| !hold.is_pooled());
         acquisitions.count()
     };

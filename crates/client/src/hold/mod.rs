@@ -21,7 +21,7 @@ mod successor;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::data::{
     Clock, GrantedNames, LeaseState, Loss, ReleaseError, Stamp, Token, Wanted, locked,
@@ -117,7 +117,7 @@ struct HoldState {
     /// The number of acquisitions by this client that are waiting to take over the claim.
     successors: usize,
     lost: LazyWatch<Option<Loss>>,
-    finished: LazyWatch<Option<Result<(), ReleaseError>>>,
+    finished: Option<Result<(), ReleaseError>>,
 }
 
 /// The shared state of one acquisition.
@@ -131,6 +131,8 @@ pub(crate) struct Hold {
     /// Whether the claim is pooled for reuse by several acquisitions.
     is_pooled: bool,
     state: Mutex<HoldState>,
+    /// Notified when the acquisition finishes. A watch channel would wake its waiters in random order.
+    on_finish: Notify,
 }
 
 impl Hold {
@@ -158,6 +160,7 @@ impl Hold {
             is_dedicated: false,
             is_pooled: false,
             state: Mutex::default(),
+            on_finish: Notify::new(),
         }
     }
 
@@ -397,25 +400,25 @@ impl Hold {
 
     /// Records the final result of the acquisition. Only the first call has an effect.
     pub(crate) fn finish(&self, result: Result<(), ReleaseError>) {
-        let mut state = self.state();
-        if state.finished.value.is_none() {
-            state.finished.set(Some(result));
-        }
+        self.state().finished.get_or_insert(result);
+        self.on_finish.notify_waiters();
     }
 
     /// Waits for the acquisition to finish. If it borrowed a pooled claim that is being released,
     /// waits for that release too.
     pub(crate) async fn finished(&self) -> Result<(), ReleaseError> {
-        let mut finished = self.state().finished.watch();
-        let result = match finished.wait_for(Option::is_some).await {
-            Ok(result) => result.clone(),
-            Err(_) => None,
+        let result = loop {
+            let notified = self.on_finish.notified();
+            if let Some(result) = self.state().finished.clone() {
+                break result;
+            }
+            notified.await;
         };
         let claim = self
             .backing_claim()
             .filter(|it| it.intent() != Intent::Keep);
         match (result, claim) {
-            (Some(Err(error)), _) => Err(error),
+            (Err(error), _) => Err(error),
             (_, Some(claim)) => Box::pin(claim.finished()).await,
             (_, None) => Ok(()),
         }
