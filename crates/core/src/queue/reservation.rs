@@ -89,7 +89,7 @@ impl Reservation {
 /// refill the amount, so it leaves almost nothing idle, and needs no delay and no expiry.
 pub(super) fn is_refill_due(spec: &LimitSpec, amount: Amount, refilled_in: Span) -> bool {
     spec.decay.is_some_and(|decay| {
-        let refill = u128::from(amount.units()) * u128::from(decay.period.0);
+        let refill = u128::from(amount.units()).saturating_mul(u128::from(decay.period.0));
         u128::from(refilled_in.0) <= refill.div_ceil(u128::from(decay.slots.max(1)))
     })
 }
