@@ -41,6 +41,7 @@ def test_process_in_a_pod_uses_a_lease_unless_it_opts_in(backend: Backend, monke
         subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watch,
     ):
         try:
+            assert watch.stdout is not None
             assert watch.stdout.readline() == "/\n"
             with pytest.raises(sluice.AcquireError):
                 backend.client(pod=True).concurrency("gpu", wait=False).acquire()
