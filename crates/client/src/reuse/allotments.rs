@@ -94,8 +94,6 @@ struct AllotmentPool<U> {
     last_used: Stamp,
     /// When the pool last stopped requesting allotments.
     suspended_at: Option<Stamp>,
-    /// When an allotment was last recalled.
-    recalled_at: Option<Stamp>,
     /// Takes of this size or more need an ordinary claim, because an allotment would cover too much
     /// of the limit.
     too_large: Option<u32>,
@@ -215,15 +213,6 @@ impl<U> Allotments<U> {
         self.pools.get(limit).is_some_and(|pool| pool.waiting > 0)
     }
 
-    /// Returns whether the remaining allotments must suffice, because one was just recalled.
-    ///
-    /// Its replacement would be recalled by the next ordinary take, and each such exchange wastes
-    /// refill. Light clients could thus take more from the rate than they use.
-    pub(super) fn is_yielding(&self, limit: &str, now: Stamp) -> bool {
-        let recalled_at = self.pools.get(limit).and_then(|pool| pool.recalled_at);
-        recalled_at.is_some_and(|at| now.at_most_since(at) < QUANTUM)
-    }
-
     /// Returns whether to request another allotment now. One is in flight at a time for each
     /// priority.
     pub(super) fn order(&mut self, limit: &str, priority: i32) -> bool {
@@ -274,24 +263,17 @@ impl<U> Allotments<U> {
             .values_mut()
             .filter(|it| !it.allotments.is_empty())
         {
-            let (mut all_underused, mut is_recalled) = (true, false);
+            let mut all_underused = true;
             let unwanted = pool.allotments.extract_if(.., |allotment| {
                 let is_underused = allotment.is_underused(now);
                 all_underused &= is_underused;
                 match recall(&allotment.claim) {
                     Recall::None => false,
                     Recall::IfUnderused => is_underused,
-                    Recall::Now => {
-                        is_recalled = true;
-                        true
-                    }
+                    Recall::Now => true,
                 }
             });
             removed.extend(unwanted.map(|allotment| allotment.claim));
-            if is_recalled {
-                // A pool that has lost everything, as after an edit, starts again immediately.
-                pool.recalled_at = (!pool.allotments.is_empty()).then_some(now);
-            }
             if pool.allotments.is_empty() && all_underused {
                 pool.suspended_at = Some(now);
             }
@@ -330,7 +312,6 @@ impl<U> AllotmentPool<U> {
             ordered: Vec::new(),
             last_used: now,
             suspended_at: None,
-            recalled_at: None,
             too_large: None,
         }
     }

@@ -287,16 +287,3 @@ fn allotment_size_depends_on_the_limit() {
     assert_eq!(allotment_size(3, decay(1_000, 1), 1), None);
     assert_eq!(allotment_size(1_000, decay(1_000, 3_600), 1), None);
 }
-
-#[test]
-fn pool_yields_for_a_quantum_after_a_partial_recall() {
-    for (recalled, is_yielding) in [(&[1][..], true), (&[1, 2], false), (&[], false)] {
-        let mut allotments = allotments(&[1, 2]);
-        allotments.remove_unwanted(at(100), |claim| match recalled.contains(claim) {
-            true => Recall::Now,
-            false => Recall::None,
-        });
-        assert_eq!(allotments.is_yielding("api", at(2_099)), is_yielding);
-        assert!(!allotments.is_yielding("api", at(2_100)));
-    }
-}

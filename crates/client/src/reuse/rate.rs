@@ -242,7 +242,6 @@ impl ReuseCache {
             if let Some((take, waiter)) = queue.get(ticket)
                 && now.at_most_since(waiter.since) + wait > ORDER_AFTER
                 && let Some((limit, _)) = take.slots.get(shortage.index)
-                && !(shortage.wait.is_some() && allotments.is_yielding(limit, now))
                 && allotments.order(limit, take.priority)
             {
                 let (plan, take) = (Arc::clone(&waiter.plan), take.clone());
