@@ -258,3 +258,25 @@ fn request_that_waits_for_a_slow_rate_does_not_idle_a_fast_one() {
     assert!(!harness.server.pods[&uid("both")].is_gate_open());
     assert!(opened(&harness) >= 2 + 56, "{}", opened(&harness));
 }
+
+#[test]
+fn large_request_for_two_rates_is_not_starved_by_small_ones() {
+    let mut harness = harness(6, decay(6, 1));
+    let other = rated(6, decay(2, 1));
+    harness.server.create_limit(limit("other"), other);
+    harness.drain();
+    submit(&mut harness, rate_pod("burst", "api=6, other=6", ""));
+    submit(&mut harness, rate_pod("both", "api=4, other=5", ""));
+    run_for(&mut harness, 10);
+    for number in 0..100 {
+        for (name, request) in [("a", "api=1"), ("o", "other=1")] {
+            let name = format!("{name}{number:03}");
+            submit(&mut harness, rate_pod(&name, request, ""));
+        }
+    }
+    // Five slots of `other` take 2.5 s to refill.
+    run_for(&mut harness, 2_400);
+    assert!(!harness.server.pods[&uid("both")].is_gate_open());
+    run_for(&mut harness, 300);
+    assert!(harness.server.pods[&uid("both")].is_gate_open());
+}
