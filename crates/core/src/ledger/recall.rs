@@ -94,7 +94,7 @@ impl Ledger {
                     is_outranked: false,
                     within: None,
                 };
-                self.recall_units(key, excess, limit_itself);
+                self.recall_units(key, excess, None, limit_itself);
             }
         }
         self.recall_overdue(blocked);
@@ -218,7 +218,9 @@ impl Ledger {
             let all = all.or_default();
             *all = all.saturating_add(units(key).saturating_mul(count));
             if is_recallable {
-                self.recall_units(key, *all, requester_for(shortfall));
+                let take = shape.demand.get(key).filter(|amount| amount.is_rate());
+                let take = take.map(|amount| amount.units());
+                self.recall_units(key, *all, take, requester_for(shortfall));
             }
         }
     }
@@ -233,22 +235,41 @@ impl Ledger {
         free.saturating_add(self.context.pooled.pending_units(key, requester, now))
     }
 
-    /// Returns whether `needed` units are free, about to be released, or refilled soon.
+    /// Returns whether `needed` units are free, about to be released, or refilled soon. `take` is
+    /// the requester's amount, if it only takes from a rate.
     ///
-    /// On a limit with decay, slots that a client releases must be refilled anyway.
-    fn is_soon_free(&self, key: &LimitKey, needed: Units, requester: RecallRequester<'_>) -> bool {
+    /// On a limit with decay, slots that a client releases must be refilled anyway. Takes can share
+    /// the same slots in turn, whereas each further recall wastes refill until the slots are
+    /// allotted again.
+    fn is_soon_free(
+        &self,
+        key: &LimitKey,
+        needed: Units,
+        take: Option<Units>,
+        requester: RecallRequester<'_>,
+    ) -> bool {
         let now = self.context.now.tick;
+        let is_refilled = |limit: &Limit| {
+            let releasing = self.context.pooled.pending_units(key, requester, now);
+            let in_turn = |it| limit.refills_in_turn(it, needed, releasing, RATE_PATIENCE, now);
+            let at = limit.free_at(needed);
+            at.is_some_and(|at| at <= now.after(RATE_PATIENCE)) || take.is_some_and(in_turn)
+        };
         let limit = self.context.limits.get(key);
-        let refilling = limit.filter(|_| requester.within.is_none());
-        let at = refilling.and_then(|limit| limit.free_at(needed));
         self.soon_free(key, requester) >= needed
-            || at.is_some_and(|at| at <= now.after(RATE_PATIENCE))
+            || requester.within.is_none() && limit.is_some_and(is_refilled)
     }
 
     /// Recalls claims until `needed` units of a limit are free or about to be released.
-    fn recall_units(&mut self, key: &LimitKey, needed: Units, requester: RecallRequester<'_>) {
+    fn recall_units(
+        &mut self,
+        key: &LimitKey,
+        needed: Units,
+        take: Option<Units>,
+        requester: RecallRequester<'_>,
+    ) {
         let now = self.context.now.tick;
-        while !self.is_soon_free(key, needed, requester) {
+        while !self.is_soon_free(key, needed, take, requester) {
             match self.context.pooled.choose(key, requester, now) {
                 RecallChoice::None => return,
                 RecallChoice::NotBefore(at) => {

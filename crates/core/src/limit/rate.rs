@@ -194,6 +194,29 @@ impl Limit {
         self.bucket.drains_to(left)
     }
 
+    /// Returns whether refills cover `total` units within `span`, if requests take them `each` at a
+    /// time and holders release `releasing` units now.
+    ///
+    /// Unlike [`Self::free_at`], the units need not be free at the same moment.
+    pub(crate) fn refills_in_turn(
+        &self,
+        each: Units,
+        total: Units,
+        releasing: Units,
+        span: Span,
+        now: Tick,
+    ) -> bool {
+        let held = sum(self.usage.by_namespace.values().copied()).saturating_sub(releasing);
+        let shared = self.capacity().saturating_sub(held);
+        let Some(rate) = self.allotment_rate(shared).filter(|_| shared >= each) else {
+            return false;
+        };
+        let refilled = u64::from(rate.slots).saturating_mul(span.0);
+        let refilled = refilled.checked_div(rate.period.0).unwrap_or(0);
+        let needed = sum([self.usage.units, self.unrefilled(now), total].into_iter());
+        self.capacity().saturating_add(refilled) >= needed
+    }
+
     /// Returns when the level will have drained completely.
     pub(super) fn empty_at(&self) -> Option<Tick> {
         self.bucket.drains_to(0)

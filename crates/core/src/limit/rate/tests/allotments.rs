@@ -96,6 +96,23 @@ fn allotment_is_recalled_on_rate_change_or_long_waits() {
 }
 
 #[test]
+fn takes_recall_only_what_they_cannot_refill_in_turn() {
+    // Each allotment refills five slots per second, and a take may wait for two seconds.
+    for (takes, expected) in [(1, 1), (7, 1), (15, 2), (25, 3)] {
+        let mut harness = harness(8, decay(40, 1));
+        let uids: Vec<Uid> = (0..8)
+            .map(|number| create(&mut harness, allotment("one", &format!("one-{number}"), 1)))
+            .collect();
+        for number in 0..takes {
+            submit(&mut harness, rate_pod(&format!("a{number}"), "api=1", ""));
+        }
+        run_for(&mut harness, 500);
+        let recalled = uids.iter().filter(|uid| is_recalled(&harness, uid));
+        assert_eq!(recalled.count(), expected, "{takes} takes");
+    }
+}
+
+#[test]
 fn allotments_are_marked_while_a_request_waits() {
     let mut harness = harness(100, decay(50, 1));
     let uids = ["one", "two"].map(|name| create(&mut harness, allotment(name, name, 50)));
