@@ -246,15 +246,15 @@ fn waiting_take_blocks_only_its_exhausted_limits() {
     let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[1]));
     add(&mut allotments, "tokens", &[2]);
     assert_eq!(takes(&mut allotments, 0), 10);
-    queue.push(of(&[("api", 5), ("tokens", 1)]), 1);
-    queue.push(of(&[("api", 1)]), 2);
-    queue.push(of(&[("tokens", 1)]), 3);
+    queue.push(of(&[("api", 5), ("tokens", 1)]), 1, at(0));
+    queue.push(of(&[("api", 1)]), 2, at(0));
+    queue.push(of(&[("tokens", 1)]), 3, at(0));
     assert_eq!(serve(&mut queue, &mut allotments, 100), [(3, true)]);
     let urgent = Take {
         priority: 1,
         ..of(&[("api", 1)])
     };
-    queue.push(urgent, 4);
+    queue.push(urgent, 4, at(100));
     assert_eq!(serve(&mut queue, &mut allotments, 100), [(4, true)]);
     assert_eq!(
         serve(&mut queue, &mut allotments, 700),
@@ -265,10 +265,26 @@ fn waiting_take_blocks_only_its_exhausted_limits() {
 #[test]
 fn take_falls_back_to_a_claim_without_an_allotment() {
     let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[]));
-    queue.push(of(&[("api", 1)]), 1);
+    queue.push(of(&[("api", 1)]), 1, at(0));
     assert_eq!(serve(&mut queue, &mut allotments, 0), []);
     assert_eq!(serve(&mut queue, &mut allotments, 2_999), []);
     assert_eq!(serve(&mut queue, &mut allotments, 3_000), [(1, false)]);
+}
+
+#[test]
+fn time_behind_a_starved_take_counts_towards_the_fallback() {
+    let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[]));
+    add(&mut allotments, "tokens", &[1]);
+    queue.push(of(&[("api", 1)]), 1, at(0));
+    queue.push(of(&[("api", 1), ("tokens", 1)]), 2, at(0));
+    assert_eq!(serve(&mut queue, &mut allotments, 0), []);
+    queue.push(of(&[("api", 1)]), 3, at(1_000));
+    assert_eq!(
+        serve(&mut queue, &mut allotments, 3_000),
+        [(1, false), (2, false)]
+    );
+    assert_eq!(serve(&mut queue, &mut allotments, 3_999), []);
+    assert_eq!(serve(&mut queue, &mut allotments, 4_000), [(3, false)]);
 }
 
 #[test]

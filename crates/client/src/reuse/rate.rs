@@ -199,7 +199,7 @@ impl ReuseCache {
     fn enqueue(self: &Arc<Self>, take: Take, waiter: Waiter) -> Queued<'_> {
         let mut state = self.rate_state();
         state.allotments.set_waiting(&take, true);
-        let ticket = state.queue.push(take, waiter);
+        let ticket = state.queue.push(take, waiter, self.engine.now());
         if std::mem::replace(&mut state.is_served, true) {
             self.rates.changed.notify_one();
         } else {

@@ -13,7 +13,8 @@ use std::time::Duration;
 use super::allotments::{Shortage, Take, TakeOutcome};
 use crate::data::Stamp;
 
-/// A take falls back to an ordinary claim after its allotments have been too small for this long.
+/// A take falls back to an ordinary claim after its allotments have been too small for this long,
+/// including the time it spent behind other takes.
 /// Two processes that each hold all allotments of one of its limits therefore cannot block each
 /// other.
 const FALL_BACK_AFTER: Duration = Duration::from_secs(3);
@@ -28,6 +29,8 @@ pub(super) struct TakeQueue<W> {
     tickets: u64,
     waiters: BTreeMap<Ticket, Waiter<W>>,
     lines: BTreeMap<Vec<String>, BTreeSet<Ticket>>,
+    /// Since when the allotments of each limit have been too small for the first take.
+    starved_since: BTreeMap<String, Stamp>,
 }
 
 #[derive(Debug)]
@@ -36,8 +39,7 @@ struct Waiter<W> {
     caller: W,
     /// The indices of the limits that the take reserves.
     reserved: BTreeSet<usize>,
-    /// Since when the allotments of one of its limits have been too small.
-    starved_since: Option<Stamp>,
+    arrived_at: Stamp,
 }
 
 /// The result of one pass over the queue.
@@ -55,13 +57,14 @@ impl<W> Default for TakeQueue<W> {
             tickets: 0,
             waiters: BTreeMap::new(),
             lines: BTreeMap::new(),
+            starved_since: BTreeMap::new(),
         }
     }
 }
 
 impl<W> TakeQueue<W> {
     /// Adds a take.
-    pub(super) fn push(&mut self, take: Take, caller: W) -> Ticket {
+    pub(super) fn push(&mut self, take: Take, caller: W, now: Stamp) -> Ticket {
         self.tickets += 1;
         let ticket = Ticket(Reverse(take.priority), self.tickets);
         self.lines.entry(limits(&take)).or_default().insert(ticket);
@@ -69,7 +72,7 @@ impl<W> TakeQueue<W> {
             take,
             caller,
             reserved: BTreeSet::new(),
-            starved_since: None,
+            arrived_at: now,
         };
         self.waiters.insert(ticket, waiter);
         ticket
@@ -88,6 +91,9 @@ impl<W> TakeQueue<W> {
         line.remove(&ticket);
         if line.is_empty() {
             self.lines.remove(&key);
+        }
+        if self.waiters.is_empty() {
+            self.starved_since.clear();
         }
         Some((waiter.take, waiter.caller))
     }
@@ -115,9 +121,11 @@ impl<W> TakeQueue<W> {
                 continue;
             }
             let outcome = attempt(&waiter.take);
+            let starved_for = waiter.starved_for(&outcome, &mut self.starved_since, now);
             if let TakeOutcome::Wait(short) = &outcome
-                && waiter.keeps_waiting(short, now)
+                && starved_for < FALL_BACK_AFTER
             {
+                waiter.reserved.extend(short.iter().map(|it| it.index));
                 let limits = waiter.reserved.iter();
                 let limits = limits.filter_map(|index| waiter.take.slots.get(*index));
                 reserved.extend(limits.map(|(limit, _)| limit.clone()));
@@ -135,13 +143,29 @@ impl<W> TakeQueue<W> {
 }
 
 impl<W> Waiter<W> {
-    /// Records a failed attempt. Returns false if the take should fall back to an ordinary claim.
-    fn keeps_waiting(&mut self, shortages: &[Shortage], now: Stamp) -> bool {
-        self.reserved.extend(shortages.iter().map(|it| it.index));
-        let is_starved = shortages.iter().any(|it| it.wait.is_none());
-        self.starved_since = is_starved.then(|| self.starved_since.unwrap_or(now));
-        self.starved_since
-            .is_none_or(|since| now.at_most_since(since) < FALL_BACK_AFTER)
+    /// Records the outcome of an attempt in `starved_since`. Returns for how long this take has
+    /// waited for a limit whose allotments are too small.
+    fn starved_for(
+        &self,
+        outcome: &TakeOutcome,
+        starved_since: &mut BTreeMap<String, Stamp>,
+        now: Stamp,
+    ) -> Duration {
+        let shortages = match outcome {
+            TakeOutcome::Wait(shortages) => shortages.as_slice(),
+            TakeOutcome::Done => &[],
+            TakeOutcome::NeedsClaim => return Duration::ZERO,
+        };
+        let mut longest = Duration::ZERO;
+        for (index, (limit, _)) in self.take.slots.iter().enumerate() {
+            if shortages.contains(&Shortage { index, wait: None }) {
+                let since = starved_since.entry(limit.clone()).or_insert(now);
+                longest = longest.max(now.at_most_since(*since));
+            } else {
+                starved_since.remove(limit);
+            }
+        }
+        longest.min(now.at_most_since(self.arrived_at))
     }
 }
 
