@@ -16,12 +16,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Ledger;
 use super::timers::Timer;
 use crate::data::bounds::{RATE_PATIENCE, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX, REUSE_QUANTUM};
-use crate::data::{ClaimPhase, LedgerBug, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum};
+use crate::data::{
+    Amount, ClaimPhase, LedgerBug, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum,
+};
 use crate::limit::Limit;
 use crate::queue::{Blocked, PooledClaim, RecallChoice, RecallRequester, Shortfall};
 
-/// Units that blocked requests need, per limit or per namespace share of a limit.
-type ShortfallTotals = BTreeMap<(LimitKey, Option<Name>), Units>;
+/// What blocked requests need, per limit or per namespace share of a limit.
+type ShortfallTotals = BTreeMap<(LimitKey, Option<Name>), Need>;
+
+/// The units that the blocked requests up to one queue position need.
+#[derive(Clone, Copy, Default)]
+struct Need {
+    total: Units,
+    /// The part that will be held.
+    held: Units,
+    /// The largest take from a rate, or 0.
+    largest_take: Units,
+}
+
+impl Need {
+    /// Adds `count` requests for this amount.
+    fn add(&mut self, amount: Amount, count: Units) {
+        let add = |to: Units, units: Units| to.saturating_add(units.saturating_mul(count));
+        self.total = add(self.total, amount.units());
+        self.held = add(self.held, amount.held());
+        if amount.is_rate() {
+            self.largest_take = self.largest_take.max(amount.units());
+        }
+    }
+}
 
 impl Ledger {
     /// Updates the index of pooled claims after a claim was reconciled, and sends any recall that
@@ -87,6 +111,11 @@ impl Ledger {
         for key in limits {
             let excess = self.context.limits.get(key).map_or(0, Limit::excess);
             if excess > 0 {
+                let excess = Need {
+                    total: excess,
+                    held: excess,
+                    largest_take: 0,
+                };
                 needed.insert((key.clone(), None), excess);
                 let limit_itself = RecallRequester {
                     client: None,
@@ -94,7 +123,7 @@ impl Ledger {
                     is_outranked: false,
                     within: None,
                 };
-                self.recall_units(key, excess, None, limit_itself);
+                self.recall_units(key, excess, limit_itself);
             }
         }
         self.recall_overdue(blocked);
@@ -109,14 +138,21 @@ impl Ledger {
 
     /// Recalls the pooled claims of every limit on which a request has been blocked for a quantum,
     /// regardless of their client, count and priority.
+    ///
+    /// Allotments are marked without that delay. Short waits add up for a busy client, and a mark
+    /// does not affect an allotment that is used.
     fn recall_overdue(&mut self, blocked: &[Blocked]) {
         let mut earliest: BTreeMap<(&LimitKey, Option<Name>), Tick> = BTreeMap::new();
         for head in blocked {
             let Some(request) = self.requests.get(&head.uid) else {
                 continue;
             };
-            let due = request.first_seen().after(REUSE_QUANTUM);
             for shortfall in &head.shortfalls {
+                let limit = self.context.limits.get(&shortfall.limit);
+                let due = match limit.and_then(Limit::decay) {
+                    Some(_) => request.first_seen(),
+                    None => request.first_seen().after(REUSE_QUANTUM),
+                };
                 let within = shortfall.of_share.then(|| request.view().namespace.clone());
                 let at = earliest.entry((&shortfall.limit, within)).or_insert(due);
                 *at = due.min(*at);
@@ -216,11 +252,11 @@ impl Ledger {
                 shortfall.of_share.then(|| shape.namespace.clone()),
             ));
             let all = all.or_default();
-            *all = all.saturating_add(units(key).saturating_mul(count));
+            if let Some(amount) = shape.demand.get(key) {
+                all.add(*amount, count);
+            }
             if is_recallable {
-                let take = shape.demand.get(key).filter(|amount| amount.is_rate());
-                let take = take.map(|amount| amount.units());
-                self.recall_units(key, *all, take, requester_for(shortfall));
+                self.recall_units(key, *all, requester_for(shortfall));
             }
         }
     }
@@ -235,41 +271,29 @@ impl Ledger {
         free.saturating_add(self.context.pooled.pending_units(key, requester, now))
     }
 
-    /// Returns whether `needed` units are free, about to be released, or refilled soon. `take` is
-    /// the requester's amount, if it only takes from a rate.
+    /// Returns whether the needed units are free, about to be released, or refilled soon.
     ///
-    /// On a limit with decay, slots that a client releases must be refilled anyway. Takes can share
+    /// On a limit with decay, slots that a client releases must be refilled anyway. Takes can use
     /// the same slots in turn, whereas each further recall wastes refill until the slots are
     /// allotted again.
-    fn is_soon_free(
-        &self,
-        key: &LimitKey,
-        needed: Units,
-        take: Option<Units>,
-        requester: RecallRequester<'_>,
-    ) -> bool {
+    fn is_soon_free(&self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) -> bool {
         let now = self.context.now.tick;
         let is_refilled = |limit: &Limit| {
             let releasing = self.context.pooled.pending_units(key, requester, now);
-            let in_turn = |it| limit.refills_in_turn(it, needed, releasing, RATE_PATIENCE, now);
-            let at = limit.free_at(needed);
-            at.is_some_and(|at| at <= now.after(RATE_PATIENCE)) || take.is_some_and(in_turn)
+            let concurrent = need.held.saturating_add(need.largest_take);
+            let at = limit.free_at(need.total);
+            at.is_some_and(|at| at <= now.after(RATE_PATIENCE))
+                || limit.refills_in_turn(concurrent, need.total, releasing, RATE_PATIENCE, now)
         };
         let limit = self.context.limits.get(key);
-        self.soon_free(key, requester) >= needed
+        self.soon_free(key, requester) >= need.total
             || requester.within.is_none() && limit.is_some_and(is_refilled)
     }
 
-    /// Recalls claims until `needed` units of a limit are free or about to be released.
-    fn recall_units(
-        &mut self,
-        key: &LimitKey,
-        needed: Units,
-        take: Option<Units>,
-        requester: RecallRequester<'_>,
-    ) {
+    /// Recalls claims until the needed units of a limit are free or about to be released.
+    fn recall_units(&mut self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) {
         let now = self.context.now.tick;
-        while !self.is_soon_free(key, needed, take, requester) {
+        while !self.is_soon_free(key, need, requester) {
             match self.context.pooled.choose(key, requester, now) {
                 RecallChoice::None => return,
                 RecallChoice::NotBefore(at) => {
@@ -288,18 +312,8 @@ impl Ledger {
                     self.work_queue.request(&uid);
                     let deadline = now.after(RECALL_TIMEOUT);
                     self.work_queue.wake(deadline, Timer::Level(key.clone()));
-                    self.mark_allotments(key, requester.within);
                 }
             }
-        }
-    }
-
-    /// Marks the other allotments of a limit after one was recalled. Such recalls can serve every
-    /// request within a quantum, at the expense of a busy client, while underused allotments remain.
-    fn mark_allotments(&mut self, key: &LimitKey, within: Option<&Name>) {
-        let spec = self.context.limits.get(key).and_then(Limit::spec);
-        if spec.is_some_and(|spec| spec.decay.is_some()) {
-            self.recall_all(key, within);
         }
     }
 }

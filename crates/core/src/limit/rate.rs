@@ -194,13 +194,13 @@ impl Limit {
         self.bucket.drains_to(left)
     }
 
-    /// Returns whether refills cover `total` units within `span`, if requests take them `each` at a
-    /// time and holders release `releasing` units now.
+    /// Returns whether refills cover `total` units within `span`, if requests need at most
+    /// `concurrent` of them at a time, and holders release `releasing` units now.
     ///
     /// Unlike [`Self::free_at`], the units need not be free at the same moment.
     pub(crate) fn refills_in_turn(
         &self,
-        each: Units,
+        concurrent: Units,
         total: Units,
         releasing: Units,
         span: Span,
@@ -208,7 +208,7 @@ impl Limit {
     ) -> bool {
         let held = sum(self.usage.by_namespace.values().copied()).saturating_sub(releasing);
         let shared = self.capacity().saturating_sub(held);
-        let Some(rate) = self.allotment_rate(shared).filter(|_| shared >= each) else {
+        let Some(rate) = self.allotment_rate(shared).filter(|_| shared >= concurrent) else {
             return false;
         };
         let refilled = u64::from(rate.slots).saturating_mul(span.0);

@@ -113,6 +113,19 @@ fn takes_recall_only_what_they_cannot_refill_in_turn() {
 }
 
 #[test]
+fn short_wait_marks_allotments() {
+    let mut harness = harness(4, decay(20, 1));
+    let one = create(&mut harness, allotment("one", "one", 3));
+    harness.settle(5);
+    for name in ["a", "b"] {
+        submit(&mut harness, rate_pod(name, "api=1", ""));
+    }
+    run_for(&mut harness, 300);
+    assert!(harness.server.pods[&uid("b")].is_gate_open());
+    assert_eq!(reuse(&harness, &one).unwrap().allowed, 1);
+}
+
+#[test]
 fn allotments_are_marked_while_a_request_waits() {
     let mut harness = harness(100, decay(50, 1));
     let uids = ["one", "two"].map(|name| create(&mut harness, allotment(name, name, 50)));
