@@ -41,16 +41,18 @@ impl Request {
     pub(super) fn hold_settles_at(&self, now: Now) -> Option<Tick> {
         let claim = self.view.claim.as_ref().filter(|_| self.is_hold())?;
         let (terms, since) = (claim.terms?, self.presumed_since?);
-        let ends_at = match (claim.phase, self.presence.gone()) {
-            (ClaimPhase::Revoked, gone) if claim.expired => gone.map(|_| since)?,
+        // The lease's linger time is about to be overwritten, so this limit's own lock delay at
+        // grant time cannot be derived from it. The terms have the longest among the limits.
+        let free_at = match (claim.phase, self.presence.gone()) {
+            // Rounded up as for a claim that still exists, so that the deletion frees nothing early.
+            (ClaimPhase::Revoked, gone) if claim.expired => {
+                gone.map(|_| since.after(terms.linger().minus(terms.expiry())))?
+            }
             (ClaimPhase::Revoked, _) | (ClaimPhase::Granted, Some(DeletionEvidence::Watched)) => {
-                self.hold_ends_at(now)?.max(since)
+                self.hold_ends_at(now)?.max(since).after(terms.lock_delay)
             }
             _ => return None,
         };
-        // The lease's linger time is about to be overwritten, so this limit's own lock delay at
-        // grant time cannot be derived from it. The terms have the longest among the limits.
-        let free_at = ends_at.after(terms.lock_delay);
         Some(free_at.min(since.after(terms.linger())))
     }
 

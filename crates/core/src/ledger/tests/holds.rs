@@ -237,6 +237,27 @@ fn hold_deleted_during_lock_delay_does_not_linger_after_failover() {
 }
 
 #[test]
+fn deleting_an_expired_hold_does_not_free_it_earlier() {
+    for is_deleted in [false, true] {
+        // The lease expires after 22.05 s, so the linger time is rounded up by 0.95 s.
+        let mut spec = limit_spec(1);
+        (spec.lease, spec.lock_delay) = (Some(Span::seconds(21)), Span::seconds(1));
+        let mut harness = harness_with_specs([("gpu", spec)]);
+        let uid = hold(&mut harness, 18);
+        wait(&mut harness, 18);
+        assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Revoked));
+        if is_deleted {
+            harness.server.delete_pod(&uid);
+        }
+        for (millis, expected) in [(0, 1), (1_900, 1), (1_100, 0)] {
+            harness.advance(millis);
+            harness.drain();
+            assert_eq!(holders(&harness, "gpu").len(), expected, "{is_deleted}");
+        }
+    }
+}
+
+#[test]
 fn hold_deleted_unobserved_lingers_until_an_operator_releases_it() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = hold(&mut harness, 60);
