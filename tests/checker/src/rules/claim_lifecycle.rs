@@ -104,8 +104,9 @@ fn revoked_early(cluster: &ClusterState, claimant: &Claimant, old: &Claim) -> Op
     let renewed_at = Some(claimant.renewed_at).filter(|it| *it > 0)?;
     let passed = cluster.passed_ms(renewed_at);
     let waited = cluster.longest_ms(claimant.created_at, claimant.granted_at?);
-    let unconfirmed =
-        old.seq == claimant.granted_seq && waited > old.lease_seconds.saturating_mul(500);
+    // The controller measures the wait with its own clock.
+    let half_lease = cluster.at_least(old.lease_seconds.saturating_mul(500));
+    let unconfirmed = old.seq == claimant.granted_seq && waited > half_lease;
     let at_least = if unconfirmed {
         LAPSE_MS.min(old.expiry_ms())
     } else {
