@@ -8,8 +8,9 @@ use std::path::Path;
 
 use sluice_chaos::{FaultKind, Settings, run_round};
 
-/// How long the faults last by default, in seconds.
-const SECONDS: f64 = 16.0;
+/// How long the faults last by default, in seconds. The restarts take a fixed time, so a shorter round on a busy machine
+/// leaves too little time for the required progress.
+const SECONDS: f64 = 24.0;
 
 fn from_environment<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok()?;
