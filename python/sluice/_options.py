@@ -24,6 +24,7 @@ class Common(TypedDict, total=False):
     wait: bool
     max_retries: int | None
     if_missing: Literal["deny", "wait", "ignore"]
+    if_unavailable: Literal["fail", "proceed"] | None
     holder: str | None
     priority: int | None
 
@@ -43,6 +44,7 @@ class Holding(Common, total=False):
     id: str | None
     only_latest: str | None
     own_claim: bool
+    on_loss: Literal["stop", "continue"]
 
 
 class Options(Holding, total=False):

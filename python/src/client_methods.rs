@@ -23,6 +23,7 @@ use crate::logs;
 use crate::options::Options;
 use crate::pending::{Pending, pending};
 use crate::request::Request;
+use crate::request_args;
 use crate::site::Site;
 use crate::slots::Slots;
 use crate::spec::template;
@@ -39,7 +40,8 @@ fn check_key(py: Python<'_>, key: &str) -> PyResult<()> {
 impl Client {
     #[new]
     #[pyo3(signature = (
-        *, namespace=None, kubeconfig=None, context=None, holder=None, timeout=None, lease=None, pod=false, _embedded=None
+        *, namespace=None, kubeconfig=None, context=None, holder=None, timeout=None, lease=None, pod=false,
+        if_unavailable=None, _embedded=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "Python keyword arguments")]
     fn new(
@@ -50,6 +52,7 @@ impl Client {
         timeout: Option<&Bound<'_, PyAny>>,
         lease: Option<&Bound<'_, PyAny>>,
         pod: bool,
+        if_unavailable: Option<&Bound<'_, PyAny>>,
         _embedded: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Self> {
         let embedded = match _embedded {
@@ -72,6 +75,9 @@ impl Client {
                 timeout: timeout.map_or(Ok(None), |it| time::limit("timeout", it))?,
                 lease: lease.map(time::lease).transpose()?,
                 pod,
+                if_unavailable: if_unavailable
+                    .map(request_args::if_unavailable)
+                    .transpose()?,
             },
             connection: Arc::default(),
             embedded,
@@ -84,7 +90,8 @@ impl Client {
     #[pyo3(
         signature = (names=None, occupy=1, **options),
         text_signature = "($self, names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, create_lock=False, \
-                      lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False)"
+                      lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False, \
+                      on_loss='stop', if_unavailable=None)"
     )]
     fn concurrency(
         slf: &Bound<'_, Self>,
@@ -94,6 +101,17 @@ impl Client {
     ) -> PyResult<Request> {
         let client = Some(slf.as_unbound().clone_ref(slf.py()));
         Request::new(slf.py(), client, names, occupy, options)
+    }
+
+    /// The outage during which calls with `if_unavailable="proceed"` succeed without slots: "server
+    /// unreachable" or "no controller". Otherwise "healthy".
+    #[getter]
+    fn health(&self, py: Python<'_>) -> PyResult<&'static str> {
+        Ok(match self.with(py, sluice_client::Client::health)? {
+            sluice_client::Health::Healthy => "healthy",
+            sluice_client::Health::NoController => "no controller",
+            _ => "server unreachable",
+        })
     }
 
     /// Records how many more slots were used than were taken from each rate limit. Never connects

@@ -95,11 +95,14 @@ use sluice_api::key::{Key, quoted};
 /// holder, priority: human-readable description of the holder; priority in the queue
 /// only_latest: a name; among requests with this name, only the newest keeps waiting
 /// own_claim: use a dedicated claim, so that `Slots.detach()` works
+/// on_loss: if the lease expires, "stop" the work or "continue" it, possibly beyond the limit
+/// if_unavailable: if the API server or controller does not respond, "fail" or "proceed" without slots
 #[pyfunction]
 #[pyo3(
     signature = (names=None, occupy=1, **options),
     text_signature = "(names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, create_lock=False, \
-                  lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False)"
+                  lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False, \
+                  on_loss='stop', if_unavailable=None)"
 )]
 fn concurrency(
     py: Python<'_>,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use sluice_client::{self as client, ClientBuilder, Pod};
+use sluice_client::{self as client, ClientBuilder, IfUnavailable, Pod};
 
 use crate::errors::not_connected;
 use crate::exception::exception;
@@ -20,6 +20,7 @@ pub(crate) struct Options {
     pub(crate) timeout: Option<Duration>,
     pub(crate) lease: Option<Duration>,
     pub(crate) pod: bool,
+    pub(crate) if_unavailable: Option<IfUnavailable>,
 }
 
 impl Options {
@@ -30,6 +31,7 @@ impl Options {
         builder = with(builder, self.holder.as_deref(), ClientBuilder::holder);
         builder = with(builder, self.timeout, ClientBuilder::timeout);
         builder = with(builder, self.lease, ClientBuilder::lease);
+        builder = with(builder, self.if_unavailable, ClientBuilder::if_unavailable);
         if self.pod && std::env::var_os("SLUICE_POD_NAME").is_some() {
             let pod = Pod::from_env();
             let pod = pod.map_err(|error| exception(py, "Unavailable", error.to_string()))?;

@@ -11,8 +11,8 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyMapping, PyString};
 use sluice_api::{ClaimIfMissing, LockMode};
 use sluice_client::{
-    self as client, AcquireError, Acquisition, Explanation, LimitTemplate, OnDemandLock, RateLimit,
-    Request, Token, TryAcquireError, limit_entries, lock_entries,
+    self as client, AcquireError, Acquisition, Explanation, IfUnavailable, LimitTemplate,
+    OnDemandLock, OnLoss, RateLimit, Request, Token, TryAcquireError, limit_entries, lock_entries,
 };
 
 use crate::errors::ErrorContext;
@@ -44,6 +44,8 @@ pub(crate) struct RequestOptions {
     lease: Option<Duration>,
     max_hold: Option<Duration>,
     if_missing: Option<ClaimIfMissing>,
+    if_unavailable: Option<IfUnavailable>,
+    on_loss: Option<OnLoss>,
     create: Option<LimitTemplate>,
     id: Option<String>,
     holder: Option<String>,
@@ -137,6 +139,8 @@ impl RequestOptions {
             "lease" => self.lease = Some(time::lease(value)?),
             "max_hold" => self.max_hold = time::max_hold(value)?,
             "if_missing" => self.if_missing = Some(if_missing(value)?),
+            "if_unavailable" => self.if_unavailable = Some(if_unavailable(value)?),
+            "on_loss" => self.on_loss = Some(on_loss(value)?),
             "create" => self.create = Some(template(value)?),
             "id" => self.id = Some(value.extract()?),
             "holder" => self.holder = Some(value.extract()?),
@@ -180,6 +184,27 @@ fn if_missing(value: &Bound<'_, PyAny>) -> PyResult<ClaimIfMissing> {
         "ignore" => Ok(ClaimIfMissing::Ignore),
         other => Err(invalid(format!(
             "invalid if_missing {other:?}: expected 'deny', 'wait' or 'ignore'"
+        ))),
+    }
+}
+
+fn on_loss(value: &Bound<'_, PyAny>) -> PyResult<OnLoss> {
+    match value.extract::<String>()?.as_str() {
+        "stop" => Ok(OnLoss::Stop),
+        "continue" => Ok(OnLoss::Continue),
+        other => Err(invalid(format!(
+            "invalid on_loss {other:?}: expected 'stop' or 'continue'"
+        ))),
+    }
+}
+
+/// Parses the option `if_unavailable` of a request or a client.
+pub(crate) fn if_unavailable(value: &Bound<'_, PyAny>) -> PyResult<IfUnavailable> {
+    match value.extract::<String>()?.as_str() {
+        "fail" => Ok(IfUnavailable::Fail),
+        "proceed" => Ok(IfUnavailable::Proceed),
+        other => Err(invalid(format!(
+            "invalid if_unavailable {other:?}: expected 'fail' or 'proceed'"
         ))),
     }
 }
@@ -316,6 +341,8 @@ impl RequestArgs {
             };
         }
         request = with(request, options.if_missing, Request::if_missing);
+        request = with(request, options.if_unavailable, Request::if_unavailable);
+        request = with(request, options.on_loss, Request::on_loss);
         request = with(request, options.timeout, Request::timeout);
         request = with(request, options.max_retries, Request::max_retries);
         request = with(request, options.lease, Request::lease);
@@ -360,6 +387,7 @@ impl RequestArgs {
             request = request.slots(key.as_str(), *slots);
         }
         request = with(request, options.if_missing, RateLimit::if_missing);
+        request = with(request, options.if_unavailable, RateLimit::if_unavailable);
         // A rate limit cannot unset the client's default timeout.
         let longest = options.waits_indefinitely.then_some(time::LONGEST);
         request = with(request, options.timeout.or(longest), RateLimit::timeout);

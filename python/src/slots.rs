@@ -204,6 +204,12 @@ impl Slots {
         PyTuple::new(py, missing.into_iter().map(|wanted| wanted.key))
     }
 
+    /// Whether the call proceeded without slots under `if_unavailable="proceed"`.
+    #[getter]
+    fn bypassed(&self) -> bool {
+        self.read(client::Slots::is_bypassed).unwrap_or_default()
+    }
+
     /// The name of the claim in the cluster.
     #[getter]
     fn claim(&self) -> Option<String> {

@@ -15,8 +15,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::claim::{self, AcquireRequest, PendingAcquire, REPORT_TIMEOUT, Slots};
 use crate::client::Client;
-use crate::data::{AcquireError, ClaimRef, Plan, RunError, TryAcquireError};
+use crate::data::{AcquireError, ClaimRef, IfUnavailable, OnLoss, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
+use crate::fail_open;
 use crate::hold::Hold;
 use crate::request::Request;
 use crate::reuse::{Checkout, ReuseCache};
@@ -82,6 +83,9 @@ impl Request {
     /// ```
     pub fn acquire(self) -> Acquisition {
         Acquisition(match self.max_retries {
+            _ if self.draft.if_unavailable == IfUnavailable::Proceed => {
+                fail_open::acquire(self, Self::acquire).boxed()
+            }
             Some(retries) => acquire_with_retries(self, retries).boxed(),
             None => wait(self).boxed(),
         })
@@ -95,7 +99,11 @@ impl Request {
     /// [`TryAcquireError::Acquire`] for any other failure.
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
-        wait(self).await.map_err(full_if_timed_out)
+        let acquired = match self.draft.if_unavailable {
+            IfUnavailable::Fail => wait(self).await,
+            IfUnavailable::Proceed => Box::pin(fail_open::acquire(self, wait)).await,
+        };
+        acquired.map_err(full_if_timed_out)
     }
 
     /// Acquires the slots, runs `body`, and releases the slots.
@@ -313,6 +321,7 @@ fn route(
 ) -> Result<PendingAcquire, AcquireError> {
     let engine = cache.engine();
     if request.plan.id.is_none()
+        && request.plan.on_loss == OnLoss::Stop
         && has_template_limits(engine, &request.plan)
         && let Some(direct) = engine.store().direct()
     {

@@ -151,6 +151,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the default for [`Request::if_unavailable`](crate::Request::if_unavailable) and
+    /// [`RateLimit::if_unavailable`](crate::RateLimit::if_unavailable). The lock manager ignores it.
+    pub fn if_unavailable(mut self, if_unavailable: crate::IfUnavailable) -> Self {
+        self.defaults.draft.if_unavailable = if_unavailable;
+        self
+    }
+
     /// Disables claim reuse: every acquisition gets a dedicated claim, as with
     /// [`Request::own_claim`](crate::Request::own_claim).
     pub fn own_claims(mut self) -> Self {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::data::{Draft, Keys, LimitStatus, Pod, SeededBug, Wanted, resolved_key};
+use crate::data::{Draft, Health, Keys, LimitStatus, Pod, SeededBug, Wanted, resolved_key};
 use crate::engine::{DrainReport, Engine};
 use crate::reuse::{BackOffs, RateDebt, ReuseCache};
 use crate::store::{Pace, Store, explain, find_lock};
@@ -163,6 +163,14 @@ impl Client {
         self.engine().call_store(query).await.unwrap_or_default()
     }
 
+    /// Returns the outage during which requests with
+    /// [`IfUnavailable::Proceed`](crate::IfUnavailable) succeed without slots, if there is one.
+    ///
+    /// Only such requests detect an outage. This sends no request.
+    pub fn health(&self) -> Health {
+        self.engine().health.current()
+    }
+
     /// Returns the namespace of the client's claims, which is `embedded` for an in-process client.
     pub fn namespace(&self) -> &str {
         self.engine().store().namespace()
@@ -173,6 +181,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().claim_for(&wanted);
+        let waited = self.engine().responsive_part(waited);
         let query = |store: Arc<dyn Store>| async move {
             explain::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };
@@ -184,6 +193,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().claim_for(&wanted);
+        let waited = self.engine().responsive_part(waited);
         let query = |store: Arc<dyn Store>| async move {
             explain::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };

@@ -69,6 +69,7 @@ mod data;
 mod drain;
 mod embedded;
 mod engine;
+mod fail_open;
 mod hold;
 mod locks;
 mod rate;
@@ -98,7 +99,7 @@ pub use cluster::{Cluster, ServerClock};
 pub use data::{
     AcquireError, ConnectError, NameError, ReleaseError, RunError, TryAcquireError, WouldDeadlock,
 };
-pub use data::{Advice, Denial, OnDemandLock};
+pub use data::{Advice, Denial, Health, IfUnavailable, OnDemandLock, OnLoss};
 pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]
 pub use data::{

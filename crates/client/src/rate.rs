@@ -8,7 +8,7 @@ use tracing::warn;
 
 use crate::acquire::full_if_timed_out;
 use crate::client::Client;
-use crate::data::{AcquireError, Draft, Explanation, Keys, TryAcquireError, locked};
+use crate::data::{AcquireError, Draft, Explanation, IfUnavailable, Keys, TryAcquireError, locked};
 use crate::hold::ScopeTracker;
 use crate::rate_charge::{READ_TIMEOUT, take};
 use crate::request::Request;
@@ -154,6 +154,12 @@ impl RateLimit {
     /// Sets the behaviour for limits that do not exist. Defaults to [`ClaimIfMissing::Deny`].
     pub fn if_missing(self, if_missing: ClaimIfMissing) -> Self {
         Self(self.0.if_missing(if_missing))
+    }
+
+    /// Sets what happens during an outage, as [`Request::if_unavailable`] does.
+    /// [`Client::health`] reports whether calls are proceeding without slots.
+    pub fn if_unavailable(self, if_unavailable: IfUnavailable) -> Self {
+        Self(self.0.if_unavailable(if_unavailable))
     }
 
     /// Sets a human-readable description of the requester.

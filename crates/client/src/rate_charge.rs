@@ -20,7 +20,7 @@ use sluice_api::request::MAX_WEIGHT;
 use sluice_core::Reason;
 
 use crate::client::Client;
-use crate::data::{AcquireError, SeededBug, Stamp, Token, locked, merged};
+use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Stamp, Token, locked, merged};
 use crate::request::Request;
 use crate::reuse::KnownLimit;
 use crate::store::Take;
@@ -173,7 +173,12 @@ impl RateCharge {
 
     /// Reads the limits that have not been read recently.
     async fn read_limits(&self) {
-        let timeout = self.request.draft.timeout.filter(|it| *it >= FRESH_FOR);
+        let timeout = match self.request.draft.if_unavailable {
+            IfUnavailable::Fail => self.request.draft.timeout.filter(|it| *it >= FRESH_FOR),
+            IfUnavailable::Proceed if self.client().health() != Health::Healthy => return,
+            // The read must not delay the detection of an outage.
+            IfUnavailable::Proceed => Some(FRESH_FOR),
+        };
         let (within, now) = (timeout.unwrap_or(READ_TIMEOUT), self.now());
         let limits = self.takes.iter().map(|take| &take.limit);
         let unread = limits.filter(|limit| locked(self.client().rate_debt()).is_unread(limit, now));

@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
-use crate::data::{Draft, Explanation, Keys, OnDemandLock, Pod, limit_entries, lock_entries};
+use crate::data::{
+    Draft, Explanation, IfUnavailable, Keys, OnDemandLock, OnLoss, Pod, limit_entries, lock_entries,
+};
 use crate::hold::ScopeTracker;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::limit::ConcurrencyLimitSpec;
@@ -177,6 +179,51 @@ impl Request {
     /// being renewed.
     pub fn max_hold(mut self, most: Duration) -> Self {
         self.draft.hold_max = Some(most);
+        self
+    }
+
+    /// Sets what happens if the lease expires, as in an outage of the control plane.
+    ///
+    /// With [`OnLoss::Continue`], the guard's state is `Suspect` instead of `Lost`, and the client
+    /// keeps renewing. If the claim has expired, the client queues the same request again, and the
+    /// state returns to `Held` with new fencing tokens. Meanwhile the limit may be exceeded. A forced
+    /// release and [`max_hold`](Request::max_hold) still cause a loss.
+    ///
+    /// A request that is granted slot names fails with
+    /// [`AcquireError::Invalid`](crate::AcquireError::Invalid), because another holder could
+    /// receive the same name.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use sluice::client::{Client, OnLoss, Wait as _};
+    /// # let client = Client::embedded([("matlab", 2)])?;
+    /// let slots = client.concurrency("matlab").on_loss(OnLoss::Continue).acquire().wait()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn on_loss(mut self, on_loss: OnLoss) -> Self {
+        self.draft.on_loss = on_loss;
+        self
+    }
+
+    /// Sets what happens if the API server or the controller does not respond.
+    ///
+    /// With [`IfUnavailable::Proceed`], the request then succeeds without slots: the first within
+    /// two seconds, and later ones immediately. [`Slots::is_bypassed`](crate::Slots::is_bypassed)
+    /// reports this. Limits apply again within five seconds of the recovery. A full limit is not an
+    /// outage.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use sluice::client::{Client, IfUnavailable, Wait as _};
+    /// # let client = Client::embedded([("db", 2)])?;
+    /// let slots = client.concurrency("db").if_unavailable(IfUnavailable::Proceed).acquire().wait()?;
+    /// assert!(!slots.is_bypassed());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn if_unavailable(mut self, if_unavailable: IfUnavailable) -> Self {
+        self.draft.if_unavailable = if_unavailable;
         self
     }
 

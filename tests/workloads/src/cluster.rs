@@ -15,6 +15,7 @@ use sluice_sim::rng::Rng;
 use sluice_sim::server::{Call, Change, Server, Setup};
 use sluice_sim::transport::{Connection, ModelTransport, Response};
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::limit_spec::{self, NAMESPACE};
@@ -44,6 +45,8 @@ struct State {
     server: Server,
     rng: Rng,
     busy_until: Instant,
+    /// Dropping it stops the controller.
+    controller: JoinSet<()>,
 }
 
 impl Cluster {
@@ -73,15 +76,26 @@ impl Cluster {
                 server,
                 rng: Rng::new(workload.seed),
                 busy_until: started,
+                controller: JoinSet::new(),
             }),
         }));
-        let (config, transport) = (config(workload, bug), ModelTransport(cluster.clone()));
-        tokio::spawn(async move {
+        cluster.start_controller(workload, bug);
+        cluster
+    }
+
+    /// Starts a controller.
+    pub(crate) fn start_controller(&self, workload: &Workload, bug: Option<LedgerBug>) {
+        let (config, transport) = (config(workload, bug), ModelTransport(self.clone()));
+        self.state().controller.spawn(async move {
             let (_stop, stopped) = watch::channel(false);
             // A controller that exits makes the run miss its deadline.
             let _ = controller::run(config, transport, stopped).await;
         });
-        cluster
+    }
+
+    /// Kills the controller.
+    pub(crate) fn kill_controller(&self) {
+        self.state().controller.abort_all();
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

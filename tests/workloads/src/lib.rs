@@ -3,12 +3,13 @@
 //! [`generate()`] and [`generate_focused`] each turn a seed into a [`Workload`]. [`check()`] runs it twice on the modelled
 //! API server of `sluice-sim`, once with a dedicated claim per acquisition and once with every optimisation on, and
 //! verifies safety, progress, errors, cost and the absence of leaks. One thread runs everything, so a seed replays
-//! exactly. docs/internals/testing.md lists the assumptions.
+//! exactly. [`Outage`] generates and checks the options for an outage, which have no baseline. docs/internals/testing.md lists the assumptions.
 
 mod check;
 mod cluster;
 mod generate;
 mod limit_spec;
+mod outage;
 mod outcome;
 mod run;
 mod store;
@@ -16,6 +17,7 @@ pub mod workload;
 
 pub use check::{Violation, check, check_run, violations};
 pub use generate::{Focus, generate, generate_focused};
+pub use outage::{Outage, OutageKind};
 pub use outcome::{BackOff, Call, Failure, Outcome, Use};
 pub use run::{Options, run};
 pub use workload::Workload;

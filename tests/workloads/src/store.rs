@@ -35,6 +35,9 @@ pub(crate) struct Connection {
     /// Processes with the same address find each other's idle-claims files.
     address: String,
     is_cut: AtomicBool,
+    is_refused: AtomicBool,
+    /// Watches that started before the latest increment deliver nothing.
+    watch_epoch: Arc<AtomicUsize>,
     reads: AtomicUsize,
 }
 
@@ -57,6 +60,8 @@ impl Connection {
             stalled: process.stalled,
             address: format!("{run_id}/{namespace}/{}", process.host),
             is_cut: AtomicBool::new(false),
+            is_refused: AtomicBool::new(false),
+            watch_epoch: Arc::default(),
             reads: AtomicUsize::new(0),
         })
     }
@@ -64,6 +69,16 @@ impl Connection {
     /// Drops all further requests.
     pub(crate) fn cut(&self) {
         self.is_cut.store(true, Ordering::Relaxed);
+    }
+
+    /// Sets whether requests fail immediately, as while the API server restarts.
+    pub(crate) fn set_refused(&self, is_refused: bool) {
+        self.is_refused.store(is_refused, Ordering::Relaxed);
+    }
+
+    /// Stops the open watches without an error, as if the server's end of the connection were closed.
+    pub(crate) fn silence_watches(&self) {
+        self.watch_epoch.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the number of reads that were sent.
@@ -78,6 +93,9 @@ impl Connection {
     ) -> Result<T, StoreError> {
         if self.is_cut.load(Ordering::Relaxed) {
             return Err(StoreError::Unknown("the process was killed".to_owned()));
+        }
+        if self.is_refused.load(Ordering::Relaxed) {
+            return Err(StoreError::Unknown("connection refused".to_owned()));
         }
         self.reads
             .fetch_add(usize::from(!is_write), Ordering::Relaxed);
@@ -280,8 +298,11 @@ impl Store for Connection {
                 event
             }
         };
+        let epoch = Arc::clone(&self.watch_epoch);
+        let started_in = epoch.load(Ordering::Relaxed);
         futures::stream::iter(list)
             .chain(changes)
+            .filter(move |_| std::future::ready(epoch.load(Ordering::Relaxed) == started_in))
             .then(deliver)
             .boxed()
     }

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use sluice_client::SeededBug;
 use sluice_sim::thread_pool;
 use sluice_workloads::{
-    Options, Violation, Workload, check, generate, generate_focused, run, violations,
+    Options, Outage, Violation, Workload, check, generate, generate_focused, run, violations,
 };
 
 /// The number of seeds in `cargo test`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
@@ -35,12 +35,18 @@ fn name(violation: &Violation) -> String {
     }
 }
 
-/// Checks the workloads of the selected seeds. For a single seed, a failure includes the history.
-fn check_seeds(generate: fn(u64) -> Workload) {
+/// Returns the seeds that the environment selects.
+fn seeds() -> Vec<u64> {
     let first = number("SLUICE_SEED");
     let count = number("SLUICE_SEEDS").unwrap_or(if first.is_some() { 1 } else { SEEDS });
     let first = first.unwrap_or(1);
-    let seeds: Vec<u64> = (first..first + count).collect();
+    (first..first + count).collect()
+}
+
+/// Checks the workloads of the selected seeds. For a single seed, a failure includes the history.
+fn check_seeds(generate: fn(u64) -> Workload) {
+    let seeds = seeds();
+    let count = seeds.len();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let failures = Mutex::new(Vec::new());
     thread_pool::each(threads, &seeds, |seed| {
@@ -81,6 +87,19 @@ fn generated_workloads_are_safe_fast_cheap_and_leak_nothing() {
 #[test]
 fn generated_focused_workloads_keep_every_guarantee() {
     check_seeds(generate_focused);
+}
+
+#[test]
+fn generated_workloads_survive_outages() {
+    let failures = seeds().into_iter().filter_map(|seed| {
+        let outage = Outage::generate(seed);
+        Some(format!(
+            "SLUICE_SEED={seed}: {}: {outage:?}",
+            outage.check().err()?
+        ))
+    });
+    let failures: Vec<String> = failures.collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]

@@ -113,6 +113,11 @@ impl Caller {
         &self.plan
     }
 
+    /// Replaces the request with the one that counts its running work again.
+    pub(super) fn requeue_work(&mut self) {
+        self.plan = Arc::new(self.plan.requeued());
+    }
+
     /// Returns whether the caller is still waiting for its result.
     pub(super) fn is_waiting(&self) -> bool {
         self.reply.is_some()

@@ -45,6 +45,10 @@ pub(super) enum Action {
     LimitsMissing,
     /// The controller recalled slots, which the client releases after their current uses.
     Recalled,
+    /// The claim has expired and is being released. Queue the request again afterwards.
+    Requeue,
+    /// The release got no response. Repeat it in the background, with this last renewal.
+    ReleaseLater(ClaimAt, i64),
     /// The claim is lost.
     Lost(Loss),
     /// Finish the task. Always the last action.

@@ -13,6 +13,9 @@
 //! per-state logic is in `claiming`, `holding` and `releasing`. [`ClaimLease`] decides whether the
 //! lease is still valid and when to renew it.
 //!
+//! A claim that expires before it is used, or under `on_loss(Continue)`, is released, and the task
+//! starts a new lifecycle for the same request.
+//!
 //! Invariants:
 //!
 //! - A claim that another process may still be using is never released; it is left to expire.
@@ -29,7 +32,7 @@ use super::claiming::{AcquireParams, Claimed, Claiming};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::holding;
 use super::releasing::Releasing;
-use crate::data::{AcquireError, LeaseState, Loss, Stamp, advice, lease_or_default};
+use crate::data::{AcquireError, LeaseState, Loss, OnLoss, Plan, Stamp, advice, lease_or_default};
 use crate::hold::{ClaimLease, Intent, Origin, RenewalSequence};
 use crate::store::{ClaimVersion, StoreError};
 use sluice_api::claim::{ClaimKind, ClaimPhase};
@@ -87,6 +90,10 @@ pub(super) struct ClaimLifecycle {
     is_blocked: bool,
     /// The attempt in which the controller last reported a missing limit or lock.
     missing_in: Option<i64>,
+    /// Whether the latest read of the pending claim got no response.
+    is_unreachable: bool,
+    /// Whether the claim is being released so that the request can be queued again.
+    is_requeueing: bool,
     gave_up: bool,
     intent: Intent,
     actions: Vec<Action>,
@@ -109,6 +116,8 @@ impl ClaimLifecycle {
             stale: false,
             is_blocked: false,
             missing_in: None,
+            is_unreachable: false,
+            is_requeueing: false,
             gave_up: false,
             intent: Intent::Keep,
             actions: Vec::new(),
@@ -123,9 +132,15 @@ impl ClaimLifecycle {
     }
 
     /// Returns a new state machine for the same request, for use after this one has released its
-    /// claim.
-    pub(super) fn restart(&self) -> Self {
-        Self::new(AcquireParams::clone(&self.params), Vec::new())
+    /// claim. `create_in_doubt` is whether a create of this one may still be applied.
+    pub(super) fn restart(&self, plan: Arc<Plan>, create_in_doubt: bool) -> Self {
+        let params = AcquireParams {
+            timeout: self.params.timeout.filter(|_| !plan.is_requeued),
+            create_in_doubt: self.params.create_in_doubt || create_in_doubt,
+            plan,
+            ..AcquireParams::clone(&self.params)
+        };
+        Self::new(params, Vec::new())
     }
 
     /// Returns whether the claim exists and is waiting for its grant.
@@ -198,7 +213,10 @@ impl ClaimLifecycle {
                 } else {
                     TICK
                 };
-                TICK.min(lease.changes_in(cx.now)).min(due)
+                match lease.is_overdue() {
+                    true => TICK.min(due),
+                    false => TICK.min(lease.changes_in(cx.now)).min(due),
+                }
             }
             (LifecycleState::Releasing { releasing, .. }, _) if is_idle => {
                 releasing.due_in(cx.now).max(retry_after)
@@ -229,6 +247,7 @@ impl ClaimLifecycle {
     ) -> Option<LifecycleState> {
         let is_wanted = self.is_wanted();
         let is_idle = self.may_send(cx);
+        let is_reported = self.intent != Intent::Keep || self.params.plan.is_requeued;
         let may_end = matches!(
             self.in_flight,
             None | Some(StoreCall::User | StoreCall::Read)
@@ -262,7 +281,7 @@ impl ClaimLifecycle {
                 let loss = loss.clone();
                 Some(self.release_lost(&loss, lease.as_ref(), cx))
             }
-            LifecycleState::Rejected if self.intent != Intent::Keep && self.in_flight.is_none() => {
+            LifecycleState::Rejected if is_reported && self.in_flight.is_none() => {
                 self.send(StoreCall::Delete(self.claim.uid.clone()))
             }
             LifecycleState::Releasing { releasing, .. }
@@ -283,6 +302,10 @@ impl ClaimLifecycle {
         lease: Option<&mut ClaimLease>,
         cx: &EventContext,
     ) -> Option<LifecycleState> {
+        let outlasts_outage = self.is_requeueing && self.is_wanted();
+        let is_unreachable = matches!(response, Err(StoreError::Unknown(_)));
+        let was_unreachable = std::mem::replace(&mut self.is_unreachable, is_unreachable);
+        let may_requeue = self.may_requeue_unused();
         match &mut self.state {
             LifecycleState::Claiming(claiming) => match claiming.on_response(request, response, cx)
             {
@@ -301,7 +324,9 @@ impl ClaimLifecycle {
                     self.claim = claim;
                     None
                 }
-                Ok(_) => Some(self.fail("the claim was deleted while waiting")),
+                // It may have been granted, and have expired, while it was out of reach.
+                Ok(_) if was_unreachable && may_requeue => Some(self.requeue(None, cx)),
+                Ok(_) => Some(self.fail(Loss::Gone, "the claim was deleted while waiting")),
                 // The next poll retries the read.
                 Err(_) => None,
             },
@@ -311,7 +336,10 @@ impl ClaimLifecycle {
                 None
             }
             LifecycleState::Releasing { releasing, lost } => {
-                let released = releasing.on_response(response, cx)?;
+                let released = releasing.on_response(response, outlasts_outage, cx)?;
+                if is_unreachable && let StoreCall::Release(at, last) = request {
+                    self.actions.push(Action::ReleaseLater(at.clone(), *last));
+                }
                 let outcome = if *lost {
                     TaskOutcome::Finished
                 } else {
@@ -386,7 +414,8 @@ impl ClaimLifecycle {
         }
         match status.phase {
             ClaimPhase::Pending if claim.is_ending() => {
-                Some(self.fail("the claim was released by another process"))
+                let message = "the claim was released by another process";
+                Some(self.fail(Loss::ReleasedByAnother, message))
             }
             ClaimPhase::Pending | ClaimPhase::Granted if !self.is_wanted() => {
                 Some(self.abandon(self.origin.predecessor_may_hold(), None, cx))
@@ -414,6 +443,11 @@ impl ClaimLifecycle {
                     handed_over: false,
                     allowed: u32::MAX,
                 })
+            }
+            _ if claim.has_expired() && self.may_requeue_unused() => Some(self.requeue(None, cx)),
+            ClaimPhase::Revoked | ClaimPhase::Released if self.params.plan.is_requeued => {
+                let loss = Loss::Revoked(format!("{}: {}", status.reason, status.message));
+                Some(self.fail(loss, ""))
             }
             _ => Some(self.on_final_phase(&claim)),
         }
@@ -443,7 +477,16 @@ impl ClaimLifecycle {
         if gave_up || self.intent != Intent::Keep {
             return Some(self.abandon(lease.predecessor_may_hold(cx.now), Some(lease), cx));
         }
-        match lease.state(cx.now) {
+        let continues = self.params.plan.on_loss == OnLoss::Continue;
+        let state = lease.state(cx.now);
+        let may_requeue = match handed_over {
+            true => continues,
+            false => self.may_requeue_unused() && !lease.was_valid(),
+        };
+        match state {
+            Some(LeaseState::Lost) if may_requeue && lease.is_lost_by_expiry() => {
+                return Some(self.requeue(Some(lease), cx));
+            }
             Some(LeaseState::Lost) => {
                 let loss = lease.loss().cloned().unwrap_or(Loss::Expired);
                 self.actions.push(Action::Lost(loss.clone()));
@@ -451,6 +494,9 @@ impl ClaimLifecycle {
                 return Some(LifecycleState::Lost(loss));
             }
             Some(LeaseState::Held | LeaseState::Suspect) if !handed_over => {
+                if continues {
+                    lease.outlive_expiry();
+                }
                 self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
                 return Some(LifecycleState::Held {
                     handed_over: true,
@@ -489,6 +535,22 @@ impl ClaimLifecycle {
 
     fn is_wanted(&self) -> bool {
         !self.gave_up && self.intent == Intent::Keep
+    }
+
+    /// Returns whether a grant that expired before it was used can be replaced by a new claim. A
+    /// claim that another process may be using must not be released.
+    fn may_requeue_unused(&self) -> bool {
+        self.is_wanted()
+            && self.params.plan.may_wait()
+            && self.params.detached.is_none()
+            && (self.params.plan.is_requeued || !self.origin.predecessor_may_hold())
+    }
+
+    /// Releases an expired claim, which frees its name for the next one.
+    fn requeue(&mut self, lease: Option<&ClaimLease>, cx: &EventContext) -> LifecycleState {
+        self.is_requeueing = true;
+        self.actions.push(Action::Requeue);
+        self.release(lease, cx)
     }
 
     fn is_pod_bound(&self) -> bool {
@@ -588,11 +650,17 @@ impl ClaimLifecycle {
         lease.map_or_else(first, |lease| lease.sequence().clone())
     }
 
-    /// Finishes the task and fails the acquisition with this message.
-    fn fail(&mut self, message: &str) -> LifecycleState {
-        let message = format!("{}: {message}", self.params.plan.summary);
-        self.actions
-            .push(Action::Fail(AcquireError::Unavailable(message)));
+    /// Finishes the task after someone else ended the pending claim. Running work gets `loss`, and a
+    /// waiting caller gets `message`.
+    fn fail(&mut self, loss: Loss, message: &str) -> LifecycleState {
+        let plan = &self.params.plan;
+        self.actions.push(match plan.is_requeued {
+            true => Action::Lost(loss),
+            false => Action::Fail(AcquireError::Unavailable(format!(
+                "{}: {message}",
+                plan.summary
+            ))),
+        });
         self.finish(TaskOutcome::Finished)
     }
 

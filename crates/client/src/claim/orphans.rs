@@ -1,7 +1,7 @@
 //! Finds and releases orphaned claims: those that this client created but no longer wants.
 //!
 //! A claim is orphaned if the response to its create was lost and no task manages it, which the
-//! watch may reveal later. Cleanup is best effort; an orphan that is missed expires with its lease,
+//! watch may reveal later, or if its release got no response. Cleanup is best effort; an orphan that is missed expires with its lease,
 //! unless it is pod-bound.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tracing::{debug, warn};
 
 use crate::data::Backoff;
 use crate::engine::Engine;
-use crate::store::StoreError;
+use crate::store::{ClaimAt, StoreError};
 
 /// How long to search for a claim after a create with an unknown outcome.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -41,6 +41,28 @@ pub(crate) fn reap(engine: &Arc<Engine>, name: &str) {
     });
 }
 
+/// Spawns a task that repeats a release until the API server responds or the client is closed.
+///
+/// A new leader restarts every lease, so after an outage the claim would hold its slots for another
+/// lease duration.
+pub(super) fn release_later(engine: &Arc<Engine>, at: ClaimAt, last: i64) {
+    let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
+    engine.spawn(async move {
+        let mut backoff = Backoff::new(BACKOFF_MAX, BACKOFF_MAX);
+        loop {
+            tokio::time::sleep(backoff.pause(fastrand::f64())).await;
+            if weak.upgrade().is_none_or(|engine| engine.is_closed()) {
+                return;
+            }
+            let release = store.release_after(&at, last);
+            match tokio::time::timeout(store.request_timeout(), release).await {
+                Err(_) | Ok(Err(StoreError::Unknown(_) | StoreError::Busy { .. })) => {}
+                Ok(_) => return,
+            }
+        }
+    });
+}
+
 struct OrphanRegistration {
     engine: Arc<Engine>,
     name: String,
@@ -61,7 +83,10 @@ async fn search(engine: &Arc<Engine>, name: &str) {
             OrphanCheck::Settled => return,
             OrphanCheck::Absent if timed_out => return,
             OrphanCheck::Retry(why) if timed_out => {
-                warn!(target: "sluice::client", claim = name, %why, "failed to release an orphaned claim; its lease will expire");
+                // An outage affects every call, so one warning is enough.
+                if !matches!(why, StoreError::Unknown(_)) || engine.health.take_warning() {
+                    warn!(target: "sluice::client", claim = name, %why, "failed to release an orphaned claim; its lease will expire");
+                }
                 return;
             }
             OrphanCheck::Absent => Duration::ZERO,

@@ -81,12 +81,16 @@ impl Releasing {
     }
 
     /// Handles a response. Returns `None` while the release is still in progress, and the last
-    /// error if it could not be confirmed.
+    /// error if it could not be confirmed. With `outlasts_outage`, only a rejection ends the retries.
     pub(super) fn on_response(
         &mut self,
         response: Result<StoreResponse, StoreError>,
+        outlasts_outage: bool,
         cx: &EventContext,
     ) -> Option<Result<(), String>> {
+        if outlasts_outage && matches!(response, Err(StoreError::Unknown(_))) {
+            self.budget.0 = cx.now;
+        }
         let message = match (self.rejection.take(), response) {
             (None, Ok(_) | Err(StoreError::NotFound(_)))
             | (Some(_), Ok(StoreResponse::Missing)) => {

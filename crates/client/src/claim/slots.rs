@@ -39,6 +39,7 @@ use crate::hold::{Hold, Intent};
 #[must_use = "the slots are released as soon as this guard is dropped"]
 pub struct Slots {
     held: Option<SlotsInner>,
+    is_bypassed: bool,
 }
 
 struct SlotsInner {
@@ -51,7 +52,18 @@ struct SlotsInner {
 impl Slots {
     /// Creates the guard for an empty request.
     pub(crate) fn empty() -> Self {
-        Self { held: None }
+        Self {
+            held: None,
+            is_bypassed: false,
+        }
+    }
+
+    /// Creates the guard for a request that proceeds without slots.
+    pub(crate) fn bypassed() -> Self {
+        Self {
+            held: None,
+            is_bypassed: true,
+        }
     }
 
     /// Creates the guard for an acquisition, which may not have been granted yet.
@@ -62,6 +74,7 @@ impl Slots {
                 engine,
                 may_share: false,
             }),
+            is_bypassed: false,
         }
     }
 
@@ -71,6 +84,12 @@ impl Slots {
             held.may_share = true;
         }
         self
+    }
+
+    /// Returns whether the request proceeded without slots because of an outage. Such a guard has no
+    /// claim, tokens or names. See [`Request::if_unavailable`](crate::Request::if_unavailable).
+    pub fn is_bypassed(&self) -> bool {
+        self.is_bypassed
     }
 
     /// Returns the fencing tokens, one for each limit and lock.

@@ -25,9 +25,20 @@ pub(super) async fn send(
         StoreCall::User if plan.timeout == Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
         _ => engine.store().request_timeout(),
     };
+    // The user name usually comes from a cache, which says nothing about the server.
+    let is_user = request == StoreCall::User;
+    let is_watched = matches!(request, StoreCall::Create(_) | StoreCall::Renew(..));
+    let position = engine.watch.position();
     let timed_out = |_| Err(StoreError::Unknown(format!("timed out after {timeout:?}")));
     let response = tokio::time::timeout(timeout, call_store(engine, name, plan, request));
-    response.await.unwrap_or_else(timed_out)
+    let response = response.await.unwrap_or_else(timed_out);
+    if !is_user || response.is_err() {
+        engine.record_request(&response);
+    }
+    if is_watched && response.is_ok() {
+        engine.watch.on_write(position);
+    }
+    response
 }
 
 async fn call_store(

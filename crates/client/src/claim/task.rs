@@ -1,7 +1,7 @@
 //! The driver for one claim's state machine: executes its actions and feeds it events.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -11,8 +11,9 @@ use tracing::{debug, warn};
 use super::caller::{Caller, GiveUpReason};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::lifecycle::{ClaimLifecycle, is_take};
+use super::requeue::{self, Stage};
 use super::{orphans, recreate, store_calls, transit};
-use crate::data::{AcquireError, Loss, ReleaseError, SeededBug, Stamp, Token, sleep};
+use crate::data::{AcquireError, Loss, OnLoss, ReleaseError, SeededBug, Stamp, Token, sleep};
 use crate::engine::{
     ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard, UnfinishedTakeover,
 };
@@ -37,6 +38,8 @@ pub(super) struct Task {
     registration: Option<Registration>,
     /// Held for as long as the claim is pending, unless it is exempt from admission control.
     permit: Option<Permit>,
+    /// Set once the work has started, if it continues after a loss.
+    stage: Option<Stage>,
     _task_guard: TaskCountGuard,
 }
 
@@ -45,7 +48,7 @@ pub(super) fn event_context(engine: &Engine) -> EventContext {
     EventContext {
         now: engine.now(),
         jitter: fastrand::f64(),
-        watch_healthy: engine.watch_healthy.load(Ordering::Relaxed),
+        watch_healthy: engine.watch.is_healthy(),
     }
 }
 
@@ -67,6 +70,7 @@ impl Task {
             name_lock,
             registration: Some(registration),
             permit: None,
+            stage: None,
             _task_guard: task_guard,
         }
     }
@@ -79,8 +83,11 @@ impl Task {
     /// Runs the task to completion.
     pub(super) async fn run(mut self) {
         loop {
-            let (outcome, was_preempted) = self.drive().await;
-            if !was_preempted || !self.caller.is_waiting() {
+            let (outcome, was_withdrawn) = self.drive().await;
+            if self.stage.is_some() && self.requeue_work(&outcome).await {
+                continue;
+            }
+            if !was_withdrawn || !self.caller.is_waiting() {
                 return self.finish(outcome);
             }
             if outcome != TaskOutcome::Released(Ok(())) {
@@ -97,9 +104,7 @@ impl Task {
 
     /// Waits for a new permit after the claim was withdrawn. Returns false if the caller gives up first.
     async fn requeue(&mut self) -> bool {
-        self.engine.record_done(&self.hold.uid());
-        self.hold.set_uid("");
-        self.lifecycle = self.lifecycle.restart();
+        self.restart(false);
         let Some(permit) = &self.permit else {
             return true;
         };
@@ -107,10 +112,71 @@ impl Task {
         self.caller.wait_for(permit.admitted()).await.is_some()
     }
 
-    /// Drives the state machine to completion. Also returns whether the claim was withdrawn because
-    /// of a preemption.
+    /// Prepares a new claim for work that continues. Returns false if the work has ended.
+    async fn requeue_work(&mut self, outcome: &TaskOutcome) -> bool {
+        let is_running = |hold: &Hold| hold.intent() == Intent::Keep && hold.loss().is_none();
+        if !is_running(&self.hold) {
+            return false;
+        }
+        let mut in_doubt = false;
+        if let TaskOutcome::NoClaim {
+            error: Some(error),
+            in_doubt: is_open,
+            ..
+        } = outcome
+        {
+            self.fail(error.clone());
+            in_doubt = *is_open;
+        }
+        if *outcome != TaskOutcome::Released(Ok(())) {
+            let left = self.hold.check_max_hold().unwrap_or(Duration::MAX);
+            let delay = tokio::time::sleep(requeue::RETRY_DELAY.min(left));
+            self.caller.wait_for(delay).await;
+        }
+        if !is_running(&self.hold) {
+            return false;
+        }
+        self.caller.requeue_work();
+        self.restart(in_doubt);
+        true
+    }
+
+    fn restart(&mut self, create_in_doubt: bool) {
+        self.engine.record_done(&self.hold.uid());
+        self.hold.set_uid("");
+        let plan = Arc::clone(self.caller.plan());
+        self.lifecycle = self.lifecycle.restart(plan, create_in_doubt);
+    }
+
+    /// Reports an error to the waiting caller, or handles it for running work.
+    fn fail(&mut self, error: AcquireError) {
+        let has_id = self.caller.plan().id.is_some();
+        match (&mut self.stage, error) {
+            (None, error) => self.caller.fail(error),
+            (Some(_), AcquireError::IdConflict { .. }) if has_id => self.lost(Loss::Adopted),
+            (Some(stage), error) => stage.fail(&error),
+        }
+    }
+
+    /// Logs a transition of running work whose claim is granted, and enforces its `max_hold`.
+    /// Returns the time until that is reached.
+    fn check_continuation(&mut self) -> Option<Duration> {
+        let stage = self.stage.as_mut()?;
+        let lease = self
+            .hold
+            .lease(|it, _| it.loss().is_none().then(|| it.is_overdue()));
+        match (*stage, lease.flatten()) {
+            (Stage::Counted, Some(true)) => stage.enter(Stage::Overdue, self.caller.plan()),
+            (Stage::Overdue, Some(false)) => stage.enter(Stage::Counted, self.caller.plan()),
+            _ => {}
+        }
+        self.hold.check_max_hold()
+    }
+
+    /// Drives the state machine to completion. Also returns whether the claim was withdrawn, because
+    /// it was preempted or had expired.
     async fn drive(&mut self) -> (TaskOutcome, bool) {
-        let mut was_preempted = false;
+        let mut was_withdrawn = false;
         let mut in_flight: Option<InFlightCall> = None;
         let mut event = LifecycleEvent::Timer;
         loop {
@@ -122,10 +188,16 @@ impl Task {
             for action in actions {
                 match action {
                     Action::Send(request) => in_flight = Some(self.send(request)),
-                    Action::Finish(outcome) => return (outcome, was_preempted),
+                    Action::Finish(outcome) => return (outcome, was_withdrawn),
+                    Action::Requeue => {
+                        was_withdrawn = true;
+                        self.perform(Action::Requeue);
+                    }
                     action => self.perform(action),
                 }
             }
+            let max_hold = self.check_continuation();
+            let next_wakeup = next_wakeup.into_iter().chain(max_hold).min();
             let wants_updates = self.lifecycle.wants_updates();
             let preemptible = self.permit.as_ref().filter(|_| self.lifecycle.is_pending());
             event = tokio::select! {
@@ -140,7 +212,7 @@ impl Task {
                     ClaimUpdate::NeedsRead => LifecycleEvent::MaybeStale,
                 },
                 () = preempted(preemptible) => {
-                    was_preempted = true;
+                    was_withdrawn = true;
                     LifecycleEvent::GaveUp
                 }
                 () = sleep(next_wakeup) => LifecycleEvent::Timer,
@@ -161,7 +233,13 @@ impl Task {
             Action::HandOver(claim) => self.hand_over(&claim),
             Action::Fail(error) => {
                 self.permit = None;
-                self.caller.fail(error);
+                self.fail(error);
+            }
+            Action::Requeue => {
+                self.hold.with_lease(|lease| *lease = None);
+                if let Some(stage) = &mut self.stage {
+                    stage.enter(Stage::Queued, self.caller.plan());
+                }
             }
             Action::TimedOut => {
                 if let Some(permit) = self.permit.take() {
@@ -178,6 +256,7 @@ impl Task {
                 }
             }
             Action::Recalled => self.caller.recalled(),
+            Action::ReleaseLater(at, last) => orphans::release_later(&self.engine, at, last),
             Action::Lost(loss) => self.lost(loss),
             // Handled by the loop in `drive`.
             Action::Send(_) | Action::Finish(_) => {}
@@ -204,6 +283,21 @@ impl Task {
             granted_at: takes.then(|| self.take_granted_at(claim)),
         };
         self.hold.grant(|it| *it = grant);
+        let plan = Arc::clone(self.caller.plan());
+        if let Some(stage) = &mut self.stage {
+            self.engine.idle_claims.remove(&claim.uid);
+            return stage.enter(Stage::Counted, &plan);
+        }
+        if plan.on_loss == OnLoss::Continue && !takes {
+            if let Some(error) = requeue::reject_names(claim, &plan) {
+                self.caller.fail(error);
+                return self.hold.set_intent(Intent::Release);
+            }
+            let max_hold = plan.spec.max_hold_seconds.map(i32::unsigned_abs);
+            self.hold
+                .continue_on_loss(max_hold.map(|it| Duration::from_secs(it.into())));
+            self.stage = Some(Stage::Counted);
+        }
         // A pooled claim emits an event for each use instead.
         if !self.hold.is_pooled() {
             // The claim is in use from now on.

@@ -2,7 +2,6 @@
 //! task receives only the latest.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use futures::StreamExt as _;
 use tracing::debug;
@@ -13,23 +12,34 @@ use crate::store::{ClaimVersion, Watched};
 
 /// Starts the claim watch unless it is already running. It stops when the engine is dropped.
 pub(super) fn start_watch(engine: &Arc<Engine>) {
-    if engine.watch_started.swap(true, Ordering::Relaxed) {
+    if !engine.watch.start() {
         return;
     }
     let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
     let (session, mut closed) = (engine.session().to_owned(), engine.closing());
+    let status = Arc::clone(&engine.watch);
     engine.spawn(async move {
         // The thread may outlive the engine, so stop explicitly.
         let is_gone = async { while closed.changed().await.is_ok() {} };
-        let mut stream = store.watch(&session);
-        let dispatching = async {
+        let watch = async || {
+            let mut stream = store.watch(&session);
             while let Some(watched) = stream.next().await {
                 let Some(engine) = weak.upgrade() else {
                     return;
                 };
-                let is_healthy = !matches!(watched, Watched::Broken(_));
-                engine.watch_healthy.store(is_healthy, Ordering::Relaxed);
+                status.on_event(!matches!(watched, Watched::Broken(_)));
                 dispatch(&engine, watched);
+            }
+        };
+        let dispatching = async {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = watch() => return,
+                    () = status.went_silent() => {
+                        debug!(target: "sluice::client", "claim watch missed a write; restarting it");
+                    }
+                }
             }
         };
         tokio::select! {

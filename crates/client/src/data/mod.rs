@@ -27,6 +27,7 @@ mod lease_state;
 mod limit_status;
 mod obstacles;
 mod on_demand;
+mod outage;
 mod plan;
 mod pod;
 pub mod random;
@@ -53,6 +54,7 @@ pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
 pub use obstacles::{Explanation, Obstacles};
 pub use on_demand::OnDemandLock;
 pub(crate) use on_demand::{hash, lock_named, lock_of, with_idle_default};
+pub use outage::{Health, IfUnavailable, OnLoss};
 pub(crate) use plan::{
     Draft, Plan, lease_or_default, merged, resolve_keys, resolved_key, whole_seconds,
 };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{AcquireError, OnDemandLock, Pod, Token, Wanted};
+use super::{AcquireError, IfUnavailable, OnDemandLock, OnLoss, Pod, Token, Wanted};
 use sluice_api::claim::{
     ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, ClaimSpecExtension,
     DEFAULT_LEASE_DURATION_SECONDS, MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLDER_LENGTH,
@@ -49,6 +49,8 @@ pub(crate) struct Draft {
     pub(crate) is_back_off: bool,
     /// The locks to create again if they are deleted while the request is waiting.
     pub(crate) on_demand: Vec<OnDemandLock>,
+    pub(crate) on_loss: OnLoss,
+    pub(crate) if_unavailable: IfUnavailable,
 }
 
 /// A validated request.
@@ -64,6 +66,9 @@ pub(crate) struct Plan {
     pub(crate) extension: ClaimSpecExtension,
     /// The locks to create again if they are deleted while the request is waiting.
     pub(crate) on_demand: Vec<OnDemandLock>,
+    pub(crate) on_loss: OnLoss,
+    /// Whether the work is already running, and the claim only counts it again.
+    pub(crate) is_requeued: bool,
     /// How long the request may wait.
     pub(crate) timeout: Option<Duration>,
     /// Human-readable summary of the request.
@@ -170,6 +175,7 @@ impl Draft {
         let may_share = self.id.is_none()
             && self.hold_max.is_none()
             && spec.only_latest.is_none()
+            && self.on_loss == OnLoss::Stop
             && !self.own_claim;
         Ok(Some(Plan {
             may_share,
@@ -179,6 +185,8 @@ impl Draft {
             spec: Box::new(spec),
             extension,
             on_demand: self.on_demand,
+            on_loss: self.on_loss,
+            is_requeued: false,
             timeout: self.timeout,
             summary,
             template,
@@ -278,6 +286,15 @@ impl Plan {
         plan.spec.timeout_seconds = None;
         plan.extension = ClaimSpecExtension::default();
         plan.timeout = None;
+        plan
+    }
+
+    /// Returns this plan for work that is running after its claim expired. The new claim waits for
+    /// as long as necessary, and supersedes no other request.
+    pub(crate) fn requeued(&self) -> Self {
+        let mut plan = self.clone();
+        (plan.spec.timeout_seconds, plan.spec.only_latest) = (None, None);
+        (plan.timeout, plan.is_requeued) = (None, true);
         plan
     }
 

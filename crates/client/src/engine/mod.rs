@@ -15,6 +15,8 @@
 //! | `host_id` | identifies the host and network namespace in a session name |
 //! | `idle_claims_file` | lists unused claims, in case this process is killed |
 //! | `admission` | bounds the number of pending claims on each limit |
+//! | `health` | whether the API server and a controller respond |
+//! | `watch_status` | whether the claim watch works |
 //! | `single_flight` | lets concurrent callers share one read |
 //! | `shutdown` | graceful shutdown |
 //! | `fork_check` | rejects the use of a client in a forked child |
@@ -23,6 +25,7 @@ mod admission;
 mod bookkeeping;
 mod claim_update;
 mod fork_check;
+mod health;
 pub(crate) mod host_id;
 pub(crate) mod idle_claims_file;
 pub(crate) mod name_lock;
@@ -30,6 +33,7 @@ mod registry;
 mod shutdown;
 mod single_flight;
 mod thread;
+mod watch_status;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -50,6 +54,8 @@ pub(crate) use admission::{Admitted, Permit};
 pub(crate) use bookkeeping::UnfinishedTakeover;
 use claim_update::BoundedSet;
 pub(crate) use claim_update::ClaimUpdate;
+use health::HealthMonitor;
+pub(crate) use health::HealthWatch;
 use idle_claims_file::IdleClaimsFile;
 pub use name_lock::LockedName;
 pub(crate) use name_lock::{NUMBERS_MAX, NameLock, NameLocks};
@@ -58,6 +64,7 @@ pub(crate) use registry::{Registration, TaskCountGuard};
 pub use shutdown::DrainReport;
 use single_flight::SingleFlight;
 pub(crate) use thread::{Thread, is_io_thread};
+use watch_status::WatchStatus;
 
 /// The maximum number of concurrent acquisitions of one client. Most of them wait in the process, without a claim.
 const ACQUISITIONS_MAX: usize = 1_000_000;
@@ -86,9 +93,8 @@ pub(crate) struct Engine {
     /// ID of the process that created the engine.
     process: u32,
     handle: Handle,
-    /// Whether the claim watch has been started.
-    pub(crate) watch_started: AtomicBool,
-    pub(crate) watch_healthy: AtomicBool,
+    /// Shared with the watch task, which must not keep the engine alive.
+    pub(crate) watch: Arc<WatchStatus>,
     last_task: AtomicU64,
     /// Suffix for the name of the next claim in an in-process store.
     last_in_process: AtomicU64,
@@ -96,6 +102,8 @@ pub(crate) struct Engine {
     seeded_bug: Option<SeededBug>,
     /// Bounds the pending claims on each limit.
     pub(crate) admission: Admission,
+    /// Whether the API server and a controller respond.
+    pub(crate) health: HealthMonitor,
     /// The diagnoses in flight, by request, seconds waited, and whether the API server is probed.
     pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, bool), Diagnosis>,
     /// The reads of rate limits in flight.
@@ -146,8 +154,7 @@ impl Engine {
             dead_reaper_running: AtomicBool::new(false),
             process: std::process::id(),
             handle: thread.handle,
-            watch_started: AtomicBool::new(false),
-            watch_healthy: AtomicBool::new(false),
+            watch: Arc::default(),
             last_task: AtomicU64::new(0),
             last_in_process: AtomicU64::new(0),
             inner: Mutex::new(EngineState {
@@ -161,6 +168,7 @@ impl Engine {
                 settings.seeded_bug,
                 SeededBug::LaterClaimsCountAsAhead,
             )),
+            health: HealthMonitor::default(),
             diagnoses: SingleFlight::default(),
             limit_reads: SingleFlight::default(),
             claim_names: NameLocks::default(),

@@ -16,7 +16,8 @@
 //!   attempt does not affect the lease.
 //! - If two clones of a process renew the same claim, one of them observes a sequence number that
 //!   it did not send, and loses the claim ([`RenewalSequence`]).
-//! - A loss is permanent.
+//! - A loss is permanent. A lease that [outlives its expiry](ClaimLease::outlive_expiry) is not lost
+//!   by time alone: it is suspect until a renewal is acknowledged or the claim has ended.
 //!
 //! This module never reads a clock or performs I/O. `lease_tests.rs` checks it exhaustively over
 //! all short histories.
@@ -101,6 +102,11 @@ pub(crate) struct ClaimLease {
     /// When the lease first became valid.
     valid_since: Option<Stamp>,
     lost: Option<Loss>,
+    /// Whether the loss is due to missed renewals, rather than to a decision by someone else.
+    is_lost_by_expiry: bool,
+    outlives_expiry: bool,
+    /// Whether the lease had expired when it was last checked.
+    is_overdue: bool,
     /// The number of concurrent uses that the controller allows. Other requests are waiting for the
     /// remaining copies.
     allowed: u32,
@@ -146,6 +152,9 @@ impl ClaimLease {
             next: (since, Duration::ZERO),
             valid_since: None,
             lost: None,
+            is_lost_by_expiry: false,
+            outlives_expiry: false,
+            is_overdue: false,
             allowed: u32::MAX,
             copies: None,
             copies_observed: i32::MAX,
@@ -164,8 +173,9 @@ impl ClaimLease {
         } else {
             self.elapsed(now) >= self.validity()
         };
-        if expired {
-            self.lose(Loss::Expired);
+        self.is_overdue = expired;
+        if expired && !self.outlives_expiry {
+            self.lose_by_expiry(Loss::Expired, true);
         }
         if self.lost.is_some() {
             return Some(LeaseState::Lost);
@@ -181,6 +191,27 @@ impl ClaimLease {
         } else {
             Some(LeaseState::Held)
         }
+    }
+
+    /// Keeps the lease renewable after it has expired. A renewal is acknowledged only while the claim
+    /// is granted, so the lease is then valid again.
+    pub(crate) fn outlive_expiry(&mut self) {
+        self.outlives_expiry = true;
+    }
+
+    /// Returns whether the lease had expired when its state was last checked.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_overdue
+    }
+
+    /// Returns whether the claim was lost because it was not renewed in time.
+    pub(crate) fn is_lost_by_expiry(&self) -> bool {
+        self.is_lost_by_expiry
+    }
+
+    fn lose_by_expiry(&mut self, loss: Loss, is_expiry: bool) {
+        self.is_lost_by_expiry |= self.lost.is_none() && is_expiry;
+        self.lose(loss);
     }
 
     /// Returns the last observed sequence number and the start of the wait for the predecessor, if
@@ -335,7 +366,8 @@ impl ClaimLease {
 
     /// Records that the claim was deleted or replaced by another with the same name.
     pub(crate) fn on_deleted(&mut self) {
-        self.lose(Loss::Gone);
+        // The controller deletes an expired claim after a while.
+        self.lose_by_expiry(Loss::Gone, self.is_overdue);
     }
 
     /// Records the number of concurrent uses that this version of the claim allows.
@@ -354,10 +386,8 @@ impl ClaimLease {
             self.lose(Loss::Adopted);
         } else if claim.status.phase == ClaimPhase::Revoked {
             let status = &claim.status;
-            self.lose(Loss::Revoked(format!(
-                "{}: {}",
-                status.reason, status.message
-            )));
+            let loss = Loss::Revoked(format!("{}: {}", status.reason, status.message));
+            self.lose_by_expiry(loss, claim.has_expired());
         } else if claim.spec.release {
             self.lose(Loss::ReleasedByAnother);
         } else if claim.status.phase == ClaimPhase::Granted {

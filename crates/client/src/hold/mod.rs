@@ -7,11 +7,13 @@
 //! | module | purpose |
 //! |---|---|
 //! | `lease` | pure state machine that decides whether the lease is valid |
+//! | `continuation` | guards whose work continues after their lease has expired |
 //! | `inline_guard` | guards with no background task |
 //! | `successor` | takeover of a claim by another acquisition of the same client |
 //! | `scope_tracker` | the acquisitions made in a scope |
 //! | `events` | acquired, released, timed-out and lost events |
 
+mod continuation;
 mod events;
 mod inline_guard;
 mod lease;
@@ -29,6 +31,7 @@ use crate::data::{
 use crate::store::Holder as _;
 use sluice_api::Decay;
 
+use continuation::Continuation;
 pub use events::{Event, EventKind};
 pub(crate) use events::{EventSink, Listener};
 use inline_guard::OnRelease;
@@ -116,6 +119,8 @@ struct HoldState {
     given_up: LazyWatch<bool>,
     /// The number of acquisitions by this client that are waiting to take over the claim.
     successors: usize,
+    /// Set once the work has started, if it continues after the lease has expired.
+    continuation: Option<Continuation>,
     lost: LazyWatch<Option<Loss>>,
     finished: Option<Result<(), ReleaseError>>,
 }
@@ -220,8 +225,15 @@ impl Hold {
             return claim.map_or(Some(LeaseState::Held), |claim| claim.lease_state());
         }
         let now = self.now();
-        let lease_state = state.lease.as_mut()?.state(now);
-        let loss = state.lease.as_ref().and_then(ClaimLease::loss).cloned();
+        if let Some(continuation) = state.continuation {
+            let lease_state = state.lease.as_mut().and_then(|lease| lease.state(now));
+            drop(state);
+            return Some(self.continued_state(continuation, lease_state, now));
+        }
+        let lease = state.lease.as_mut()?;
+        let lease_state = lease.state(now);
+        // Before that, the task may still queue the request again.
+        let loss = lease.loss().filter(|_| lease.was_valid()).cloned();
         drop(state);
         if let Some(loss) = loss {
             self.notify_lost(loss);

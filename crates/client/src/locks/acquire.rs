@@ -106,6 +106,8 @@ impl Locks {
     ) -> Result<Slots, AcquireError> {
         // Do not bind the claim to the pod: the lock must expire if this process exits.
         let mut request = self.client.request().no_pod().id(&key_holder.id);
+        // The lock manager's callers cannot tell that they hold nothing.
+        request = request.if_unavailable(crate::IfUnavailable::Fail);
         // The key is final, so `Request::lock` must not parse it again.
         let lock = (key_holder.lock.clone(), LockMode::Exclusive);
         request.draft.locks.push(lock);

@@ -111,3 +111,11 @@ pub enum Watched {
     /// The watch has failed and will retry automatically.
     Broken(String),
 }
+
+impl ClaimVersion {
+    /// Returns whether the controller revoked the claim because it was not renewed in time.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.status.phase == ClaimPhase::Revoked
+            && self.status.reason == sluice_core::RevokeReason::Expired.word()
+    }
+}

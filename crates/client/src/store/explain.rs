@@ -11,7 +11,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{NameStatus, Store, StoreError};
-use crate::data::{Found, HeldBy, LimitStatus, Obstacles, Wanted};
+use crate::data::{Found, Health, HeldBy, LimitStatus, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
 
@@ -74,7 +74,10 @@ pub(crate) async fn explain(
     claim: Option<&str>,
 ) -> (String, Obstacles) {
     let (state, reported) = read_state(store, wanted, claim).await;
-    let text = detail(waited, &state.displayed(), &state.names, reported.as_ref());
+    let text = match outage(store, &state, reported.as_ref()).await {
+        Some(outage) => outage,
+        None => detail(waited, &state.displayed(), &state.names, reported.as_ref()),
+    };
     let (limits, ahead) = (state.limits, reported.and_then(|reported| reported.ahead));
     (text, Obstacles { limits, ahead })
 }
@@ -87,9 +90,27 @@ pub(crate) async fn brief(
     claim: Option<&str>,
 ) -> String {
     let (state, status) = read_state(store, wanted, claim).await;
+    if let Some(outage) = outage(store, &state, status.as_ref()).await {
+        return outage;
+    }
     let mut limits = state.displayed();
     abbreviate(&mut limits);
     detail(waited, &limits, &state.names, status.as_ref())
+}
+
+/// Describes an unreachable API server. A status does not record why its limit was not read, so this
+/// distinguishes an outage from a missing permission.
+async fn outage(
+    store: &dyn Store,
+    state: &State,
+    reported: Option<&StatusMessage>,
+) -> Option<String> {
+    let is_read = |it: &LimitStatus| it.missing || it.found.is_some();
+    if reported.is_some() || state.limits.iter().any(is_read) {
+        return None;
+    }
+    let why = check_responds(store, "", false).await.err()?;
+    Some(format!("{}: {why}", Health::ServerUnreachable))
 }
 
 /// Explains the wait of a request whose ID is the name of a granted claim. Its limits may be free.

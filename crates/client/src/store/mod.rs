@@ -10,6 +10,7 @@
 //! | `in_process` | the synchronous extension for in-process stores |
 //! | `create_lock` | creation of locks on demand |
 //! | `probe_lock` | whether a lock exists, without permission to read it |
+//! | `probe_controller` | whether a controller responds |
 //! | `find_lock` | reads a lock by its key or by its name |
 //! | `explain` | why a request is not granted, as a message and as values |
 //! | `name_status` | how slot names restrict a limit's grants |
@@ -20,6 +21,7 @@ pub(crate) mod explain;
 mod find_lock;
 pub mod in_process;
 mod name_status;
+mod probe_controller;
 mod probe_lock;
 
 use std::fmt::Debug;
@@ -41,6 +43,7 @@ pub(crate) use find_lock::find_lock;
 pub use in_process as at_once;
 pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};
 pub use name_status::NameStatus;
+pub(crate) use probe_controller::ControllerProbe;
 
 /// An error from a store request, including an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -146,7 +146,11 @@ async fn run_all(workload: &Workload, options: Options) -> Outcome {
     }
 }
 
-fn connect(cluster: &Cluster, store: &Arc<Connection>, options: Options) -> Result<Client, String> {
+pub(crate) fn connect(
+    cluster: &Cluster,
+    store: &Arc<Connection>,
+    options: Options,
+) -> Result<Client, String> {
     let mut builder = Client::builder()
         .store(Arc::clone(store) as _)
         .clock(Arc::new(cluster.clone()))
@@ -197,7 +201,7 @@ async fn unless_blocked(
 }
 
 /// Waits until everything should be free, and returns what is not.
-async fn leaked(cluster: &Cluster, workload: &Workload) -> Vec<String> {
+pub(crate) async fn leaked(cluster: &Cluster, workload: &Workload) -> Vec<String> {
     let remaining = || {
         cluster.with(|server| {
             let claims = server.claims().map(|it| &it.claim);

@@ -29,6 +29,8 @@ const SHUTDOWN: Coverage =
     Excluded("clients stay open so that leaks are visible; see tests/sdk_shared");
 const HANDOVER: Coverage =
     Excluded("no workload passes a guard between processes; see tests/sdk_shared");
+const OUTAGE: Coverage =
+    Excluded("has its own generator, `Outage`, because a baseline would do different work");
 pub(super) const POD: Coverage = Excluded("workloads have no pods; see sdk::pods");
 pub(super) const ONLY_LATEST: Coverage =
     Excluded("supersedes requests, so two runs would do different work");
@@ -91,8 +93,9 @@ pub(super) const METHODS: &Table = &[
     ("Client::", "try_default from_kube embedded", CONNECTION),
     ("Client::", "close end drain_guard scope", SHUTDOWN),
     ("Client::", "resume", HANDOVER),
+    ("Client::", "health", OUTAGE),
     ("ClientBuilder::", "store clock runtime seeded_bug lease own_claims build", ALWAYS),
-    ("ClientBuilder::", "timeout holder", Excluded("defaults for options that each step sets")),
+    ("ClientBuilder::", "timeout holder if_unavailable", Excluded("defaults for options that each step sets")),
     ("ClientBuilder::", "namespace config kube connect embedded", CONNECTION),
     ("ClientBuilder::", "on_event", READ_ONLY),
     ("ClientBuilder::", "drain_within", SHUTDOWN),
@@ -114,6 +117,9 @@ pub(super) const METHODS: &Table = &[
     ("Request::", "occupy run", SHORTHAND),
     ("Request::", "explain", READ_ONLY),
     ("Request::", "pod no_pod", POD),
+    ("Request::", "on_loss if_unavailable", OUTAGE),
+    ("RateLimit::", "if_unavailable", OUTAGE),
+    ("Slots::", "is_bypassed", OUTAGE),
     ("Request::", "only_latest", ONLY_LATEST),
     ("RateLimit::", "slots holder acquire", TAKES),
     ("RateLimit::", "timeout", Generated(|it| has_take(it, has_timeout))),
@@ -163,4 +169,5 @@ pub(super) const DRAFT: &Table = &[
     ("", "is_back_off", BACK_OFF),
     ("", "only_latest", ONLY_LATEST),
     ("", "pod", POD),
+    ("", "on_loss if_unavailable", OUTAGE),
 ];

@@ -1,0 +1,75 @@
+//! Checks that a controller responds, with a claim that takes nothing.
+//!
+//! The claim ignores a limit that does not exist, so a controller grants it immediately. It needs no
+//! permission beyond those for any claim. While no controller is running it stays pending, so an
+//! outage costs one claim per client.
+
+use sluice_api::claim::{ClaimIfMissing, ClaimKind, ClaimPhase, ClaimSlots, SlotClaimSpec};
+
+use super::{NewClaim, Store, StoreError};
+use crate::data::random;
+
+/// The key of the limit that is assumed not to exist.
+const MISSING_LIMIT: &str = "sluice-health-probe";
+
+/// One check, which may take several requests.
+#[derive(Debug)]
+pub(crate) struct ControllerProbe {
+    session: String,
+    /// The UID of the claim, once it is known to exist.
+    uid: Option<String>,
+}
+
+impl ControllerProbe {
+    pub(crate) fn new() -> Self {
+        Self {
+            session: format!("{:016x}", random::bits() >> 64),
+            uid: None,
+        }
+    }
+
+    fn name(&self) -> String {
+        format!("probe-{}", self.session)
+    }
+
+    /// Creates or reads the claim. Returns whether a controller has processed it.
+    pub(crate) async fn poll(&mut self, store: &dyn Store) -> Result<bool, StoreError> {
+        let claim = match self.uid {
+            Some(_) => store.get(&self.name()).await?,
+            None => match store.create(&self.new_claim(store.user().await?)).await {
+                Err(StoreError::Exists(_)) => store.get(&self.name()).await?,
+                created => Some(created?),
+            },
+        };
+        self.uid = claim.as_ref().map(|it| it.uid.clone());
+        Ok(claim.is_some_and(|it| it.status.phase != ClaimPhase::Pending))
+    }
+
+    /// Deletes the claim. If that fails, the next controller grants and later deletes it.
+    pub(crate) async fn delete(self, store: &dyn Store) {
+        if let Some(uid) = &self.uid {
+            let name = self.name();
+            let _ = tokio::time::timeout(store.request_timeout(), store.delete(&name, uid)).await;
+        }
+    }
+
+    fn new_claim(&self, user: String) -> NewClaim {
+        let slots = ClaimSlots {
+            limit: MISSING_LIMIT.to_owned(),
+            slots: 1,
+            worker: None,
+        };
+        NewClaim {
+            name: self.name().into(),
+            spec: Box::new(SlotClaimSpec {
+                holder: "checking whether a controller responds".to_owned(),
+                kind: ClaimKind::RateLimit,
+                slots: vec![slots],
+                if_missing: ClaimIfMissing::Ignore,
+                user,
+                session: self.session.clone(),
+                ..SlotClaimSpec::default()
+            }),
+        }
+    }
+}
