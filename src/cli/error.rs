@@ -88,6 +88,11 @@ pub enum CliError {
 }
 
 impl CliError {
+    /// Returns `true` if the API server was unreachable or overloaded, so that a retry may succeed.
+    pub(in crate::cli) fn is_transient(&self) -> bool {
+        matches!(self, Self::Server { source, .. } if api_error::is_transient(source))
+    }
+
     /// Returns the exit code for a subcommand that acquires slots.
     pub(super) fn code(&self) -> u8 {
         self.code_or(exit::FAILED)

@@ -42,8 +42,8 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use commands::{
     acquire, check, completion, controller, create, generate, get, history, hold, holders, limits,
-    pause, quarantine, queue, rate_limit, release, report, run, set, top, ui, ungate_all,
-    unsupported, why,
+    pause, quarantine, queue, rate_limit, release, report, run, set, switch_off, top, ui,
+    ungate_all, unsupported, why,
 };
 pub use error::CliError;
 
@@ -100,6 +100,8 @@ enum Subcommands {
     Report(report::Arguments),
     /// Freeze limits and locks until running pods are recounted; lift with --end.
     Quarantine(quarantine::Arguments),
+    /// Stop gating pods and start all waiting pods and Jobs, in an emergency.
+    SwitchOff(switch_off::Arguments),
     /// Start all waiting pods and Jobs without slots and remove Sluice's finalizer, before
     /// uninstalling.
     UngateAll(ungate_all::Arguments),
@@ -227,6 +229,7 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Report(arguments) => report::run(arguments).await,
         Subcommands::Controller(arguments) => controller::run(arguments).await,
         Subcommands::Quarantine(arguments) => quarantine::run(arguments).await,
+        Subcommands::SwitchOff(arguments) => switch_off::run(arguments).await,
         Subcommands::UngateAll(arguments) => ungate_all::run(arguments).await,
         Subcommands::Delete(named) => unsupported::delete(&named),
         Subcommands::Unlock(named) => unsupported::unlock(&named),

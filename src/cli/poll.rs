@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::cli::error::CliError;
 use crate::cli::output;
 
 /// Interval between polls.
@@ -31,6 +32,27 @@ pub(super) async fn poll_until<T, E>(
             output::print_stderr(line);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Calls `request` until the API server responds, or the deadline passes.
+pub(super) async fn retry<T>(
+    deadline: Instant,
+    request: impl AsyncFn() -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let mut is_reported = false;
+    loop {
+        match request().await {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                if !std::mem::replace(&mut is_reported, true) {
+                    let left = deadline.saturating_duration_since(Instant::now()).as_secs();
+                    let error = output::table::printable(&error.to_string());
+                    output::print_stderr(format_args!("{error}; retrying for {left} s"));
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
     }
 }
 

@@ -22,8 +22,8 @@ use super::transport::{Address, Failure, Kind, Object, Subresource};
 use super::watches::DriverMessage;
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
-    LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, StatusWrite, Uid,
-    WriteOutcome,
+    LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall, StatusWrite,
+    Uid, WriteOutcome,
 };
 
 /// Spawns and owns the tasks that execute effects.
@@ -92,6 +92,7 @@ impl Executor {
             | Effect::ReadRequest { .. }
             | Effect::ReadHolderPod { .. }
             | Effect::ReadJobPods { .. }
+            | Effect::DiagnoseJob { .. }
             | Effect::ListRequests { .. }
             | Effect::ReadNode(_) => self.reads.unscoped(),
         };
@@ -136,6 +137,7 @@ impl EffectRunner {
                 name,
                 pod,
             } => self.read_holder_pod(uid, &namespace, &name, &pod).await,
+            Effect::DiagnoseJob { job, namespace } => self.diagnose_job(job, &namespace).await,
             Effect::ReadJobPods { job, namespace } => self.read_job_pods(job, &namespace).await,
             Effect::DeleteClaim(deletion) => self.delete_claim(*deletion).await,
             Effect::ListRequests { ticket } => self.list_requests(ticket).await,
@@ -258,6 +260,12 @@ impl EffectRunner {
         let may_run = |pods: Vec<RequestView>| pods.iter().any(|pod| pod.end() == End::Live);
         let running = listed.map(may_run).ok();
         Command::JobPodsRead { job, running }
+    }
+
+    async fn diagnose_job(&self, job: Uid, namespace: &Name) -> Command {
+        let listed = self.transport.list_job_pods(namespace, &job).await;
+        let stall = listed.ok().and_then(|pods| Stall::of_pods(pods.iter()));
+        Command::JobDiagnosed { job, stall }
     }
 
     async fn delete_claim(&self, deletion: ClaimDeletion) -> Command {

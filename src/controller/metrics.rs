@@ -147,9 +147,10 @@ const STAT_COUNTERS: [StatCounter; 15] = [
 ];
 
 /// Values of the `kind` label of the `releases` counter, each with its accessor.
-const RELEASE_KINDS: [(&str, ReadStat); 4] = [
+const RELEASE_KINDS: [(&str, ReadStat); 5] = [
     ("confirmed", |it| it.releases_confirmed),
     ("presumed", |it| it.releases_presumed),
+    ("expired", |it| it.releases_expired),
     ("forced", |it| it.releases_forced),
     ("void", |it| it.releases_void),
 ];
@@ -380,7 +381,7 @@ impl MetricsState {
         );
         registry.register(
             "releases",
-            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), forced (by an operator), void (cancelled grant)",
+            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), expired (a hold or claim ended without a release), forced (by an operator), void (cancelled grant)",
             self.releases.clone(),
         );
         self.register_failures();

@@ -14,6 +14,7 @@ tests:
   - {series: 'sluice_quarantined{kind="limit",namespace="render",name="gpu"}', values: '0x120'}
   - {series: 'sluice_unguarded', values: '0x120'}
   - {series: 'sluice_releases_total{kind="presumed"}', values: '0x120'}
+  - {series: 'sluice_releases_total{kind="expired"}', values: '0+1x120'}
   - {series: 'sluice_requests_beyond_bound_total', values: '0x120'}
   - {series: 'sluice_api_writes_total{kind="status",outcome="applied"}', values: '0+10x120'}
   - {series: 'sluice_refusals_total{by=""}', values: '0x120'}
@@ -103,6 +104,28 @@ tests:
       exp_annotations:
         summary: "A pod or client has been waiting for limit licences/matlab for 1d 1h 0m 0s."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicewaitsforaday
+- name: a holder that is stuck from minute 5 fires once it has blocked a request for ten minutes
+  interval: 1m
+  input_series:
+  - {series: 'sluice_stuck_holder_timestamp_seconds{kind="lock",namespace="ci",name="backup",reason="NodeLost"}', values: '_x5 300x55'}
+  - {series: 'sluice_oldest_request_timestamp_seconds{kind="lock",namespace="ci",name="backup"}', values: '0x60'}
+  # No request is waiting for this limit.
+  - {series: 'sluice_stuck_holder_timestamp_seconds{kind="limit",namespace="ci",name="idle",reason="ImagePull"}', values: '0x60'}
+  # The other slots of this limit keep its queue moving.
+  - {series: 'sluice_stuck_holder_timestamp_seconds{kind="limit",namespace="ci",name="large",reason="ImagePull"}', values: '0x60'}
+  - {series: 'sluice_oldest_request_timestamp_seconds{kind="limit",namespace="ci",name="large"}', values: '0+60x60'}
+  # Each holder of this limit waits briefly for a new node.
+  - {series: 'sluice_stuck_holder_timestamp_seconds{kind="limit",namespace="ci",name="gpu",reason="Unschedulable"}', values: '0+60x60'}
+  - {series: 'sluice_oldest_request_timestamp_seconds{kind="limit",namespace="ci",name="gpu"}', values: '0x60'}
+  alert_rule_test:
+  - {eval_time: 15m, alertname: SluiceHolderStuck, exp_alerts: []}
+  - eval_time: 16m
+    alertname: SluiceHolderStuck
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: lock, namespace: ci, name: backup, reason: NodeLost}
+      exp_annotations:
+        summary: "A stuck holder of lock ci/backup is blocking its queue: NodeLost."
+        runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluiceholderstuck
 - name: the remaining alerts fire
   interval: 1m
   input_series:

@@ -230,4 +230,8 @@
 - {story: an unknown order, kinds: [lock], verdict: refused, message: Unsupported value, spec: {order: Random}}
 - {story: slots shared fairly, kinds: [limit], verdict: accepted, spec: {slots: 4, sharing: Fair}}
 - {story: an unknown way of sharing, kinds: [limit], verdict: refused, message: Unsupported value, spec: {slots: 1, sharing: Even}}
+- {story: a timeout for terminating pods, rule: timeout-presumes, kinds: [limit, lock], verdict: accepted,
+   spec: {terminatingTimeoutSeconds: 300}}
+- {story: a timeout for terminating pods that need proof, rule: timeout-presumes, kinds: [limit, lock], verdict: refused,
+   spec: {terminatingTimeoutSeconds: 300, releasePolicy: Confirmed}}
 - {story: too long a settling time, kinds: [lock], verdict: refused, message: spec.settleSeconds, spec: {settleSeconds: 86401}}

@@ -37,6 +37,7 @@ mod release;
 mod render;
 pub(crate) mod running_release;
 mod scenarios;
+mod switch_off;
 mod third_party;
 mod ungate;
 mod uninstall;

@@ -47,12 +47,21 @@ async fn fixture_with_all_series(name: &str) -> Fixture {
     fixture.pod("b").slots("gpu, shared").create().await;
     fixture.pod("lost").slots("nowhere").create().await;
     fixture.pod("calm").slots("still").create().await;
+    fixture.lock("freeze").await;
+    fixture.sluice("hold lock/freeze --for 1h --id freeze");
+    fixture.kubectl("delete slotclaim freeze");
     fixture.waiting("gpu", 1).await;
     fixture.waiting("still", 1).await;
     let report =
         json!({"metadata": {"annotations": {"sluice.dev/outside": "1 2026-12-24T00:00:00Z"}}});
     fixture.patch_limit("shared", report).await;
     fixture
+}
+
+/// Finishes a test of [`fixture_with_all_series`], whose deleted hold would last for an hour.
+async fn finish(fixture: Fixture) {
+    fixture.sluice("release lock/freeze --holder freeze --force --reason test");
+    fixture.finish().await;
 }
 
 #[test]
@@ -120,7 +129,7 @@ async fn alert_tests_use_exported_series() {
             },
         )
         .await;
-    fixture.finish().await;
+    finish(fixture).await;
 }
 
 /// Returns every dashboard query, with its variables substituted.
@@ -208,5 +217,5 @@ async fn every_dashboard_query_returns_data() {
             left.is_empty()
         })
         .await;
-    fixture.finish().await;
+    finish(fixture).await;
 }

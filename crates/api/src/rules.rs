@@ -41,7 +41,7 @@ pub struct SchemaRule {
 }
 
 /// All rules. Each kind's definition lists the ones that apply to it.
-pub const ALL: [&SchemaRule; 34] = [
+pub const ALL: [&SchemaRule; 35] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
     &SELECTOR_GIVEN,
@@ -55,6 +55,7 @@ pub const ALL: [&SchemaRule; 34] = [
     &HOLDERS_BY_BATCH,
     &EPOCH_NEVER_BACK,
     &ONE_LEADER,
+    &TIMEOUT_PRESUMES,
     &NAMES_VALID,
     &NAMES_RANGE_BOUNDED,
     &NAMES_DISTINCT,
@@ -210,6 +211,13 @@ pub const ONE_LEADER: SchemaRule = SchemaRule {
     name: "one-leader",
     message: "status.leader may change only with a higher status.epoch",
     cel: "self.leader == oldSelf.leader || self.epoch != oldSelf.epoch",
+};
+
+/// Limits and locks: a timeout is no proof that a pod has terminated.
+pub const TIMEOUT_PRESUMES: SchemaRule = SchemaRule {
+    name: "timeout-presumes",
+    message: "terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed",
+    cel: "!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != 'Confirmed'",
 };
 
 /// Limits and locks: `from: Selector` requires a selector.

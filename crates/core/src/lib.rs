@@ -108,7 +108,9 @@ pub use data::{
     Token, Uid, Units, Version, WriteOutcome, bounds, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
-pub use ledger::{BlockedRequests, Ledger, LimitSummary, RequestState, Wait, Waiter, audit};
+pub use ledger::{
+    BlockedRequests, Ledger, LimitSummary, RequestState, StuckHolders, Wait, Waiter, audit,
+};
 pub use messages::{
     Cause, NO_PODS, Overtakers, Overtaking, Reason, RequestPhase, RequestStatus, ahead_in,
     is_met_by_controllers, is_missing, lacks_room, unread,

@@ -11,6 +11,7 @@ use kube::Config;
 use tokio::sync::{Mutex, OnceCell};
 
 use super::held::{Held, RELEASE_TIMEOUT};
+use super::outage::IfUnavailable;
 use super::progress::INITIAL_DELAY;
 use super::request_args::{ValidatedRequest, key};
 use super::warnings::{self, Warn};
@@ -25,7 +26,7 @@ use crate::cli::output;
 use crate::cli::output::table::printable;
 use crate::cli::query::limits;
 use crate::client::store::Wanted;
-use crate::client::{Client, Pod, Request, TryAcquireError};
+use crate::client::{Client, Health, Pod, Request, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Timeout for closing the client if nothing was granted. Slots granted later are freed when the
@@ -35,6 +36,9 @@ const EMPTY_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum time allowed for connecting, so that a short `--timeout` does not fail where
 /// `--timeout 0` succeeds.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// Timeout for the reads that precede a request with `--if-unavailable proceed`.
+const FAIL_OPEN_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a waiting command checks that a controller is running. Infrequent, because many
 /// commands may be waiting concurrently.
@@ -129,7 +133,7 @@ impl Backend {
         };
         match result {
             Ok(slots) => {
-                self.granted.store(true, Ordering::Relaxed);
+                self.granted.store(!slots.is_bypassed(), Ordering::Relaxed);
                 if let Some((requested, (_, lease))) = ask.lease.zip(slots.lease())
                     && lease < requested
                 {
@@ -143,6 +147,8 @@ impl Backend {
                 let name_variables =
                     name_variables::build(&ask.mentions, &slots.names_by_segment())?;
                 Ok(Held {
+                    grace: ask.outage.grace_for(&it.server, &slots).await?,
+                    on_loss: ask.outage.on_loss,
                     slots,
                     name_variables,
                     namespace: self.namespace().to_owned(),
@@ -165,7 +171,8 @@ impl Backend {
         }
         rate = rate
             .holder(request.holder.clone())
-            .if_missing(request.if_missing);
+            .if_missing(request.if_missing)
+            .if_unavailable(request.outage.if_unavailable.into());
         if let Some(priority) = request.priority {
             rate = rate.priority(priority);
         }
@@ -176,7 +183,8 @@ impl Backend {
         };
         match result {
             Ok(()) => {
-                self.granted.store(true, Ordering::Relaxed);
+                let is_granted = it.client.health() == Health::Healthy;
+                self.granted.store(is_granted, Ordering::Relaxed);
                 Ok(())
             }
             Err(error) => Err(acquire_error::to_cli_error(&it.server, &request, error).await),
@@ -199,6 +207,12 @@ impl Backend {
             }
             Ok::<_, CliError>(resolved)
         };
+        if request.outage.if_unavailable == IfUnavailable::Proceed {
+            // These reads must not delay the detection of an outage.
+            self.connected().await?;
+            let prepared = tokio::time::timeout(FAIL_OPEN_READ_TIMEOUT, preparing).await;
+            return prepared.unwrap_or_else(|_| assume_families(request.clone()));
+        }
         let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) else {
             return preparing.await;
         };
@@ -339,14 +353,29 @@ impl Backend {
             true => RELEASE_TIMEOUT,
             false => EMPTY_CLOSE_TIMEOUT,
         };
+        // The warning about the outage has covered a claim that cannot be released.
+        let is_reported = client.health() != Health::Healthy;
         let report = client.close(timeout).await;
-        if !report.is_clean() {
+        if !report.is_clean() && !is_reported {
             output::print_stderr(format_args!(
                 "timed out releasing {}; the slots are freed when the lease expires",
                 [report.held, report.unreleased].concat().join(", ")
             ));
         }
     }
+}
+
+/// Applies `--worker` to every limit of a request whose limits could not be read in time.
+fn assume_families(mut request: ValidatedRequest) -> Result<ValidatedRequest, CliError> {
+    let Some(worker) = request.worker.take() else {
+        return Ok(request);
+    };
+    let limits = request.mentions.iter_mut();
+    for mention in limits.filter(|it| it.kind() != MentionKind::Lock) {
+        let invalid = |reason| CliError::Usage(format!("--worker {worker}: {reason}"));
+        mention.key = mention.key.child(&worker).map_err(invalid)?;
+    }
+    Ok(request)
 }
 
 /// Removes a leading `lock deploy: ` from a reason, for a message that has already named the key.
@@ -377,7 +406,9 @@ fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
     }
     sdk_request = sdk_request
         .holder(ask.holder.clone())
-        .if_missing(ask.if_missing);
+        .if_missing(ask.if_missing)
+        .on_loss(ask.outage.on_loss.into())
+        .if_unavailable(ask.outage.if_unavailable.into());
     if let Some(timeout) = ask.timeout.filter(|it| !it.is_zero()) {
         sdk_request = sdk_request.timeout(timeout);
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::name_variables::NameVariables;
+use super::outage::{Grace, OnLoss};
 use crate::cli::process::clock;
 use crate::cli::process::deadlines::Deadlines;
 use crate::cli::process::signals::Signals;
@@ -24,6 +25,8 @@ const UNLIMITED_LEASE: Duration = Duration::from_secs(10 * 365 * 86_400);
 #[derive(Debug)]
 pub(in crate::cli) struct Held {
     pub(in crate::cli) slots: Slots,
+    pub(super) on_loss: OnLoss,
+    pub(super) grace: Option<Grace>,
     /// Namespace of the claim.
     pub(super) namespace: String,
     /// The environment variables for the slot names.
@@ -57,11 +60,12 @@ impl Held {
         // Read the clock first, so that a delay between these lines moves the deadlines earlier
         // rather than later.
         let now = clock::now();
-        let (remaining, lease) = self
-            .slots
-            .lease()
-            .unwrap_or((UNLIMITED_LEASE, UNLIMITED_LEASE));
-        Deadlines::of(lease, remaining, now)
+        let lease = self.slots.lease().filter(|_| self.on_loss == OnLoss::Stop);
+        let (remaining, lease) = lease.unwrap_or((UNLIMITED_LEASE, UNLIMITED_LEASE));
+        let deadlines = Deadlines::of(lease, remaining, now);
+        self.grace.map_or(deadlines, |grace| {
+            deadlines.with_grace(grace.period, grace.lock_delay)
+        })
     }
 
     /// Releases the slots and waits for the server's response, or until a signal arrives. Without a
@@ -69,6 +73,8 @@ impl Held {
     pub(in crate::cli) async fn release(self) -> Result<(), String> {
         let timeout = match self.slots.lease() {
             Some(_) => RELEASE_TIMEOUT,
+            // The request may be queued again.
+            None if self.on_loss == OnLoss::Continue => RELEASE_TIMEOUT,
             None => POD_RELEASE_TIMEOUT,
         };
         let signal = async {

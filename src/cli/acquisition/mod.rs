@@ -16,6 +16,7 @@ pub(in crate::cli) mod held;
 pub(in crate::cli) mod keys;
 pub(in crate::cli) mod name_variables;
 mod nested;
+pub(in crate::cli) mod outage;
 pub(in crate::cli) mod progress;
 pub(in crate::cli) mod request_args;
 pub(in crate::cli) mod warnings;

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use super::keys::{self, OnDemandNames};
+use super::outage::OutageOptions;
 use crate::api::claim::{MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS};
 use crate::api::duration::{parse_duration, parse_timeout};
 use crate::api::request::{Amount, Mention};
@@ -138,6 +139,7 @@ pub(in crate::cli) struct ValidatedRequest {
     pub(in crate::cli) holder: String,
     pub(in crate::cli) if_missing: ClaimIfMissing,
     pub(in crate::cli) only_latest: Option<String>,
+    pub(in crate::cli) outage: OutageOptions,
     /// Warnings about options that could not be applied as given.
     pub(in crate::cli) warnings: Vec<String>,
 }
@@ -226,6 +228,7 @@ impl RequestArgs {
             holder: holder.chars().take(MAX_HOLDER_LENGTH).collect(),
             if_missing: terms.if_missing.into(),
             only_latest: only_latest.transpose()?,
+            outage: OutageOptions::default(),
             warnings,
         })
     }

@@ -20,7 +20,7 @@ pub(in crate::cli) fn print(warning: &str) {
     output::print_stderr(format_args!("warning: {warning}"));
 }
 
-/// Forwards the SDK's warning that the controller lowered the requested priority. The commands
+/// Forwards the SDK's warnings about an outage and about a lowered priority. The commands
 /// report other SDK problems themselves.
 pub(super) fn forward_from_sdk(warn: Warn) {
     // Fails only if forwarding is already set up.
@@ -28,10 +28,11 @@ pub(super) fn forward_from_sdk(warn: Warn) {
 }
 
 fn subscriber(warn: impl Fn(&str) + Send + Sync + 'static) -> impl Subscriber + Send + Sync {
-    let is_about_priority = |it: &Metadata<'_>| {
-        it.target() == "sluice::client" && it.fields().field("priority").is_some()
+    let is_forwarded = |it: &Metadata<'_>| {
+        let has = |name| it.fields().field(name).is_some();
+        it.target() == "sluice::client" && (has("priority") || has("outage"))
     };
-    let filter = filter_fn(move |it| *it.level() == Level::WARN && is_about_priority(it));
+    let filter = filter_fn(move |it| *it.level() == Level::WARN && is_forwarded(it));
     let filter = filter.with_max_level_hint(Level::WARN);
     tracing_subscriber::registry().with(Forward(warn).with_filter(filter))
 }
@@ -42,6 +43,9 @@ impl<S: Subscriber, F: Fn(&str) + 'static> Layer<S> for Forward<F> {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut text = Text::default();
         event.record(&mut text);
+        if event.metadata().fields().field("outage").is_some() {
+            return (self.0)(&output::table::printable(&text.message));
+        }
         (self.0)(&format!(
             "--priority: {} ({})",
             text.message,

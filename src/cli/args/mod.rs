@@ -4,6 +4,7 @@
 //! - [`connection`]: the server and namespace, by kubectl's rules.
 //! - `kuberc`: the allowlist of credential plugins.
 //! - [`kind`], [`target`]: a limit or lock as an argument. [`lock_name`]: a lock by its name.
+//! - [`seconds`]: a duration in seconds or with units.
 //! - [`names`]: validated names of namespaces, objects and labels.
 
 pub(super) mod argv;
@@ -12,6 +13,7 @@ pub(super) mod kind;
 mod kuberc;
 pub(super) mod lock_name;
 pub(super) mod names;
+pub(super) mod seconds;
 pub(super) mod target;
 
 pub(super) use connection::{Connection, Scope, Server};

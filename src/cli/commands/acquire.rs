@@ -101,7 +101,11 @@ pub(in crate::cli) struct Arguments {
 enum OnLoss {
     /// Send SIGTERM.
     #[default]
+    #[value(alias = "stop")]
     Term,
+    /// Keep running if the lease expires, possibly beyond the limit, and count the process again
+    /// when possible. A forced release still sends SIGTERM.
+    Continue,
     /// Do nothing. The process can check its status with `sluice why claim/NAME`.
     Nothing,
 }
@@ -174,7 +178,7 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
 /// Warns if the parent runs as another user and so cannot be stopped when the slots are lost.
 fn warn_if_unsignallable(arguments: &Arguments) {
     let parent = Parent::of(arguments.parent).filter(Parent::is_unsignallable);
-    if parent.is_some() && arguments.on_loss == OnLoss::Term && !arguments.options.quiet {
+    if parent.is_some() && arguments.on_loss != OnLoss::Nothing && !arguments.options.quiet {
         output::print_stderr(format_args!(
             "{} runs as another user and cannot be stopped by Sluice: if the slots are lost, it keeps running while others hold them",
             Process::describe(arguments.parent)

@@ -14,6 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use crate::cli::args::seconds;
 use crate::cli::args::{Namespace, ObjectName};
 use crate::cli::error::CliError;
 use crate::client;
@@ -70,10 +71,10 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     events: bool,
     /// Seconds to retain denied, timed-out and revoked claims before deleting them.
-    #[arg(long, default_value_t = 300)]
+    #[arg(long, default_value_t = 300, value_parser = seconds::parse::<u32>)]
     ended_claims_seconds: u32,
     /// Seconds to retain claims in phase Released before deleting them. 0 deletes them immediately.
-    #[arg(long, default_value_t = 0)]
+    #[arg(long, default_value_t = 0, value_parser = seconds::parse::<u32>)]
     released_claims_seconds: u32,
     /// Whether clients may retain a slot for their next acquisition. They release it when another
     /// request is waiting.
@@ -108,14 +109,14 @@ pub(in crate::cli) struct Arguments {
     lease_name: ObjectName,
     /// Seconds after the last renewal before another controller may take over. Extended while the
     /// API server is slow to respond.
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 3, value_parser = seconds::parse::<u16>)]
     lease_duration_seconds: u16,
     /// Seconds after the last renewal before the leader stops writing. Must be shorter than the
     /// lease duration.
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, value_parser = seconds::parse::<f32>)]
     renew_deadline_seconds: f32,
     /// Seconds between attempts to acquire or renew the Lease.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_parser = seconds::parse::<f32>)]
     retry_period_seconds: f32,
     #[command(flatten)]
     webhook: webhook::WebhookArguments,

@@ -14,6 +14,7 @@ use crate::api::slot_names::SlotNames;
 use crate::cli::acquisition::warnings;
 use crate::cli::args::kind;
 use crate::cli::args::names::{check_label, check_label_value};
+use crate::cli::args::seconds;
 use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::{CliError, failed, render_error};
@@ -59,7 +60,7 @@ pub(in crate::cli) struct Arguments {
     max_workers: Option<i32>,
     /// Seconds without holders or waiting requests after which the lock, or a worker's limit, is
     /// deleted.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     idle_seconds: Option<i32>,
     /// Operating mode: Active grants slots, Paused stops new grants, Disabled lets every pod start.
     #[arg(long, value_parser = ["Active", "Paused", "Disabled"])]
@@ -68,7 +69,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_parser = ["Strict", "Backfill"])]
     order: Option<String>,
     /// Seconds after which a blocked request can no longer be overtaken.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     reserve_after_seconds: Option<i32>,
     /// Sharing between namespaces: FirstCome grants the oldest request first, Fair prefers the
     /// namespace that holds the fewest slots.
@@ -83,8 +84,12 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_parser = ["Presumed", "Confirmed"])]
     release_policy: Option<String>,
     /// Seconds before slots are released if a pod's termination cannot be confirmed.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     settle_seconds: Option<i32>,
+    /// Time after its grace period at which a pod that is still terminating, as on a lost node, is
+    /// presumed dead, such as 5m.
+    #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
+    terminating_timeout: Option<i32>,
     /// Refill rate, such as 2/s, 100/min or 5/90s. Creates a rate limit.
     #[arg(long, value_name = "N/TIME")]
     decay: Option<String>,
@@ -92,10 +97,10 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "N")]
     max_slots_per_namespace: Option<i32>,
     /// Maximum number of seconds that a claim stays granted without a renewal.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     lease: Option<i32>,
     /// Seconds that slots remain unavailable after a claim's lease expires.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     lock_delay: Option<i32>,
     /// Print the manifest without creating anything. The manifest includes a namespace only if you
     /// specify one.
@@ -281,6 +286,10 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         ("allowedNamespaces", allowed.transpose()?),
         ("releasePolicy", text(&arguments.release_policy)),
         ("settleSeconds", number(arguments.settle_seconds)),
+        (
+            "terminatingTimeoutSeconds",
+            number(arguments.terminating_timeout),
+        ),
         ("decay", decay.transpose()?),
         (
             "maxSlotsPerNamespace",

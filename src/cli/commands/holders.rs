@@ -25,6 +25,7 @@ Examples:
 For a named limit, the SLOT column has each holder's slot names, and paused names follow with their
 reasons. In JSON they are in pausedNames, as for `sluice limits`.
 
+For a claim, RENEWED is the age of its last renewal, and EXPIRES when it expires without another.
 For a hold, USER is its owner, UNTIL its end in local time, and HOLDER its reason.")]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
@@ -79,11 +80,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
-    if unhealthy::requires_proof(&limit) {
-        let mut report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
-        report.unhealthy.retain(|it| it.needs_proof);
-        notes.extend(unhealthy::messages(&report.unhealthy));
-    }
+    let mut report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
+    report.unhealthy.retain(|it| it.stall().is_some());
+    notes.extend(unhealthy::messages(&report.unhealthy));
     let items = rows::holders(&limit, &holder_info, now);
     for (kind, until) in [
         (

@@ -19,6 +19,7 @@ pub(super) mod release;
 pub(super) mod report;
 pub(super) mod run;
 pub(super) mod set;
+pub(super) mod switch_off;
 pub(super) mod top;
 pub(super) mod ui;
 pub(super) mod ungate_all;

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::api::conditions::{ConditionReason, ConditionType};
 use crate::api::names;
 use crate::cli::api_error;
+use crate::cli::args::seconds;
 use crate::cli::args::{Connection, Namespace, namespaces_exist};
 use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::error::{CliError, failed};
@@ -51,7 +52,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long)]
     end: bool,
     /// Seconds that --end waits for a controller to observe the quarantine.
-    #[arg(long, default_value_t = 60, requires = "end")]
+    #[arg(long, default_value_t = 60, requires = "end", value_parser = seconds::parse::<u64>)]
     wait_seconds: u64,
     /// Reason to display in the limit's conditions.
     #[arg(long, default_value = "sluice quarantine", conflicts_with = "end")]

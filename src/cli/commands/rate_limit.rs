@@ -2,6 +2,7 @@
 
 use crate::api::request::{Amount, MAX_WEIGHT, MentionKind};
 use crate::cli::acquisition::backend::Backend;
+use crate::cli::acquisition::outage::IfUnavailable;
 use crate::cli::acquisition::request_args::{
     AcquireOptions, RequestArgs, Subcommand, ValidatedRequest,
 };
@@ -43,6 +44,9 @@ pub(in crate::cli) struct Arguments {
     /// Action to take if the limit does not exist.
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     if_missing: request_args::IfMissing,
+    /// Action to take if the API server or the controller does not respond.
+    #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
+    if_unavailable: IfUnavailable,
     /// Do not print progress, or an error if the slots are not granted in time; check the exit code
     /// instead.
     #[arg(short, long)]
@@ -73,6 +77,7 @@ fn validate(arguments: &Arguments) -> Result<ValidatedRequest, CliError> {
     };
     let request = RequestArgs::positional(Subcommand::RateLimit, &arguments.keys, options)?;
     let mut request = request.validate(&request_args::default_holder("sluice rate-limit"))?;
+    request.outage.if_unavailable = arguments.if_unavailable;
     if let Some(lock) = request
         .mentions
         .iter()

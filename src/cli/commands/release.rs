@@ -21,7 +21,7 @@ use crate::cli::acquisition::warnings;
 use crate::cli::args::kind;
 use crate::cli::args::lock_name;
 use crate::cli::args::target::{self, qualified_args};
-use crate::cli::args::{ObjectName, Scope, Server};
+use crate::cli::args::{ObjectName, Scope, Server, seconds};
 use crate::cli::commands::acquire::owner;
 use crate::cli::commands::unsupported;
 use crate::cli::error::CliError;
@@ -74,8 +74,8 @@ pub(in crate::cli) struct Arguments {
     /// Reason to record in an event.
     #[arg(long, value_name = "TEXT", requires = "holder")]
     reason: Option<String>,
-    /// Seconds to wait for a controller to act.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    /// Time to wait for the API server to respond and a controller to act, such as 90 or 5m.
+    #[arg(long, value_name = "TIME", default_value_t = 60, value_parser = seconds::parse::<u64>)]
     wait_seconds: u64,
     #[command(flatten)]
     scope: Scope,
@@ -119,7 +119,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             "--reason: expected 1 to {REASON_CHARS_MAX} characters"
         )));
     }
-    let object = limits::get(&server, &target).await?;
+    let object = poll::retry(deadline, async || limits::get(&server, &target).await).await?;
     let limit = translate::limit(target.kind, object.clone());
     let input = arguments.holder.as_deref().unwrap_or_default();
     let holder = find(&limit, &target, input)?;
@@ -129,8 +129,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         ));
     }
     if holder.holds.is_some() {
-        record(&server, &target, &object, &holder, reason).await?;
-        annotate(&server, &target, &limit.uid, &holder.uid, true).await?;
+        let recorded = async || record(&server, &target, &object, &holder, reason).await;
+        poll::retry(deadline, recorded).await?;
+        let annotated = async || annotate(&server, &target, &limit.uid, &holder.uid, true).await;
+        poll::retry(deadline, annotated).await?;
         wait(&server, &target, &limit.uid, &holder, deadline).await?;
         let text = format!(
             "{target}: the slots of {holder} are free; the reason is recorded in a ReleaseRequested event"
@@ -139,7 +141,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     } else {
         output::print_line(&format!("{target}: {holder} no longer holds any slots"))?;
     }
-    clean_up_annotation(&server, &target, &limit.uid, &holder).await
+    let cleaned = async || clean_up_annotation(&server, &target, &limit.uid, &holder).await;
+    poll::retry(deadline, cleaned).await
 }
 
 impl Arguments {
@@ -273,7 +276,7 @@ async fn wait(
     deadline: Instant,
 ) -> Result<(), CliError> {
     let free = poll::poll_until(deadline, async || {
-        let object = limits::get(server, target).await?;
+        let object = poll::retry(deadline, async || limits::get(server, target).await).await?;
         ensure_same_limit(target, limit_uid, &object)?;
         let limit = translate::limit(target.kind, object);
         let holds = rows::entries(&limit).any(|(lease, _)| lease.uid == holder.uid);

@@ -9,6 +9,7 @@ mod supervise;
 use std::ffi::OsString;
 
 use crate::cli::acquisition::backend::Backend;
+use crate::cli::acquisition::outage::OutageOptions;
 use crate::cli::acquisition::request_args::{AcquireOptions, CommonOptions, RequestArgs};
 use crate::cli::acquisition::{progress, warnings};
 use crate::cli::error::CliError;
@@ -20,7 +21,8 @@ use crate::client::Pod;
 /// Help text shared by both subcommands.
 const ENVIRONMENT: &str = "\
 CMD receives the environment variables SLUICE_TOKENS, SLUICE_LOCK_TOKENS and SLUICE_CLAIM. Tokens
-have the form db=1795255800000042,matlab=1795255800000007, and increase with every grant.
+have the form db=1795255800000042,matlab=1795255800000007, and increase with every grant. If CMD runs
+without slots under --if-unavailable proceed, they are empty and SLUICE_BYPASSED is 1.
 
 CMD runs with the same terminal, process group and signals as it would without Sluice. When CMD
 exits, `sluice` releases the slots and exits with the same status; processes that CMD leaves behind
@@ -95,6 +97,8 @@ struct CommandArgs {
     #[arg(long, help_heading = "Request")]
     pod: bool,
     #[command(flatten)]
+    outage: OutageOptions,
+    #[command(flatten)]
     options: CommonOptions,
     /// Command to run, and its arguments.
     #[arg(
@@ -120,7 +124,8 @@ async fn run_with_slots(
     request_args: RequestArgs,
     command_args: &CommandArgs,
 ) -> Result<u8, CliError> {
-    let request = request_args.validate(&progress::default_holder(&command_args.command))?;
+    let mut request = request_args.validate(&progress::default_holder(&command_args.command))?;
+    request.outage = command_args.outage;
     let pod = command_args.pod.then(Pod::from_env).transpose();
     let pod = pod.map_err(|reason| CliError::Usage(format!("--pod: {reason}")))?;
     processes::reap_zombies();

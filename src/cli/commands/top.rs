@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cli::args::Scope;
+use crate::cli::args::seconds;
 use crate::cli::error::CliError;
 use crate::cli::live::detail_loader::DetailLoader;
 use crate::cli::live::live_snapshot::SnapshotPublisher;
@@ -40,7 +41,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(short = 'A', long)]
     all_namespaces: bool,
     /// Minimum interval between updates, in seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "TIME", default_value_t = 1, value_parser = |text: &str| seconds::parse(text).map(std::num::NonZeroU16::get))]
     interval: u16,
     /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
     /// raise a pod to.

@@ -5,7 +5,7 @@
 //! new pods or require it. It then loops until no pod has the gate or finalizer and no Job is
 //! waiting. Nothing is granted: pods and Jobs started this way hold no slots.
 
-mod bindings;
+pub(super) mod bindings;
 mod jobs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,13 +67,34 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if arguments.at_most.is_none() {
         namespaces_exist(&client, &arguments.namespaces).await?;
     }
-    let pods = apis(&client, &arguments.namespaces);
-    let jobs = apis(&client, &arguments.namespaces);
     if let Some(at_most) = arguments.at_most {
+        let pods = apis(&client, &arguments.namespaces);
+        let jobs = apis(&client, &arguments.namespaces);
         ensure_at_most(at_most, &pods, &jobs).await?;
     }
-    bindings::remove(&client, &arguments.remove_admission_binding).await?;
-    let policies_may_act_until = match arguments.remove_admission_binding.as_slice() {
+    let bindings = &arguments.remove_admission_binding;
+    start_all(&client, bindings, &arguments.namespaces, Finalizers::Remove).await
+}
+
+/// What happens to Sluice's finalizer on the pods of `Confirmed` limits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Finalizers {
+    Remove,
+    /// A controller will need the proof of termination again.
+    Retain,
+}
+
+/// Deletes these admission bindings, then starts all waiting pods and Jobs in these namespaces, or
+/// in all if there are none.
+pub(super) async fn start_all(
+    client: &Client,
+    bindings: &[ObjectName],
+    namespaces: &[Namespace],
+    finalizers: Finalizers,
+) -> Result<(), CliError> {
+    let (pods, jobs) = (apis(client, namespaces), apis(client, namespaces));
+    bindings::remove(client, bindings).await?;
+    let policies_may_act_until = match bindings {
         [] => Instant::now(),
         _ => Instant::now() + POLICY_LAG,
     };
@@ -86,13 +107,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             failed.insert(format!("{kind} {it}"), api_error::describe(&error));
         };
         for job in jobs::waiting(&jobs).await? {
-            match jobs::resume(&client, &job).await {
+            match jobs::resume(client, &job).await {
                 Ok(()) => resumed += 1,
                 Err(error) => record_failure("job", namespaced_name(&job), error),
             }
         }
-        for pod in list_gated_pods(&pods).await? {
-            match ungate(&client, &pod).await {
+        for pod in list_gated_pods(&pods, finalizers).await? {
+            match ungate(client, &pod, finalizers).await {
                 Ok(()) => ungated += 1,
                 Err(error) => record_failure("pod", namespaced_name(&pod), error),
             }
@@ -100,13 +121,14 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let policies_may_act = Instant::now() < policies_may_act_until;
         let is_done = failed.is_empty() && !policies_may_act;
         if is_done
-            && list_gated_pods(&pods).await?.is_empty()
+            && list_gated_pods(&pods, finalizers).await?.is_empty()
             && jobs::waiting(&jobs).await?.is_empty()
         {
             let ungated = counted(ungated, "pod");
-            output::print_line(&format!(
-                "removed Sluice's gate and finalizer from {ungated}"
-            ))?;
+            output::print_line(&match finalizers {
+                Finalizers::Remove => format!("removed Sluice's gate and finalizer from {ungated}"),
+                Finalizers::Retain => format!("removed Sluice's gate from {ungated}"),
+            })?;
             if resumed > 0 {
                 output::print_line(&format!("resumed {}", counted(resumed, "Job")))?;
             }
@@ -157,8 +179,7 @@ async fn ensure_at_most(
 ) -> Result<(), CliError> {
     let jobs = jobs::waiting(jobs).await?;
     let of_jobs: usize = jobs.iter().map(jobs::pods).sum();
-    let pods = list_gated_pods(pods).await?;
-    let waiting = of_jobs + pods.iter().filter(|pod| gate(pod).is_some()).count();
+    let waiting = of_jobs + list_gated_pods(pods, Finalizers::Retain).await?.len();
     if waiting <= at_most {
         return Ok(());
     }
@@ -172,9 +193,9 @@ async fn ensure_at_most(
     })
 }
 
-/// Lists all pods that have Sluice's gate or finalizer, whether or not they have its label.
-async fn list_gated_pods(apis: &[Api<Pod>]) -> Result<Vec<Pod>, CliError> {
-    let is_ours = |pod: &Pod| gate(pod).is_some() || has_finalizer(pod);
+/// Lists all pods that have Sluice's gate or a finalizer to remove, whether or not they have its label.
+async fn list_gated_pods(apis: &[Api<Pod>], finalizers: Finalizers) -> Result<Vec<Pod>, CliError> {
+    let is_ours = |pod: &Pod| gate(pod).is_some() || finalizers.is_removed_from(pod);
     let mut found = Vec::new();
     for api in apis {
         found.extend(list_all(api, "pods", is_ours).await?);
@@ -187,11 +208,13 @@ fn gate(pod: &Pod) -> Option<usize> {
     gates.iter().position(|gate| gate.name == names::GATE)
 }
 
-fn has_finalizer(pod: &Pod) -> bool {
-    pod.finalizers().iter().any(|it| it == names::FINALIZER)
+impl Finalizers {
+    fn is_removed_from(self, pod: &Pod) -> bool {
+        self == Self::Remove && pod.finalizers().iter().any(|it| it == names::FINALIZER)
+    }
 }
 
-async fn ungate(client: &Client, pod: &Pod) -> Result<(), Error> {
+async fn ungate(client: &Client, pod: &Pod, finalizers: Finalizers) -> Result<(), Error> {
     let mut operations = vec![json!({"op": "test", "path": "/metadata/uid", "value": pod.uid()})];
     if let Some(index) = gate(pod) {
         let path = format!("/spec/schedulingGates/{index}");
@@ -199,7 +222,7 @@ async fn ungate(client: &Client, pod: &Pod) -> Result<(), Error> {
             .push(json!({"op": "test", "path": format!("{path}/name"), "value": names::GATE}));
         operations.push(json!({"op": "remove", "path": path}));
     }
-    if has_finalizer(pod) {
+    if finalizers.is_removed_from(pod) {
         let all = pod.finalizers();
         let rest: Vec<&String> = all.iter().filter(|it| *it != names::FINALIZER).collect();
         operations.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));

@@ -3,8 +3,8 @@
 //! For a pod or Job, the details are the latest controller event and advice about its workload.
 //! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
 //! only by their full name. For the overview, the details are the pods whose updates the API server
-//! rejects, which only events reveal. Tested in `tests/it/cli/live.rs` and
-//! `tests/it/cli/request_status.rs`.
+//! rejects, which only events reveal, and the stuck holders that the watches do not reveal. Tested in
+//! `tests/it/cli/live.rs`, `tests/it/cli/ui.rs` and `tests/it/cli/request_status.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::cli::query::events::{self, EventSummary};
 use crate::cli::query::explain::advice::Advice;
 use crate::cli::query::pods;
 use crate::cli::query::request::{self, RequestInfo};
-use crate::ledger::{HolderKind, Name, Uid};
+use crate::cli::query::unhealthy::{self, Unhealthy};
+use crate::ledger::{HolderKind, Lease, LimitObject, Name, Uid};
 
 /// The interval at which the details of an open view are reloaded.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -38,6 +39,8 @@ pub(super) struct DetailCache {
     pub(super) events: BTreeMap<Uid, EventSummary>,
     /// Advice to append to the message of each pod.
     pub(super) advice: BTreeMap<Uid, Advice>,
+    /// The Jobs and claims that are stuck and block a request.
+    pub(super) stuck: Vec<Unhealthy>,
     /// Unmanaged pods, with the time at which they were read.
     unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
 }
@@ -108,7 +111,9 @@ impl DetailLoader {
                 tokio::spawn(async move { live.find(&text).await });
             }
             Route::All => {
-                tokio::spawn(async move { live.load_rejections().await });
+                tokio::spawn(async move {
+                    tokio::join!(live.load_rejections(), live.load_stuck_holders(&snapshot))
+                });
             }
             Route::Limit(_) | Route::Request(HolderKind::Claim, ..) => {}
         }
@@ -179,6 +184,25 @@ impl Live {
         let last = events::last(&self.client, rejected).await;
         latest.extend(last);
         self.update_cache(|cache| cache.details.update_events(latest));
+    }
+
+    /// Inspects the blocking holders whose own object does not show whether they are stuck: whole
+    /// Jobs, claims of a pod, and claims that may have been deleted.
+    async fn load_stuck_holders(&self, snapshot: &LiveSnapshot) {
+        let cluster = &snapshot.cluster;
+        let limits = snapshot.waits.keys();
+        let limits: Vec<&LimitObject> = limits.filter_map(|it| cluster.limits.get(it)).collect();
+        let needs_reads = |lease: &Lease| {
+            let claim = cluster.requests.get(&lease.uid);
+            let claim = claim.and_then(|it| it.view.claim.as_ref());
+            lease.kind != HolderKind::Pod && claim.is_none_or(|it| it.pod.is_some())
+        };
+        let report = unhealthy::inspect_where(&self.client, &limits, &needs_reads, self.now());
+        let stuck = report.await.unhealthy;
+        self.update_cache(|cache| {
+            let previous = std::mem::replace(&mut cache.details.stuck, stuck);
+            !previous.is_empty() || !cache.details.stuck.is_empty()
+        });
     }
 
     /// Reads a pod that the watches do not cover.

@@ -21,6 +21,7 @@ use crate::cli::query::explain::advice::Advice;
 use crate::cli::query::limits::has_namespace_selector;
 use crate::cli::query::request::RequestInfo;
 use crate::cli::query::snapshot::Snapshot;
+use crate::cli::query::unhealthy::Unhealthy;
 use crate::ledger::{LimitKey, Uid, Wait};
 
 /// The minimum interval between snapshots.
@@ -44,6 +45,8 @@ pub(in crate::cli) struct LiveSnapshot {
     pub(in crate::cli) history: History,
     /// Advice to append to the messages of individual pods.
     pub(in crate::cli) advice: BTreeMap<Uid, Advice>,
+    /// The Jobs and claims that were stuck when they were last inspected.
+    pub(in crate::cli) stuck: Vec<Unhealthy>,
 }
 
 /// The way in which a snapshot is out of date.
@@ -141,7 +144,7 @@ impl LiveSnapshot {
         let labels = labels.collect();
         let requests = requests(&cache);
         let (history, events) = (cache.history.clone(), cache.details.events.clone());
-        let advice = cache.details.advice.clone();
+        let (advice, stuck) = (cache.details.advice.clone(), cache.details.stuck.clone());
         let controllers = cache.controllers.clone();
         drop(cache);
         if visibility.lacks_labels && limits.iter().any(has_namespace_selector) {
@@ -171,6 +174,7 @@ impl LiveSnapshot {
         Self {
             staleness,
             advice,
+            stuck,
             ..Self::new(cluster, history)
         }
     }
@@ -195,6 +199,7 @@ impl LiveSnapshot {
             cluster,
             staleness: None,
             advice: BTreeMap::new(),
+            stuck: Vec::new(),
             history,
         }
     }

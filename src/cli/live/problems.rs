@@ -1,5 +1,5 @@
-//! Problems that need user action, each with a suggested command: blocked requests, quarantined or
-//! overcommitted limits, and missing admission policies.
+//! Problems that need user action, each with a suggested command: blocked requests, stuck holders,
+//! quarantined or overcommitted limits, and missing admission policies.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use crate::cli::output::format::Time;
 use crate::cli::query::controller_health::{ControllerHealth, is_controller_absent};
 use crate::cli::query::events::REJECTION_REASONS;
 use crate::cli::query::request_status::request_status;
-use crate::cli::query::suggest;
+use crate::cli::query::unhealthy::Unhealthy;
+use crate::cli::query::{health, rows, suggest};
 use crate::ledger::{BlockedRequests, Condition, LimitKey, LimitObject, Name, Reason};
 
 /// The subject of the problem that no controller is responding.
@@ -46,8 +47,10 @@ pub(super) fn problems(snapshot: &LiveSnapshot, namespace: Option<&str>) -> Vec<
     let is_reported = |key: &LimitKey| stuck.iter().any(|it| it.limit.as_ref() == Some(key));
     let quarantined = limits.clone().filter(|it| !is_reported(&it.key));
     let quarantined = quarantined.filter_map(|it| limit(snapshot, it));
+    let holders = limits.clone().filter_map(|it| stuck_holder(snapshot, it));
     let unguarded = limits.filter_map(unguarded).take(1);
-    let all = global.chain(groups).chain(unguarded).chain(quarantined);
+    let all = global.chain(groups).chain(holders);
+    let all = all.chain(unguarded).chain(quarantined);
     all.take(ROWS_MAX).collect()
 }
 
@@ -83,6 +86,39 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
     let full = condition(object, "OverCommitted").filter(|_| snapshot.waits.contains_key(key))?;
     let command = format!("sluice holders {}", qualified_args(key));
     Some(of_limit(object, full, command))
+}
+
+/// Returns the problem of the first stuck holder of a limit that has waiting requests.
+fn stuck_holder(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
+    snapshot.waits.get(&object.key)?;
+    let cluster = &snapshot.cluster;
+    rows::entries(object).find_map(|(lease, _)| {
+        let holder = cluster.requests.get(&lease.uid);
+        let mut inspected = snapshot.stuck.iter();
+        let inspected = inspected.find(|it| it.limit == object.key && it.lease.uid == lease.uid);
+        let unhealthy = inspected.cloned().or_else(|| {
+            let problem = health::diagnose(Some(holder?), None, cluster.now)?;
+            Some(Unhealthy::new(object, lease, problem))
+        })?;
+        let stall = unhealthy.stall()?;
+        let first = match holder {
+            Some(holder) => request_row::found(snapshot, holder),
+            None => RequestRow {
+                kind: lease.kind.word(),
+                namespace: lease.namespace.to_string(),
+                name: lease.name.to_string(),
+                since: Time(lease.granted_at),
+                ..RequestRow::default()
+            },
+        };
+        Some(ProblemRow {
+            who: format!("{} {}/{}", first.kind, first.namespace, first.name),
+            first,
+            reason: stall.name().to_owned(),
+            message: unhealthy.message(),
+            command: stall.command(&object.key, lease),
+        })
+    })
 }
 
 /// Returns the problem of missing admission policies. Every limit has this condition, so it is

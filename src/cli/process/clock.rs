@@ -34,6 +34,12 @@ impl Moment {
         Self(self.0.saturating_add(millis))
     }
 
+    /// Returns this moment minus `time`, saturating at zero.
+    pub(in crate::cli) fn before(self, time: Duration) -> Self {
+        let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Self(self.0.saturating_sub(millis))
+    }
+
     /// Returns the time from `now` until this moment, or zero if it has passed.
     pub(in crate::cli) fn saturating_since(self, now: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(now.0))

@@ -3,7 +3,8 @@
 //! A holder stops trusting its lease one guard interval before the lease expires, and a controller
 //! regrants the slots only after expiry (`docs/internals/design.md`, 5.5). The command therefore
 //! receives SIGTERM at the start of the guard interval and SIGKILL halfway through it, at least one
-//! second before anyone else can hold the slots.
+//! second before anyone else can hold the slots. With `--grace`, SIGKILL also uses the lock delay, and
+//! SIGTERM comes as early as necessary.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use super::clock::Moment;
 
 /// Minimum guard interval. Matches the SDK.
 const GUARD_MIN: Duration = Duration::from_secs(2);
-/// Maximum time between SIGTERM and SIGKILL after the slots are lost.
-const GRACE: Duration = Duration::from_secs(5);
+/// Default for the maximum time between SIGTERM and SIGKILL after the slots are lost.
+pub(in crate::cli) const GRACE: Duration = Duration::from_secs(5);
 /// Maximum interval between deadline checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A gap between checks that indicates that the guardian was stopped or starved of CPU.
@@ -29,6 +30,8 @@ pub(in crate::cli) struct Deadlines {
     pub(in crate::cli) term_at: Moment,
     /// When to send SIGKILL.
     pub(in crate::cli) kill_at: Moment,
+    /// The maximum time between SIGTERM and SIGKILL after the slots are lost.
+    pub(in crate::cli) grace: Duration,
 }
 
 impl Deadlines {
@@ -40,7 +43,25 @@ impl Deadlines {
         Self {
             term_at,
             kill_at: term_at.after(guard / 2),
+            grace: GRACE,
         }
+    }
+
+    /// Separates SIGTERM from SIGKILL by at least `grace`. No one else can hold the slots for
+    /// `lock_delay` after the lease has expired.
+    pub(in crate::cli) fn with_grace(self, grace: Duration, lock_delay: Duration) -> Self {
+        let kill_at = self.kill_at.after(lock_delay);
+        Self {
+            term_at: self.term_at.min(kill_at.before(grace)),
+            kill_at,
+            grace,
+        }
+    }
+
+    /// Returns the longest grace period that leaves a renewal, which is sent after a third of the
+    /// lease, time to be retried.
+    pub(in crate::cli) fn longest_grace(lease: Duration, lock_delay: Duration) -> Duration {
+        (lease / 2).saturating_add(lock_delay)
     }
 
     /// Shortens the deadlines after the slots are lost: SIGTERM now and SIGKILL after the grace
@@ -48,7 +69,8 @@ impl Deadlines {
     pub(in crate::cli) fn shortened(self, now: Moment) -> Self {
         Self {
             term_at: now.min(self.term_at),
-            kill_at: self.kill_at.min(now.after(GRACE)),
+            kill_at: self.kill_at.min(now.after(self.grace)),
+            ..self
         }
     }
 }
@@ -174,6 +196,20 @@ mod tests {
             assert!(deadlines.term_at < deadlines.kill_at, "{lease}");
             let margin = at(lease as f64).saturating_since(deadlines.kill_at);
             assert!(margin >= Duration::from_secs(1), "{lease}: {margin:?}");
+        }
+    }
+
+    #[test]
+    fn grace_uses_the_lock_delay_before_it_advances_sigterm() {
+        let seconds = Duration::from_secs;
+        for (grace, lock_delay, term_at, kill_at) in [
+            (30, 0, 27.0, 57.0),
+            (30, 20, 47.0, 77.0),
+            (30, 60, 54.0, 117.0),
+        ] {
+            let both = deadlines(60, 54).with_grace(seconds(grace), seconds(lock_delay));
+            assert_eq!((both.term_at, both.kill_at), (at(term_at), at(kill_at)));
+            assert_eq!(both.shortened(at(10.0)).kill_at, at(40.0));
         }
     }
 

@@ -101,6 +101,7 @@ mod tests {
     const DEADLINES: Deadlines = Deadlines {
         term_at: Moment(5),
         kill_at: Moment(7),
+        grace: super::super::deadlines::GRACE,
     };
 
     #[test]

@@ -23,6 +23,7 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
     let (reason, message) = (text("status", "reason"), text("status", "message"));
     let holder = Some(text("spec", "holder")).filter(|it| !it.is_empty());
     let requested = object.data["spec"]["priority"].as_i64();
+    let health = Health::of_claim(&object);
     let view = translate::claim(object, priority_max);
     RequestInfo {
         phase: phase(&view),
@@ -37,7 +38,7 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
         other_gates: Vec::new(),
         unknown_annotation: None,
         is_annotated_later: false,
-        health: Health::default(),
+        health,
         reported: (!reason.is_empty() || !message.is_empty()).then_some((reason, message)),
         view,
     }

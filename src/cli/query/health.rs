@@ -1,28 +1,23 @@
-//! Diagnoses pods that hold slots but are not doing their work. [`super::unhealthy`] reads the
-//! objects.
+//! Describes holders that are not doing their work. The cause is the ledger's [`Stall`], refined by
+//! the state of the pod's node. [`super::unhealthy`] reads the objects.
 
-use jiff::Timestamp;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::request::RequestInfo;
 use crate::cli::output::table::printable;
-use crate::ledger::{Containers, End, Micros, Span};
+use crate::ledger::{End, Micros, Stall};
 
-/// How long after a pod's grace period the kubelet has to report its termination.
-const REPORTED_WITHIN: Span = Span::seconds(30);
 /// Container waiting reasons that are part of a normal start.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
-/// The parts of a pod's status that the controller does not read.
+/// The details of a pod or claim that the controller does not read.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Health {
     /// The reason why a container cannot start, such as `CrashLoopBackOff`.
     waiting_reason: Option<String>,
-    /// The end of the deletion grace period.
-    deletion_deadline: Option<Micros>,
-    /// Whether the node lifecycle controller has marked the pod as not ready, which it does when the node is not ready.
-    pub(super) is_marked_not_ready: bool,
+    /// When the claim was last renewed, by the API server's clock.
+    pub(super) renewed_at: Option<Micros>,
 }
 
 impl Health {
@@ -32,17 +27,28 @@ impl Health {
         let containers = ["initContainerStatuses", "containerStatuses"].into_iter();
         let containers = containers.filter_map(|it| status[it].as_array()).flatten();
         let mut reasons = containers.filter_map(|it| it["state"]["waiting"]["reason"].as_str());
-        let micros = |it: Timestamp| u64::try_from(it.as_microsecond()).ok().map(Micros);
-        let deletion = pod.metadata.deletion_timestamp.as_ref();
-        let ready = condition(status, "Ready");
         Self {
             waiting_reason: reasons.find(|it| !STARTING.contains(it)).map(printable),
-            deletion_deadline: deletion.and_then(|it| micros(it.0)),
-            // The kubelet always sets a reason, and reports the two conditions differently only if
-            // there is a readiness gate.
-            is_marked_not_ready: ready["status"] == "False"
-                && ready["reason"].is_null()
-                && condition(status, "ContainersReady")["status"] == "True",
+            renewed_at: None,
+        }
+    }
+
+    /// Extracts the health of a claim. A renewal has no timestamp, but the API server records when
+    /// its field manager last wrote.
+    pub(super) fn of_claim(claim: &DynamicObject) -> Self {
+        let managers = claim.metadata.managed_fields.iter().flatten();
+        let renewals = managers.filter(|it| {
+            let fields = it.fields_v1.as_ref();
+            fields.is_some_and(|fields| !fields.0["f:spec"]["f:renew"].is_null())
+        });
+        let latest = renewals
+            .filter_map(|it| it.time.as_ref())
+            .map(|it| it.0)
+            .max();
+        let micros = latest.and_then(|it| u64::try_from(it.as_microsecond()).ok());
+        Self {
+            waiting_reason: None,
+            renewed_at: micros.map(Micros),
         }
     }
 }
@@ -75,64 +81,77 @@ pub(in crate::cli) enum Severity {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Problem {
     pub(in crate::cli) severity: Severity,
+    /// The cause, if the holder is stuck.
+    pub(in crate::cli) stall: Option<Stall>,
     /// Human-readable predicate, such as `is in CrashLoopBackOff`.
     pub(in crate::cli) description: String,
 }
 
-/// Returns the problem of a holder, if any. `pod` is `None` if it no longer exists, and
+impl Problem {
+    /// Creates the problem of a stuck holder.
+    pub(super) fn stuck(stall: Stall, description: impl Into<String>) -> Self {
+        let severity = match stall {
+            Stall::NodeLost => Severity::NodeLost,
+            _ if stall.is_unreachable() => Severity::Unconfirmed,
+            _ => Severity::Informational,
+        };
+        Self {
+            severity,
+            stall: Some(stall),
+            description: description.into(),
+        }
+    }
+}
+
+/// Returns the problem of a pod or Job, if any. `holder` is `None` if it no longer exists, and
 /// `is_node_ready` is `None` if the node was not read.
-pub(super) fn diagnose(
-    pod: Option<&RequestInfo>,
+pub(in crate::cli) fn diagnose(
+    holder: Option<&RequestInfo>,
     is_node_ready: Option<bool>,
     now: Micros,
 ) -> Option<Problem> {
-    let problem = |severity, description| {
-        Some(Problem {
-            severity,
-            description,
-        })
+    let Some(holder) = holder else {
+        return Some(Problem::stuck(Stall::Unconfirmed, "no longer exists"));
     };
-    let Some(pod) = pod else {
-        return problem(Severity::Unconfirmed, "no longer exists".to_owned());
-    };
-    let (view, health, phase) = (&pod.view, &pod.health, &pod.phase);
-    let node = view.node.as_ref().map(|node| match is_node_ready {
-        Some(false) => Some(format!("on node {node}, which is not ready")),
-        None if health.is_marked_not_ready => {
-            Some(format!("on node {node}, which appears not to be ready"))
-        }
+    let (view, phase) = (&holder.view, &holder.phase);
+    let stall = view.stall(now);
+    let state = match is_node_ready {
+        Some(false) => Some("is not ready"),
+        None if stall == Some(Stall::NodeLost) => Some("appears not to be ready"),
         Some(true) | None => None,
-    });
-    let lost_node = node.flatten();
-    let is_overdue = |deadline| now.since(deadline) >= REPORTED_WITHIN;
-    match (view.end(), lost_node) {
-        (End::Presumed, node) if view.progress.containers != Containers::Refused => {
+    };
+    let lost_node = view.node.as_ref().zip(state);
+    let lost_node = lost_node.map(|(node, state)| format!("on node {node}, which {state}"));
+    let reason = holder.health.waiting_reason.as_ref();
+    let (stall, description) = match (stall, lost_node) {
+        (Some(Stall::Unconfirmed), node) => {
             let node = node.map_or_else(String::new, |it| format!(" {it},"));
             let text =
                 format!("has terminated ({phase}){node} without confirmation from its kubelet");
-            problem(Severity::Unconfirmed, text)
+            (Stall::Unconfirmed, text)
         }
-        (End::Confirmed | End::Presumed, _) => {
-            problem(Severity::Informational, format!("has terminated ({phase})"))
+        _ if view.end() != End::Live => {
+            return Some(Problem {
+                severity: Severity::Informational,
+                stall: None,
+                description: format!("has terminated ({phase})"),
+            });
         }
-        (End::Live, Some(node)) if view.deleting => {
-            problem(Severity::Unconfirmed, format!("is being deleted {node}"))
+        (_, Some(node)) if view.deleting => {
+            (Stall::NotTerminating, format!("is being deleted {node}"))
         }
-        (End::Live, Some(node)) => problem(Severity::NodeLost, format!("is {node}")),
-        (End::Live, None) if health.deletion_deadline.is_some_and(is_overdue) => {
-            let text = "was deleted, but its kubelet has not reported its termination";
-            problem(Severity::Unconfirmed, text.to_owned())
+        (_, Some(node)) => (Stall::NodeLost, format!("is {node}")),
+        // The node has recovered, and its kubelet has not updated the pod yet.
+        (None | Some(Stall::NodeLost), None) => return None,
+        (Some(stall @ Stall::CrashLoopBackOff), _) => (stall, "is in CrashLoopBackOff".to_owned()),
+        (Some(stall @ Stall::Suspended), _) => (stall, "is suspended".to_owned()),
+        (Some(stall), _) => {
+            let detail = reason.or(holder.unscheduled.as_ref());
+            let detail = detail.map_or_else(String::new, |it| format!(" ({it})"));
+            (stall, format!("{}{detail}", stall.describe()))
         }
-        (End::Live, None) => {
-            let text = match health.waiting_reason.as_deref()? {
-                "CrashLoopBackOff" => "is in CrashLoopBackOff".to_owned(),
-                reason @ ("ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull"
-                | "InvalidImageName") => format!("cannot pull its image ({reason})"),
-                reason => format!("cannot start a container ({reason})"),
-            };
-            problem(Severity::Informational, text)
-        }
-    }
+    };
+    Some(Problem::stuck(stall, description))
 }
 
 #[cfg(test)]

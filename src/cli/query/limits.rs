@@ -319,3 +319,14 @@ pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
 pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
     object.data["spec"]["perWorker"].is_object()
 }
+/// Lists the limits and locks of all namespaces, or else of the user's own. For callers that are
+/// already reporting an error, so a second failure is ignored.
+pub(in crate::cli) async fn list_visible(server: &Server) -> Vec<LimitObject> {
+    let (client, clock) = (&server.client, &server.clock);
+    match list_both(client, clock, None).await {
+        Ok(all) => all,
+        Err(_) => list_both(client, clock, Some(&server.namespace))
+            .await
+            .unwrap_or_default(),
+    }
+}

@@ -26,6 +26,7 @@ pub(super) mod explain;
 pub(super) mod family;
 pub(super) mod health;
 pub(super) mod holds;
+mod job_health;
 pub(super) mod jobs;
 pub(super) mod limits;
 pub(super) mod lock_names;

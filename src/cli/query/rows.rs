@@ -8,7 +8,7 @@ use super::controller_health::ControllerHealth;
 use super::holds;
 use super::lock_names::LockNames;
 use super::named_slots::{self, PausedName};
-use super::request::{self, HolderInfo};
+use super::request::{self, HolderInfo, RequestInfo};
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Cell, Table, Tone};
 use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed, Reason};
@@ -110,6 +110,14 @@ pub(in crate::cli) struct HolderRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub(in crate::cli) until: Option<Time>,
+    /// Time of the last renewal, or of the grant. Only for a claim that a process renews.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(in crate::cli) renewed: Option<Time>,
+    /// Earliest time at which that claim expires without another renewal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(in crate::cli) expires: Option<Time>,
     /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
@@ -314,7 +322,10 @@ pub(in crate::cli) fn holders(
         let lookup = holder_info.get(&lease.uid);
         let read = lookup.and_then(Option::as_ref);
         let (user, until) = holds::user_and_end(read, now);
+        let renewal = read.and_then(|it| renewal(it, lease));
         HolderRow {
+            renewed: renewal.map(|it| Time(it.0)),
+            expires: renewal.map(|it| Time(it.1)),
             kind: request::kind(lease.kind),
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
@@ -336,6 +347,18 @@ pub(in crate::cli) fn holders(
     leases(limit).into_iter().map(row).collect()
 }
 
+/// Returns the last renewal and the expiry of a claim that a process renews.
+fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
+    let claim = holder.view.claim.as_ref();
+    let claim = claim.filter(|it| it.until.is_none() && it.pod.is_none())?;
+    let renewed = holder
+        .health
+        .renewed_at
+        .unwrap_or_default()
+        .max(lease.granted_at);
+    Some((renewed, renewed.after(claim.terms?.expiry())))
+}
+
 /// Renders a table of holders.
 pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now: Micros) -> String {
     let amount = match limit.key.kind {
@@ -343,7 +366,7 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
         LimitKind::Lock => "MODE",
     };
     let mut table = Table::new(&format!(
-        "NAMESPACE NAME {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE USER UNTIL HOLDER"
+        "NAMESPACE NAME {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE RENEWED EXPIRES USER UNTIL HOLDER"
     ));
     for (row, (lease, _)) in rows.iter().zip(leases(limit)) {
         table.row([
@@ -363,6 +386,14 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
                 Some(phase) => phase.into(),
                 None => Cell::toned("?", Tone::Faint),
             },
+            row.renewed
+                .map(|it| format::age(now, it.0))
+                .unwrap_or_default()
+                .into(),
+            row.expires
+                .map(|it| format!("in {}", format::age(it.0, now)))
+                .unwrap_or_default()
+                .into(),
             row.user.as_deref().unwrap_or_default().into(),
             holds::end_cell(row.until, now).into(),
             row.holder.as_deref().unwrap_or_default().into(),
@@ -370,6 +401,9 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
     }
     let has_names = rows.iter().any(|it| !it.slot_names.is_empty());
     table.keep_if(has_names || named_slots::of(limit).is_some(), "SLOT");
+    for column in ["RENEWED", "EXPIRES"] {
+        table.keep_if(rows.iter().any(|it| it.renewed.is_some()), column);
+    }
     table.keep_if(rows.iter().any(|it| it.user.is_some()), "USER");
     table.keep_if(rows.iter().any(|it| it.until.is_some()), "UNTIL");
     table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");

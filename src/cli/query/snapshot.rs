@@ -162,6 +162,9 @@ impl Snapshot {
         for mut view in requests {
             // Only some holders are loaded, so `unhealthy` reports the problems of all of them.
             view.progress.stall = None;
+            if let Some(job) = &mut view.job {
+                job.suspended = false;
+            }
             send(Command::RequestSeen(Box::new(view)));
         }
         let epoch = ledger.epoch_needed();

@@ -1,5 +1,4 @@
-//! Finds pods that hold slots without doing their work, especially those waiting for proof of
-//! termination.
+//! Finds holders that are stuck, or are waiting for proof of termination.
 //!
 //! Pods and nodes are read with the user's credentials, and a pod that cannot be read is not
 //! reported. The number of API requests is bounded. Tested in `tests/it/cli/unhealthy.rs`.
@@ -14,13 +13,12 @@ use kube::{Client, ResourceExt as _};
 
 use super::health::{self, Problem, Severity};
 use super::request::{self, HolderInfo, ObjectKeys, READS_MAX, ReadFailure};
-use super::{limits, pods, rows};
+use super::{job_health, limits, pods, rows};
 use crate::api::names;
-use crate::cli::args::target::qualified_args;
 use crate::cli::objects::list_pages;
 use crate::controller::translate;
 use crate::ledger::{
-    End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Uid,
+    End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Span, Stall, Uid,
 };
 
 /// The maximum number of pods to look up individually. With more holders, pods are listed first.
@@ -45,6 +43,8 @@ pub(in crate::cli) struct Unhealthy {
     /// The pod that has the problem, if the holder is a claim with a `podRef`.
     pod_ref: Option<Name>,
     pub(in crate::cli) problem: Problem,
+    /// The limit's `terminatingTimeoutSeconds`, if it applies to this problem.
+    timeout: Option<Span>,
     /// Whether the slots stay held until there is proof of termination or an operator releases them.
     pub(in crate::cli) needs_proof: bool,
 }
@@ -59,31 +59,67 @@ impl Unhealthy {
             Some(pod) => {
                 format!("claim {namespace}/{name} holds {limit} for pod {pod}, which {description}")
             }
-            None => format!("pod {namespace}/{name} holds {limit} and {description}"),
+            None => {
+                let kind = lease.kind.word();
+                format!("{kind} {namespace}/{name} holds {limit} and {description}")
+            }
         };
+        if let Some(timeout) = self.timeout {
+            let seconds = timeout.0 / 1000;
+            text.push_str(&format!(
+                "; once deleted, it is released {seconds} s after its grace period (terminatingTimeoutSeconds)"
+            ));
+        }
         if self.needs_proof {
             text.push_str("; it is waiting for proof of termination (AwaitingProof)");
         }
         text
     }
 
-    /// Returns the fix for a holder that needs proof.
-    pub(in crate::cli) fn fix(&self) -> String {
-        // A StatefulSet reuses pod names, so a name could select the successor by the time the command runs.
-        format!(
-            "make sure that its containers have stopped, then run `sluice release {} --holder {} --force --reason 'containers have stopped'`",
-            qualified_args(&self.limit),
-            self.lease.uid
-        )
+    /// Returns the cause if the holder retains its slots until a user acts.
+    pub(in crate::cli) fn stall(&self) -> Option<Stall> {
+        let stall = self.problem.stall;
+        // Without a need for proof, the slots are freed after the settling time.
+        stall.filter(|it| *it != Stall::Unconfirmed || self.needs_proof)
+    }
+
+    /// Returns how to free the slots of a stuck holder.
+    pub(in crate::cli) fn fix(&self) -> Option<String> {
+        Some(self.stall()?.remedy(&self.limit, &self.lease))
     }
 
     /// Returns the summary, followed by the fix if there is one.
     pub(in crate::cli) fn message(&self) -> String {
-        match self.needs_proof {
-            true => format!("{}: {}", self.summary(), self.fix()),
-            false => self.summary(),
+        match self.fix() {
+            Some(fix) => format!("{}: {fix}", self.summary()),
+            None => self.summary(),
         }
     }
+
+    /// Creates the report of a holder that has a problem of its own.
+    pub(in crate::cli) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
+        let is_unreachable = matches!(problem.stall, Some(Stall::NodeLost | Stall::NotTerminating));
+        let spec = limit
+            .spec
+            .read()
+            .filter(|_| is_unreachable && lease.kind == HolderKind::Pod);
+        Self {
+            timeout: spec.and_then(|it| it.terminating_timeout),
+            limit: limit.key.clone(),
+            lease: lease.clone(),
+            pod_ref: None,
+            needs_proof: requires_proof(limit) && problem.severity != Severity::Informational,
+            problem,
+        }
+    }
+}
+
+/// Returns the problem of a lease whose claim no longer exists.
+fn deleted_claim(lease: &Lease) -> Problem {
+    let stall = Stall::ClaimDeleted;
+    let expiry = lease.describe_expiry();
+    let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));
+    Problem::stuck(stall, format!("{}{expiry}", stall.describe()))
 }
 
 /// Returns a message for each of the first [`DESCRIBED_MAX`] holders, and one that counts the others.
@@ -109,21 +145,33 @@ pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
     spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed)
 }
 
-/// Inspects the pods that hold these limits and locks, directly or through a claim. `only` selects a single holder.
+/// Inspects the holders of these limits and locks, and the pods of their claims and Jobs. `only` selects a single holder.
 pub(in crate::cli) async fn inspect(
     client: &Client,
     limits: &[&LimitObject],
     only: Option<&Uid>,
     now: Micros,
 ) -> Report {
+    let is_selected = |lease: &Lease| only.is_none_or(|uid| *uid == lease.uid);
+    inspect_where(client, limits, &is_selected, now).await
+}
+
+/// Like [`inspect`], for the holders whose lease matches a predicate.
+pub(in crate::cli) async fn inspect_where(
+    client: &Client,
+    limits: &[&LimitObject],
+    is_selected: &(dyn Fn(&Lease) -> bool + Sync),
+    now: Micros,
+) -> Report {
     let mut leases = Vec::new();
     for limit in limits {
         let held = rows::entries(limit).map(|it| it.0);
-        let held = held.filter(|it| !it.amount.is_rate() && only.is_none_or(|uid| *uid == it.uid));
+        let held = held.filter(|it| !it.amount.is_rate() && is_selected(it));
         leases.extend(held.map(|lease| (*limit, lease)));
     }
     let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
     let (mut keys, claims) = (of_kind(HolderKind::Pod), of_kind(HolderKind::Claim));
+    let jobs = job_health::inspect(client, of_kind(HolderKind::Job), now).await;
     let claims: ObjectKeys = claims.into_iter().take(CLAIMS_MAX).collect();
     let claims = request::lookup(client, HolderKind::Claim, &claims).await;
     let pod_of = |claim: &Uid| {
@@ -143,6 +191,12 @@ pub(in crate::cli) async fn inspect(
     let (holder_info, failure) = read_pods(client, &keys).await;
     let nodes = read_nodes(client, &holder_info).await;
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
+        if let Some(problem) = jobs.get(&lease.uid) {
+            return Some(Unhealthy::new(limit, lease, problem.clone()));
+        }
+        if let Some(None) = claims.get(&lease.uid) {
+            return Some(Unhealthy::new(limit, lease, deleted_claim(lease)));
+        }
         let pod_ref = pod_of(&lease.uid);
         let pod = holder_info
             .get(pod_ref.as_ref().map_or(&lease.uid, |it| &it.0))?
@@ -154,11 +208,8 @@ pub(in crate::cli) async fn inspect(
         let is_node_ready = pod.and_then(|it| nodes.get(it.view.node.as_ref()?).copied());
         let problem = health::diagnose(pod, is_node_ready, now)?;
         Some(Unhealthy {
-            limit: limit.key.clone(),
-            lease: lease.clone(),
             pod_ref: pod_ref.map(|it| it.1),
-            needs_proof: requires_proof(limit) && problem.severity != Severity::Informational,
-            problem,
+            ..Unhealthy::new(limit, lease, problem)
         })
     });
     let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
@@ -199,7 +250,7 @@ async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<Re
 /// Returns whether the nodes of these pods are ready. Omits nodes that cannot be read.
 async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name, bool> {
     let mut pods: Vec<_> = holder_info.values().flatten().collect();
-    pods.sort_by_key(|it| !(it.view.deleting || it.health.is_marked_not_ready));
+    pods.sort_by_key(|it| !(it.view.deleting || it.view.progress.stall.is_some()));
     let mut names = BTreeSet::new();
     for node in pods.into_iter().filter_map(|it| it.view.node.clone()) {
         if names.len() < NODES_MAX {
@@ -219,8 +270,8 @@ async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name,
     nodes.into_iter().flatten().collect()
 }
 
-/// Removes pods that were deleted normally after their limit was read, which would otherwise look
-/// like holders that vanished without proof.
+/// Removes pods and claims that were deleted normally after their limit was read, which would
+/// otherwise look like holders that vanished without proof.
 async fn remove_released(
     client: &Client,
     holder_info: &HolderInfo,
@@ -229,7 +280,7 @@ async fn remove_released(
     let is_gone = |it: &Unhealthy| matches!(holder_info.get(&it.lease.uid), Some(None));
     let keys: BTreeSet<LimitKey> = unhealthy
         .iter()
-        .filter(|it| it.needs_proof && is_gone(it))
+        .filter(|it| it.needs_proof && is_gone(it) || it.stall() == Some(Stall::ClaimDeleted))
         .map(|it| it.limit.clone())
         .collect();
     if !keys.is_empty() {

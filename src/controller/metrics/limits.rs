@@ -13,7 +13,9 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetri
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::ledger::{Ledger, LimitKey, LimitKind, LimitSummary, Name, Units, Wait};
+use crate::ledger::{
+    Ledger, LimitKey, LimitKind, LimitSummary, Name, Stall, StuckHolders, Units, Wait,
+};
 
 /// Maximum number of per-namespace series for each limit and each reason.
 const NAMESPACES_MAX: usize = 50;
@@ -34,6 +36,8 @@ pub(super) struct GaugeSnapshot {
     waits: BTreeMap<LimitKey, Wait>,
     /// Requests that need user action, by reason and namespace.
     stuck: BTreeMap<&'static str, Vec<(Name, Units)>>,
+    /// Holders that make no progress, by limit and cause.
+    stuck_holders: BTreeMap<(LimitKey, Stall), StuckHolders>,
     /// Slots held per namespace, for limits that serve several namespaces.
     held: BTreeMap<LimitKey, Vec<(Name, Units)>>,
 }
@@ -52,6 +56,7 @@ impl GaugeSnapshot {
             limits: ledger.limits().collect(),
             waiting: ledger.waiting_by_reason(),
             waits: ledger.waits(),
+            stuck_holders: ledger.stuck_holders(),
             stuck: stuck
                 .into_iter()
                 .map(|(key, it)| (key, top_namespaces(it)))
@@ -89,7 +94,12 @@ impl GaugeSnapshot {
             since: Micros::default(),
             slots: 0,
         };
+        let stuck_holders = StuckHolders {
+            holders: 0,
+            since: Micros::default(),
+        };
         Self {
+            stuck_holders: [((key.clone(), Stall::NodeLost), stuck_holders)].into(),
             limits: vec![limit],
             waiting: [("", 0)].into(),
             waits: [(key.clone(), wait)].into(),
@@ -130,6 +140,7 @@ impl Collector for LimitCollector {
         let snapshot = &*snapshot;
         let mut scrape = Scrape { snapshot, encoder };
         scrape.requests()?;
+        scrape.stuck_holders()?;
         scrape.gauge(
             "slots_capacity",
             "Capacity of a limit in slots. Not reported for locks; a per-worker limit is reported for each worker",
@@ -159,7 +170,7 @@ impl Collector for LimitCollector {
         // that never finish.
         scrape.gauge(
             "oldest_grant_timestamp_seconds",
-            "Time at which the oldest current holder was granted its slots. Use its age to detect a stuck holder",
+            "Time at which the oldest current holder was granted its slots",
             |limit| limit.oldest_grant.map(|it| number(it.0 / 1_000_000)),
         )?;
         scrape.gauge(
@@ -221,6 +232,27 @@ impl Scrape<'_, '_> {
             "slots_held",
             "Amount held by each namespace, for a limit or lock that serves several. Namespaces beyond the top 50 are summed as _others",
             held,
+        )
+    }
+
+    /// Encodes the number of stuck holders, and since when they have been stuck.
+    fn stuck_holders(&mut self) -> fmt::Result {
+        let groups = self.snapshot.stuck_holders.iter();
+        let groups = groups.map(|((key, stall), group)| {
+            let [kind, namespace, name] = limit_labels(key);
+            ([kind, namespace, name, ("reason", stall.name())], group)
+        });
+        self.series(
+            "stuck_holders",
+            "Holders that make no progress, by cause. Absent if there are none",
+            groups
+                .clone()
+                .map(|(labels, it)| (labels, number(it.holders))),
+        )?;
+        self.series(
+            "stuck_holder_timestamp_seconds",
+            "Time at which this leader first observed one of these holders stuck",
+            groups.map(|(labels, it)| (labels, number(it.since.0 / 1_000_000))),
         )
     }
 
@@ -340,6 +372,7 @@ mod tests {
             ..limit(LimitKind::Limit, "pool", 3, 0)
         };
         limits.publish(GaugeSnapshot {
+            stuck_holders: BTreeMap::new(),
             limits: vec![
                 family,
                 limit(LimitKind::Limit, "gpu", 3, 1),

@@ -14,12 +14,16 @@ use serde_json::json;
 use super::parse_guard::{MetaWire, Wire};
 use super::patch::{add, annotation_path, optional, record, request_tests, test};
 use super::pod::{from_metadata, has_request};
+use super::pod_stall::parse_time;
 use crate::api::names;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
     Ask, Attempt, Containers, Gates, JobView, OpenGate, ParsedRequest, PodPhase, Progress,
-    RequestAction, RequestView,
+    RequestAction, RequestView, Span, Stall,
 };
+
+/// How long after its start a Job may have no pod before it counts as stuck.
+const PODS_CREATED_WITHIN: Span = Span::seconds(30);
 
 /// The subset of a Job that the controller deserializes.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -69,7 +73,9 @@ struct TemplateSpecWire {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct JobStatusWire {
+    start_time: Option<String>,
     active: i32,
+    ready: Option<i32>,
     terminating: i32,
     succeeded: i32,
     failed: i32,
@@ -209,7 +215,14 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
             containers: Containers::AllTerminated,
             ..Progress::default()
         },
-        false => Progress::default(),
+        false => {
+            let started = wire.status.start_time.as_deref().and_then(parse_time);
+            Progress {
+                stall: started.filter(|_| !has_pods).map(|_| Stall::NoPods),
+                stall_from: started.unwrap_or_default().after(PODS_CREATED_WITHIN),
+                ..Progress::default()
+            }
+        }
     };
     RequestView {
         ask,
@@ -221,6 +234,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
         job: Some(JobView {
             suspended: suspended && !is_left_alone,
             lacks_pods: !is_left_alone && wire.lacks_pods(),
+            is_unready: has_pods && wire.status.ready == Some(0),
             failing: is_gated && failing,
         }),
         ..view

@@ -11,10 +11,10 @@ use serde_json::value::RawValue;
 use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
-use crate::api::names;
-use crate::convert::{limit_spec, lock_spec};
+use crate::api::{ConcurrencyLimitSpecExtension, LockSpecExtension, names};
+use crate::convert::{limit_spec, lock_spec, with_terminating_timeout};
 use crate::ledger::{
-    ExternalUsage, LimitKey, LimitKind, LimitObject, Micros, Name, Owner, Parsed, Uid,
+    ExternalUsage, LimitKey, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
 };
 
 /// Maximum number of uids read from the release annotation.
@@ -72,22 +72,29 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
         version: version(&meta.resource_version),
         generation: meta.generation,
         deleting: meta.deletion_timestamp.is_some(),
-        spec: readable(match kind {
-            LimitKind::Limit => to_parsed(
-                serde_json::from_str(spec)
-                    .map_err(text)
-                    .and_then(limit_spec),
-            ),
-            LimitKind::Lock => {
-                to_parsed(serde_json::from_str(spec).map_err(text).and_then(lock_spec))
-            }
-        }),
+        spec: readable(to_parsed(read_spec(kind, spec))),
         status: to_parsed(status::read(kind, status, &namespace).map(Arc::new)),
         owner: owner(&meta),
         released: released(&meta),
         set_aside: quarantine_reason(&meta),
         outside,
     }
+}
+
+fn read_spec(kind: LimitKind, json: &str) -> Result<LimitSpec, String> {
+    let (spec, terminating_timeout) = match kind {
+        LimitKind::Limit => {
+            let spec = limit_spec(serde_json::from_str(json).map_err(text)?)?;
+            let more: ConcurrencyLimitSpecExtension = serde_json::from_str(json).map_err(text)?;
+            (spec, more.terminating_timeout_seconds)
+        }
+        LimitKind::Lock => {
+            let spec = lock_spec(serde_json::from_str(json).map_err(text)?)?;
+            let more: LockSpecExtension = serde_json::from_str(json).map_err(text)?;
+            (spec, more.terminating_timeout_seconds)
+        }
+    };
+    with_terminating_timeout(spec, terminating_timeout)
 }
 
 fn to_parsed<T>(read: Result<T, String>) -> Parsed<T> {

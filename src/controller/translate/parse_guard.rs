@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 use kube::api::ApiResource;
 use kube::core::{DynamicResourceScope, Resource};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -31,7 +31,8 @@ pub(crate) struct MetaWire {
     pub(super) uid: String,
     pub(super) resource_version: String,
     pub(super) creation_timestamp: Option<Time>,
-    pub(super) deletion_timestamp: Option<IgnoredAny>,
+    /// Parsed only on demand, because a huge grace period can exceed the range of a timestamp.
+    pub(super) deletion_timestamp: Option<String>,
     pub(super) deletion_grace_period_seconds: Option<i64>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,

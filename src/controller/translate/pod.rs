@@ -6,6 +6,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::parse_guard::MetaWire;
+use super::pod_stall;
 use super::pod_termination::progress;
 use super::pod_wire::{GateWire, PodWire};
 use super::status::micros;
@@ -23,17 +24,18 @@ use crate::ledger::{
 pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     let own_priority = wire.spec.priority.unwrap_or(0);
     let unknown = request::unknown_annotation(&wire.metadata.annotations);
-    RequestView {
+    let node = wire.spec.node_name.as_deref();
+    let mut view = RequestView {
         unknown_annotation: unknown.map(|unknown| unknown.to_string().into()),
         gates: gates(&wire.spec.scheduling_gates),
         progress: progress(&wire),
-        node: wire
-            .spec
-            .node_name
-            .filter(|node| !node.is_empty())
-            .map(Name::from),
+        node: node.filter(|node| !node.is_empty()).map(Name::from),
         ..from_metadata(&wire.metadata, own_priority, priority_max)
+    };
+    if let Some((stall, from)) = pod_stall::stall(&wire, &view) {
+        (view.progress.stall, view.progress.stall_from) = (Some(stall), from);
     }
+    view
 }
 
 /// Builds a request from the metadata of a pod or Job. The caller fills in the gates and the

@@ -1,17 +1,99 @@
-//! Derives from a pod's status why the pod makes no progress. Used only in messages.
+//! Derives from a pod's status why the pod makes no progress. Used only in messages and metrics.
 
-use super::pod_wire::{ContainerStatusWire, PodStatusWire};
-use crate::ledger::Stall;
+use jiff::Timestamp;
 
-/// Returns why a pod that has not terminated makes no progress, if its status gives a reason.
-pub(super) fn stall(status: &PodStatusWire) -> Option<Stall> {
+use super::pod_wire::{ContainerStatusWire, PodStatusWire, PodWire};
+use crate::ledger::{Containers, End, Micros, RequestView, Span, Stall};
+
+/// How long after a pod's grace period the kubelet has to report its termination.
+const TERMINATED_WITHIN: Span = Span::seconds(30);
+/// How long a pod may be unschedulable, as while a node is being added.
+const SCHEDULED_WITHIN: Span = Span::seconds(60);
+/// How long a kubelet may take to mount volumes and pull images.
+const STARTED_WITHIN: Span = Span::seconds(300);
+/// How long a sidecar may outlive the main container, as to upload its results.
+const SIDECAR_EXITS_WITHIN: Span = Span::seconds(300);
+/// The annotation that identifies the main container.
+const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
+/// Returns why a pod makes no progress, and the time from which its state is no longer normal.
+pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)> {
+    let status = &pod.status;
+    let immediately = |stall| (stall, Micros(0));
+    match view.end() {
+        End::Presumed if view.progress.containers != Containers::Refused => {
+            return Some(immediately(Stall::Unconfirmed));
+        }
+        End::Presumed | End::Confirmed => return None,
+        End::Live => {}
+    }
     // The container statuses of a lost node are stale.
     if is_node_lost(status) {
-        return Some(Stall::NodeLost);
+        return Some(immediately(Stall::NodeLost));
     }
+    if let Some(deadline) = &pod.metadata.deletion_timestamp {
+        let overdue_at = parse_time(deadline)?.after(TERMINATED_WITHIN);
+        return Some((Stall::NotTerminating, overdue_at));
+    }
+    let failure = all_containers(status).find_map(container_stall);
+    failure
+        .map(immediately)
+        .or_else(|| unschedulable(status))
+        .or_else(|| not_started(status))
+        .or_else(|| sidecar_only(pod))
+}
+
+/// Parses an RFC 3339 time. An invalid one only disables the diagnosis that needs it.
+pub(super) fn parse_time(text: &str) -> Option<Micros> {
+    let time: Timestamp = text.parse().ok()?;
+    u64::try_from(time.as_microsecond()).ok().map(Micros)
+}
+
+fn all_containers(status: &PodStatusWire) -> impl Iterator<Item = &ContainerStatusWire> {
     let init = status.init_container_statuses.iter();
     init.chain(&status.container_statuses)
-        .find_map(container_stall)
+}
+
+fn unschedulable(status: &PodStatusWire) -> Option<(Stall, Micros)> {
+    let rejected = status.conditions.iter().find(|it| {
+        it.is("PodScheduled", "False") && it.reason.as_deref() == Some("Unschedulable")
+    })?;
+    let since = parse_time(rejected.last_transition_time.as_deref()?)?;
+    Some((Stall::Unschedulable, since.after(SCHEDULED_WITHIN)))
+}
+
+/// Detects a scheduled pod that runs no container, counting from its latest completed step.
+fn not_started(status: &PodStatusWire) -> Option<(Stall, Micros)> {
+    let is_running = all_containers(status).any(|it| it.state.running.is_some());
+    let is_scheduled = status
+        .conditions
+        .iter()
+        .any(|it| it.is("PodScheduled", "True"));
+    if status.phase.as_deref() != Some("Pending") || is_running || !is_scheduled {
+        return None;
+    }
+    let conditions = status.conditions.iter();
+    let steps = conditions.filter_map(|it| it.last_transition_time.as_deref());
+    let exits = all_containers(status).filter_map(finished_at);
+    let latest = steps.chain(exits).filter_map(parse_time).max()?;
+    Some((Stall::NotStarted, latest.after(STARTED_WITHIN)))
+}
+
+/// Detects a pod whose main container has terminated while another keeps running. Service meshes
+/// inject their proxy as the first container.
+fn sidecar_only(pod: &PodWire) -> Option<(Stall, Micros)> {
+    let statuses = &pod.status.container_statuses;
+    statuses.iter().find(|it| it.state.running.is_some())?;
+    let mut names = pod.spec.containers.iter().map(|it| &it.name);
+    let annotated = pod.metadata.annotations.get(DEFAULT_CONTAINER);
+    let main = annotated.or_else(|| names.find(|name| !name.ends_with("-proxy")))?;
+    let main = statuses.iter().find(|it| it.name == *main)?;
+    let since = parse_time(finished_at(main)?)?;
+    Some((Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
+}
+
+fn finished_at(container: &ContainerStatusWire) -> Option<&str> {
+    container.state.terminated.as_ref()?.finished_at.as_deref()
 }
 
 /// Returns whether the node lifecycle controller has marked the pod. It sets `Ready` to false and
@@ -47,12 +129,63 @@ fn container_stall(container: &ContainerStatusWire) -> Option<Stall> {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::pod_termination::progress;
     use super::*;
 
+    const NOON: &str = "2026-11-21T12:00:00Z";
+
+    /// Returns the stall of a pod on a node, this many seconds after noon.
+    fn after(seconds: u64, metadata: &Value, status: &Value) -> Option<Stall> {
+        let containers = json!([{"name": "mesh-proxy"}, {"name": "main"}, {"name": "helper"}]);
+        let spec = json!({"nodeName": "n", "containers": containers});
+        let pod = json!({"metadata": metadata, "spec": spec, "status": status});
+        let view = super::super::pod(serde_json::from_value(pod).unwrap(), None);
+        view.stall(parse_time(NOON).unwrap().after(Span::seconds(seconds)))
+    }
+
     fn read(status: &Value) -> Option<Stall> {
-        let pod = json!({"metadata": {}, "spec": {"containers": [{}]}, "status": status});
-        progress(&serde_json::from_value(pod).unwrap()).stall
+        after(0, &json!({}), status)
+    }
+
+    fn with_exited(exited: &str) -> Value {
+        let statuses = ["helper", "main", "mesh-proxy"].map(|name| match name == exited {
+            true => json!({"name": name, "state": {"terminated": {"finishedAt": NOON}}}),
+            false => json!({"name": name, "state": {"running": {}}}),
+        });
+        json!({"phase": "Running", "containerStatuses": statuses})
+    }
+
+    fn pending(scheduled: &str, reason: Option<&str>) -> Value {
+        json!({"phase": "Pending", "conditions": [
+            {"type": "PodScheduled", "status": scheduled, "reason": reason, "lastTransitionTime": NOON}]})
+    }
+
+    #[test]
+    fn transient_state_becomes_a_stall_after_its_delay() {
+        let (none, deleted) = (json!({}), json!({"deletionTimestamp": NOON}));
+        let annotated = json!({"annotations": {DEFAULT_CONTAINER: "helper"}});
+        let rejected = pending("False", Some("Unschedulable"));
+        for (metadata, status, delay, stall) in [
+            (&none, rejected, 60, Stall::Unschedulable),
+            (&none, pending("True", None), 300, Stall::NotStarted),
+            (&none, with_exited("main"), 300, Stall::SidecarOnly),
+            (&annotated, with_exited("helper"), 300, Stall::SidecarOnly),
+            (&deleted, with_exited(""), 30, Stall::NotTerminating),
+        ] {
+            assert_eq!(after(delay - 1, metadata, &status), None, "{stall:?}");
+            assert_eq!(after(delay, metadata, &status), Some(stall));
+        }
+    }
+
+    #[test]
+    fn long_normal_states_are_no_stall() {
+        let mut initializing = pending("True", None);
+        initializing["initContainerStatuses"] = json!([{"state": {"running": {}}}]);
+        let gated = pending("False", Some("SchedulingGated"));
+        for status in [initializing, gated, with_exited("helper"), with_exited("")] {
+            assert_eq!(after(86_400, &json!({}), &status), None, "{status}");
+        }
+        let distant = json!({"deletionTimestamp": "292277026596-12-04T15:30:07Z"});
+        assert_eq!(after(0, &distant, &with_exited("")), None);
     }
 
     fn waiting(reason: &str) -> Value {
@@ -74,7 +207,7 @@ mod tests {
             }
         }
         let failed = json!({"phase": "Failed", "containerStatuses": waiting("ErrImagePull")});
-        assert_eq!(read(&failed), None);
+        assert_eq!(read(&failed), Some(Stall::Unconfirmed));
     }
 
     #[test]

@@ -4,9 +4,8 @@
 //! CEL. Both are tested against the statuses that real kubelets wrote, in `tests/kubelet`.
 
 use super::parse_guard::MetaWire;
-use super::pod_stall::stall;
 use super::pod_wire::{ConditionWire, ContainerStatusWire, PodWire};
-use crate::ledger::{Containers, PodPhase, Progress};
+use crate::ledger::{Containers, PodPhase, Progress, Span};
 
 /// Prefix of the status message of a pod that the kubelet did not admit. Such a pod has no
 /// container statuses.
@@ -22,13 +21,13 @@ pub(super) fn progress(pod: &PodWire) -> Progress {
         condition.is("DisruptionTarget", "True")
             && condition.reason.as_deref() == Some("DeletionByPodGC")
     });
+    let grace = pod.metadata.deletion_grace_period_seconds;
     Progress {
         phase,
         containers: containers(pod),
         by_pod_gc,
-        stall: (phase == PodPhase::Live)
-            .then(|| stall(&pod.status))
-            .flatten(),
+        grace: Span::seconds(grace.map_or(0, i64::unsigned_abs)),
+        ..Progress::default()
     }
 }
 

@@ -47,7 +47,13 @@ pub(super) struct PodSpecWire {
     pub(super) node_name: Option<String>,
     pub(super) priority: Option<i32>,
     pub(super) scheduling_gates: Vec<GateWire>,
-    pub(super) containers: Vec<IgnoredAny>,
+    pub(super) containers: Vec<ContainerWire>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ContainerWire {
+    pub(super) name: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -77,6 +83,8 @@ pub(crate) struct ConditionWire {
     pub(super) status: String,
     #[serde(default, rename = "observedGeneration")]
     pub(super) observed_generation: Option<i64>,
+    #[serde(default, rename = "lastTransitionTime")]
+    pub(super) last_transition_time: Option<String>,
     #[serde(default)]
     pub(crate) reason: Option<String>,
     /// Used only for display.
@@ -88,6 +96,8 @@ pub(crate) struct ConditionWire {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct ContainerStatusWire {
     #[serde(default)]
+    pub(super) name: String,
+    #[serde(default)]
     pub(super) state: StateWire,
 }
 
@@ -95,7 +105,7 @@ pub(crate) struct ContainerStatusWire {
 #[serde(default)]
 pub(crate) struct StateWire {
     pub(super) running: Option<IgnoredAny>,
-    pub(super) terminated: Option<IgnoredAny>,
+    pub(super) terminated: Option<TerminatedWire>,
     pub(super) waiting: Option<WaitingWire>,
 }
 
@@ -103,4 +113,10 @@ pub(crate) struct StateWire {
 #[serde(default)]
 pub(super) struct WaitingWire {
     pub(super) reason: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct TerminatedWire {
+    pub(super) finished_at: Option<String>,
 }

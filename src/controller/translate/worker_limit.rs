@@ -97,6 +97,7 @@ fn spec_json(spec: &LimitSpec) -> Value {
         "allowedNamespaces": admits_json(&spec.admits),
         "releasePolicy": policy,
         "settleSeconds": settle.map(seconds),
+        "terminatingTimeoutSeconds": spec.terminating_timeout.map(seconds),
         "decay": spec.decay.map(api_decay),
         "maxSlotsPerNamespace": spec.namespace_max,
         "leaseDurationSeconds": spec.lease.map(seconds),

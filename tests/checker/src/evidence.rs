@@ -37,7 +37,10 @@ impl End {
 /// Returns `true` if the evidence of the holder's termination satisfies this limit's release policy.
 pub(super) fn has_ended(holder: &Holder, limit: &Limit) -> bool {
     match holder.end {
-        End::Live => false,
+        End::Live => {
+            let pod = &holder.last;
+            limit.has_terminating_timeout && pod.deleting && pod.node.is_some()
+        }
         End::Presumed => !limit.confirmed || holder.node_out,
         End::Confirmed => true,
     }

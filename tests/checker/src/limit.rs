@@ -44,6 +44,8 @@ pub struct Limit {
     pub allows: Allows,
     /// Whether slots are freed only with proof that their holder has terminated.
     pub confirmed: bool,
+    /// Whether a pod that stays terminating is presumed dead. A history has no times, so the simulation checks the delay.
+    pub has_terminating_timeout: bool,
     /// The longest lease that it grants to a claim, if its owner has set one.
     pub lease_seconds: Option<i64>,
     /// Holders that an operator released by annotation.
@@ -161,6 +163,7 @@ impl Limit {
                 _ => Allows::Same,
             },
             confirmed: spec["releasePolicy"] == "Confirmed",
+            has_terminating_timeout: spec["terminatingTimeoutSeconds"].is_number(),
             lease_seconds: spec["leaseDurationSeconds"].as_i64(),
             released: released
                 .map(|uid| uid.trim().to_owned())

@@ -150,7 +150,7 @@ fn lacks_names(holder: Candidate<'_>, object_ref: &ObjectRef, entry: &Entry) -> 
 fn uncounted_holders(cluster: &ClusterState, object_ref: &ObjectRef, limit: &Limit) -> Vec<String> {
     let is_live = |holder: Candidate<'_>| match holder {
         Candidate::Pod(pod) => {
-            !pod.last.gated && !pod.gone && !pod.last.is_terminal() && pod.end == End::Live
+            holder.may_work(limit) && !pod.last.is_terminal() && pod.end == End::Live
         }
         Candidate::Claim(claim) => claim.holds(),
     };

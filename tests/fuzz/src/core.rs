@@ -195,6 +195,7 @@ fn respond(effect: Effect, choices: &mut Choices<'_>, version: u64) -> Option<Co
             uid,
             found: Found::Absent,
         },
+        Effect::DiagnoseJob { job, .. } => Command::JobDiagnosed { job, stall: None },
         Effect::ReadJobPods { job, .. } => Command::JobPodsRead {
             job,
             running: choices.one([None, Some(false), Some(true)]),

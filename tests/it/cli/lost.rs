@@ -70,6 +70,56 @@ async fn script_survives_its_own_release_while_the_keeper_is_disconnected() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn failed_release_stops_the_renewals_but_not_the_script() {
+    let fixture = Fixture::with_limit("cli-lost-unreleased", "gpu", 1).await;
+    let (folder, proxy) = (tempfile::tempdir().unwrap(), Proxy::to_server(&fixture));
+    let text = r#"
+        claim=$(sluice acquire -n $NS --parent $$ --slots gpu --lease 1h) || exit
+        echo $$ > granted
+        read -r
+        KUBECONFIG=$PROXIED sluice release -n $NS --claim "$claim" --wait-seconds 1s 2> error
+        read -r; exit 0"#;
+    let mut script = script(&fixture, text);
+    let script = script.env("PROXIED", proxy.kubeconfig(&fixture));
+    let mut running = script.current_dir(folder.path()).spawn().unwrap();
+    pid(&fixture, folder.path(), "granted").await;
+    proxy.set(Link::Reset);
+    let mut input = running.stdin.take().unwrap();
+    writeln!(input).unwrap();
+    // The keeper can reach the server.
+    fixture.holders("gpu", []).await;
+    drop(input);
+    assert_eq!(running.wait().unwrap().code(), Some(0));
+    let error = std::fs::read_to_string(folder.path().join("error")).unwrap();
+    assert!(error.contains("renewals have stopped"), "{error}");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn script_continues_after_its_lease_expires_and_is_counted_again() {
+    let fixture = Fixture::with_limit("cli-lost-continue", "gpu", 1).await;
+    let (folder, proxy) = (tempfile::tempdir().unwrap(), Proxy::to_server(&fixture));
+    let text = r#"
+        claim=$(KUBECONFIG=$PROXIED sluice acquire -n $NS --parent $$ --slots gpu --lease 15s --on-loss continue) || exit
+        echo $$ > granted
+        read -r
+        sluice release -n $NS --claim "$claim""#;
+    let mut script = script(&fixture, text);
+    let script = script.env("PROXIED", proxy.kubeconfig(&fixture));
+    let mut running = script.current_dir(folder.path()).spawn().unwrap();
+    pid(&fixture, folder.path(), "granted").await;
+    for (link, phase) in [(Link::Reset, "Revoked"), (Link::Healthy, "Granted")] {
+        proxy.set(link);
+        let is_reached = async || fixture.kubectl("get slotclaims").contains(phase);
+        fixture.within(60, phase, is_reached).await;
+    }
+    drop(running.stdin.take());
+    assert_eq!(running.wait().unwrap().code(), Some(0));
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
+}
+
 /// An interactive shell has jobs that are unrelated to the slots.
 #[tokio::test]
 async fn earlier_jobs_of_an_interactive_shell_survive() {

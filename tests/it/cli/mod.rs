@@ -23,6 +23,7 @@ mod no_controller;
 mod no_overlap;
 mod options;
 mod other_user;
+mod outage;
 mod outlive;
 mod pod;
 mod portable;

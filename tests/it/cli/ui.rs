@@ -175,6 +175,24 @@ async fn markup_in_names_is_escaped() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn overview_reports_a_deleted_hold_that_blocks_a_queue() {
+    let fixture = Fixture::with_limit("ui-stuck", "gpu", 1).await;
+    fixture.sluice("hold gpu --for 4h --id freeze");
+    let uid = fixture.claim_now("freeze").await.metadata.uid.unwrap();
+    fixture.kubectl("delete slotclaim freeze");
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    let page = serve(&fixture);
+    let browser = Browser::open();
+    browser.navigate(&page.link);
+    wait_for_text(&fixture, &browser, "main", "was deleted without a release").await;
+    wait_for_text(&fixture, &browser, "main", &format!("--holder {uid}")).await;
+    fixture.sluice(&format!("release gpu --holder {uid} --force --reason test"));
+    fixture.holders("gpu", ["b"]).await;
+    fixture.finish().await;
+}
+
 /// Sets up a queue of Jobs, a paused limit, and pods that cannot start.
 async fn busy_cluster() -> Fixture {
     let fixture = Fixture::new("render").await;

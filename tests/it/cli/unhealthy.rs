@@ -1,5 +1,5 @@
-//! Tests that `why`, `check` and `holders` report holders that are awaiting proof of termination or
-//! cannot start.
+//! Tests that `why`, `check`, `holders` and `release` report holders that are stuck or are awaiting
+//! proof of termination.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
@@ -112,9 +112,71 @@ async fn why_reports_a_holders_image_pull_failure() {
     let why = output_json(&fixture, "why b");
     assert_eq!(why["reason"], "WaitingForSlots");
     let message = why["message"].as_str().unwrap();
-    let problem = "and cannot pull its image (ImagePullBackOff)";
-    assert!(message.ends_with(problem), "{message}");
+    let problem = format!(
+        "and cannot pull its image (ImagePullBackOff): fix it, or run `kubectl delete pod a -n {}`",
+        fixture.namespace()
+    );
+    assert!(message.ends_with(&problem), "{message}");
     let text = fixture.sluice("why climit/licence");
     assert!(text.contains("for pod a, which cannot pull"), "{text}");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn deleted_hold_is_reported_with_a_working_fix() {
+    let fixture = Fixture::with_limit("cli-deleted-hold", "gpu", 1).await;
+    fixture.sluice("hold gpu --for 4h --id freeze");
+    let uid = fixture.claim_now("freeze").await.metadata.uid.unwrap();
+    fixture.kubectl("delete slotclaim freeze");
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    let fix = format!("--holder {uid} --force --reason 'claim was deleted'");
+    for line in [
+        "why b",
+        "why climit/gpu",
+        "holders gpu",
+        "release claim/freeze",
+    ] {
+        let text = output(&fixture, line);
+        for part in ["was deleted without a release", "expires within", &fix] {
+            assert!(text.contains(part), "{line}: no {part:?} in {text}");
+        }
+    }
+    fixture.sluice(&format!("release gpu {fix}"));
+    fixture.holders("gpu", ["b"]).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn why_reports_the_problem_of_a_whole_jobs_pod() {
+    let fixture = Fixture::with_limit("cli-stuck-job", "gpu", 1).await;
+    let pod = json!({"restartPolicy": "Never", "nodeSelector": {"fits": "nowhere"},
+        "containers": [{"name": "main", "image": "none"}]});
+    let metadata = json!({"name": "train", "labels": {"sluice.dev/managed": "true"},
+        "annotations": {"sluice.dev/slots": "gpu"}});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata,
+        "spec": {"suspend": true, "template": {"spec": pod}}});
+    fixture.apply_json(job).await;
+    let name =
+        || fixture.kubectl("get pods -l job-name=train -o jsonpath={.items[*].metadata.name}");
+    fixture
+        .eventually("the Job's pod", async || !name().is_empty())
+        .await;
+    let container = json!({"name": "main", "image": "none", "imageID": "", "ready": false, "restartCount": 0,
+        "state": {"waiting": {"reason": "ImagePullBackOff"}}});
+    let status = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
+    let (pods, params, name) = (fixture.pods(), PatchParams::default(), name());
+    pods.patch_status(&name, &params, &status).await.unwrap();
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.waiting("gpu", 1).await;
+    for line in ["why b", "why job/train"] {
+        let text = output(&fixture, line);
+        for part in [
+            &format!("its pod {name} cannot pull its image"),
+            "kubectl delete job train",
+        ] {
+            assert!(text.contains(part), "{line}: no {part:?} in {text}");
+        }
+    }
     fixture.finish().await;
 }

@@ -102,7 +102,9 @@ async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     fixture.pod("waiter").slots("gpu").create().await;
     let message = fixture.event("waiter", "WaitingForSlots").await;
     let holders = r#"held in this namespace by web (stuck: CrashLoopBackOff), "nightly export""#;
-    assert!(message.ends_with(holders), "{message}");
+    let fix = format!("kubectl delete pod web -n {}", fixture.namespace());
+    let end = format!("{holders}; web is stuck: fix it, or run `{fix}`");
+    assert!(message.ends_with(&end), "{message}");
     fixture.finish().await;
 }
 

@@ -257,6 +257,12 @@ spec:
                 maximum: 1000000.0
                 minimum: 0.0
                 type: integer
+              terminatingTimeoutSeconds:
+                description: 'Seconds after its grace period at which a pod that is still terminating, as on a lost node, is presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`.'
+                format: int32
+                maximum: 86400.0
+                minimum: 0.0
+                type: integer
             type: object
             x-kubernetes-validations:
             - message: spec.slots and spec.perWorker.overrides must not exceed the number of names in spec.slotNames
@@ -268,6 +274,8 @@ spec:
               rule: '!has(oldSelf.slotNames) || has(self.slotNames)'
             - message: spec.pausedNames requires spec.slotNames, and a key WORKER:NAME requires spec.perWorker
               rule: '!has(self.pausedNames) || self.pausedNames.size() == 0 || (has(self.slotNames) && (has(self.perWorker) || self.pausedNames.all(k, !k.contains('':''))))'
+            - message: 'terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed'
+              rule: '!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != ''Confirmed'''
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true

@@ -42,6 +42,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         },
         admits: admits(spec.allowed_namespaces)?,
         release: release(spec.release_policy, spec.settle_seconds)?,
+        terminating_timeout: None,
         family: family.transpose()?,
         decay: spec.decay.map(decay).transpose()?,
         namespace_max: share.transpose()?,
@@ -61,6 +62,7 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         sharing: Sharing::FirstCome,
         admits: admits(spec.allowed_namespaces)?,
         release: release(spec.release_policy, spec.settle_seconds)?,
+        terminating_timeout: None,
         family: None,
         decay: None,
         namespace_max: None,
@@ -68,6 +70,21 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         lock_delay: seconds("spec.lockDelaySeconds", spec.lock_delay_seconds)?,
         idle: seconds_if_given("spec.idleSeconds", spec.idle_seconds)?,
         names: None,
+    })
+}
+
+/// Adds `terminatingTimeoutSeconds`, which is in the extension of a limit's or lock's spec.
+pub fn with_terminating_timeout(
+    spec: LimitSpec,
+    seconds: Option<i32>,
+) -> Result<LimitSpec, String> {
+    let field = "spec.terminatingTimeoutSeconds";
+    if seconds.is_some() && spec.release == ReleasePolicy::Confirmed {
+        return Err(format!("{field} requires releasePolicy: Presumed"));
+    }
+    Ok(LimitSpec {
+        terminating_timeout: seconds_if_given(field, seconds)?,
+        ..spec
     })
 }
 

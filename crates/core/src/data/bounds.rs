@@ -179,6 +179,11 @@ pub const CLAIM_TIMEOUT_LOOK_EVERY: Span = Span(200);
 pub const CLAIM_POD_CHECK_EVERY: Span = Span::seconds(15);
 /// How long a granted Job may have no pod before an event reports it.
 pub const JOB_PODS_PATIENCE: Span = Span::seconds(10);
+/// Interval at which the pods of an unready Job are inspected while it blocks a request.
+pub const JOB_DIAGNOSIS_EVERY: Span = Span::seconds(60);
+/// How long a holder must make progress before a further stall counts as a new one. A crashing
+/// container runs for a while after each restart.
+pub const STALL_FORGOTTEN_AFTER: Span = Span::seconds(300);
 /// Interval at which the remaining pods of a deleted Job are listed.
 pub const JOB_PODS_CHECK_EVERY: Span = Span::seconds(3);
 /// Maximum number of successive acquisitions that one claim is granted for.

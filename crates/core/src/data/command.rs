@@ -141,6 +141,13 @@ pub enum Command {
         /// Whether any pod may still be running. `None` if the list failed.
         running: Option<bool>,
     },
+    /// A list of the pods of a Job that may be stuck completed.
+    JobDiagnosed {
+        /// The UID of the Job.
+        job: Uid,
+        /// The result of [`super::Stall::of_pods`], or `None` if the list failed.
+        stall: Option<(super::Stall, super::Micros)>,
+    },
     /// Time has passed.
     Tick,
 }

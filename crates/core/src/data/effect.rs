@@ -64,6 +64,14 @@ pub enum Effect {
         /// The namespace of the Job.
         namespace: Name,
     },
+    /// Lists the pods of a Job to find out whether it is stuck. Completed by
+    /// [`super::Command::JobDiagnosed`].
+    DiagnoseJob {
+        /// The UID of the Job, which its pods carry in a label.
+        job: Uid,
+        /// The namespace of the Job.
+        namespace: Name,
+    },
     /// Emits a Kubernetes event. Best effort.
     Event(Box<Event>),
 }

@@ -172,6 +172,8 @@ pub struct LimitSpec {
     pub admits: Admits,
     /// When the slots of a terminated holder are freed.
     pub release: ReleasePolicy,
+    /// How long after its grace period a pod that is still terminating is presumed dead.
+    pub terminating_timeout: Option<Span>,
     /// Set for a family, whose slots are held in one derived limit per worker.
     pub family: Option<FamilySpec>,
     /// The refill rate, if this is a limit with decay.
@@ -203,6 +205,7 @@ impl LimitSpec {
             release: ReleasePolicy::Presumed {
                 settle: Span::seconds(10),
             },
+            terminating_timeout: None,
             family: None,
             decay: None,
             namespace_max: None,

@@ -19,6 +19,7 @@ mod request_view;
 mod schema_version;
 mod seeded_bug;
 mod selector;
+mod stall;
 mod stats;
 mod time;
 
@@ -44,11 +45,12 @@ pub use named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub use request_view::{
     Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
-    RequestText, RequestView, Stall,
+    RequestText, RequestView,
 };
 pub use schema_version::{NAMES_SCHEMA, later_format};
 pub use seeded_bug::LedgerBug;
 pub(crate) use selector::NamespaceLabels;
 pub use selector::{Admits, Operator, Requirement};
+pub use stall::Stall;
 pub use stats::Stats;
 pub use time::{Micros, Now, Span, Tick};

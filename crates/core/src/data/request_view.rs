@@ -12,6 +12,7 @@ use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
 use super::limit_key::LimitKey;
 use super::named_slots::LeaseSlotNames;
+use super::stall::Stall;
 use super::time::{Micros, Span};
 
 /// One version of a request.
@@ -195,19 +196,6 @@ pub enum End {
     Confirmed,
 }
 
-/// The reason that a pod makes no progress. Informational: the pod retains its slots.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Stall {
-    /// A container keeps crashing.
-    CrashLoopBackOff,
-    /// An image cannot be pulled.
-    ImagePull,
-    /// A container cannot be created, for example because a Secret is missing.
-    ContainerConfig,
-    /// The pod's node has stopped reporting.
-    NodeLost,
-}
-
 /// The fields of a pod's status that indicate termination or a stall.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Progress {
@@ -218,8 +206,12 @@ pub struct Progress {
     /// Whether the pod has a `DisruptionTarget` condition with reason `DeletionByPodGC`, meaning
     /// that the phase was not written by a kubelet.
     pub by_pod_gc: bool,
-    /// Set if the pod has not terminated and makes no progress.
+    /// The grace period of a pod that is being deleted.
+    pub grace: Span,
+    /// Set if the pod or Job makes no progress, or will count as such from `stall_from`.
     pub stall: Option<Stall>,
+    /// The time before which the state in `stall` is still normal.
+    pub stall_from: Micros,
 }
 
 impl RequestView {

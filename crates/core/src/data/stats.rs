@@ -11,8 +11,10 @@ pub struct Stats {
     pub grants: u64,
     /// Leases released after confirmed termination.
     pub releases_confirmed: u64,
-    /// Leases released after presumed termination and the settling time.
+    /// Leases of pods released after presumed termination and the settling time.
     pub releases_presumed: u64,
+    /// Leases of claims that ended without a release, such as holds at their end time.
+    pub releases_expired: u64,
     /// Leases released by an operator's annotation.
     pub releases_forced: u64,
     /// Leases removed because their attempt was invalidated.

@@ -156,10 +156,12 @@ impl Ledger {
             return;
         }
         self.work_queue.limit(key);
+        let is_claim = self.requests.get(uid).is_some_and(|it| it.is_claim());
         let counter = match release.reason {
             ReleaseReason::Rate => return,
             ReleaseReason::Void => &mut self.stats.releases_void,
             ReleaseReason::Confirmed => &mut self.stats.releases_confirmed,
+            ReleaseReason::Presumed if is_claim => &mut self.stats.releases_expired,
             ReleaseReason::Presumed => &mut self.stats.releases_presumed,
             ReleaseReason::Forced => &mut self.stats.releases_forced,
         };
@@ -180,6 +182,9 @@ impl Ledger {
             .credit(key, request.view(), units, now);
         let view = request.view();
         let message = match release.reason {
+            ReleaseReason::Presumed if request.is_terminating_pod() => {
+                EventMessage::FreedTerminating(name_of(view))
+            }
             ReleaseReason::Presumed => EventMessage::Freed(view.kind(), name_of(view)),
             ReleaseReason::Forced => EventMessage::FreedByOperator(name_of(view)),
             ReleaseReason::Void | ReleaseReason::Rate | ReleaseReason::Confirmed => return,

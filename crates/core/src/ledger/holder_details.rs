@@ -1,20 +1,52 @@
-//! Maintains the index of holder details that waiting messages read (`messages/holders.rs`).
+//! Maintains the index of holder details that waiting messages read (`messages/holders.rs`), and
+//! reports the stuck holders.
 //!
 //! A request composes its own timeout message and cannot read other requests, so the details are
 //! kept in the context. No decision depends on them.
 
-use super::Ledger;
-use crate::data::Uid;
+use std::collections::BTreeMap;
+
+use super::{Ledger, StuckHolders};
+use crate::data::{LimitKey, Micros, Stall, Uid};
 use crate::messages::HolderDetails;
 
 impl Ledger {
     /// Updates the index after a request was reconciled.
     pub(super) fn update_holder_details(&mut self, uid: &Uid) {
-        let (request, now) = (self.requests.get(uid), self.context.now.server);
+        let now = self.context.now.server;
+        let details = self.requests.get(uid).and_then(|request| {
+            HolderDetails::of(request.view(), request.stuck().map(|it| it.0), now)
+        });
         let index = &mut self.context.holder_details;
-        match request.and_then(|request| HolderDetails::of(request.view(), now)) {
+        match details {
             Some(details) => index.insert(uid.clone(), details),
             None => index.remove(uid),
         };
+    }
+
+    /// Handles a list of the pods of a Job that may be stuck.
+    pub(super) fn on_job_diagnosed(&mut self, job: &Uid, stall: Option<(Stall, Micros)>) {
+        if let Some(request) = self.requests.get_mut(job) {
+            request.on_job_diagnosed(stall);
+            self.work_queue.request(job);
+        }
+    }
+
+    /// Returns the stuck holders of each limit and lock, by cause.
+    pub fn stuck_holders(&self) -> BTreeMap<(LimitKey, Stall), StuckHolders> {
+        let mut groups: BTreeMap<(LimitKey, Stall), StuckHolders> = BTreeMap::new();
+        let uids = self.context.holder_details.keys();
+        for request in uids.filter_map(|uid| self.requests.get(uid)) {
+            let Some((stall, since)) = request.stuck() else {
+                continue;
+            };
+            for key in request.held() {
+                let group = groups.entry((key.clone(), stall));
+                let group = group.or_insert(StuckHolders { holders: 0, since });
+                group.holders = group.holders.saturating_add(1);
+                group.since = group.since.min(since);
+            }
+        }
+        groups
     }
 }

@@ -51,7 +51,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use queries::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
+pub use queries::{BlockedRequests, LimitSummary, RequestState, StuckHolders, Wait, Waiter};
 
 use crate::data::{
     Command, Effect, HistoryEntry, LedgerBug, LimitKey, Micros, Name, Now, Options, Span, Stats,
@@ -183,6 +183,7 @@ impl Ledger {
             Command::ClaimDeleted { uid, outcome } => self.on_claim_deleted(&uid, &outcome),
             Command::HolderPodRead { uid, found } => self.on_holder_pod_read(&uid, &found),
             Command::JobPodsRead { job, running } => self.on_job_pods_read(&job, running),
+            Command::JobDiagnosed { job, stall } => self.on_job_diagnosed(&job, stall),
             Command::NodeRead {
                 node,
                 out_of_service,

@@ -16,7 +16,7 @@ use crate::data::{
 use crate::messages::{Cause, Overtaking, Reason, RequestPhase, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
 use crate::request::{PhaseKind, Request, Uncounted};
-pub use results::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
+pub use results::{BlockedRequests, LimitSummary, RequestState, StuckHolders, Wait, Waiter};
 
 impl Ledger {
     /// Returns a summary of every existing limit and lock, in key order.

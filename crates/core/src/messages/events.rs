@@ -35,6 +35,8 @@ pub(crate) enum EventMessage {
     Freed(HolderKind, String),
     /// This holder's slots were released at an operator's request.
     FreedByOperator(String),
+    /// The slots of a pod that stayed terminating were released.
+    FreedTerminating(String),
     /// A running pod has an implausibly high token.
     ImplausibleToken(LimitKey, Token),
     /// An adopted holder has a slot name that another holder has too.
@@ -76,6 +78,7 @@ impl EventMessage {
             Self::FailRefused(_) => ("FailRefused", true),
             Self::Freed(HolderKind::Claim, _) => ("ClaimEnded", true),
             Self::Freed(HolderKind::Pod | HolderKind::Job, _) => ("PresumedRelease", true),
+            Self::FreedTerminating(_) => ("PresumedRelease", true),
             Self::FreedByOperator(_) => ("ForcedRelease", true),
             Self::ImplausibleToken(..) => ("TokenDisbelieved", true),
             Self::NameConflict(_) => ("NameConflict", true),
@@ -122,6 +125,9 @@ impl EventMessage {
             ),
             Self::Freed(HolderKind::Pod | HolderKind::Job, holder) => format!(
                 "released the slots of {holder} without confirmation that the pod terminated: no controller was running at the time, the pod was force-deleted, or its kubelet did not report the termination"
+            ),
+            Self::FreedTerminating(holder) => format!(
+                "released the slots of {holder}, which was still terminating after its grace period and spec.terminatingTimeoutSeconds; it may still be running on its node"
             ),
             Self::FreedByOperator(holder) => format!(
                 "released the slots of {holder} at an operator's request (annotation sluice.dev/release)"

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use super::text::{quoted, timestamp};
 use crate::data::bounds::{DESCRIPTION_BYTES_MAX, HOLDERS_LISTED_MAX};
-use crate::data::{Amount, HolderKind, Lease, LimitState, Micros, Name, RequestView, Stall, Uid};
+use crate::data::{
+    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, Stall, Uid,
+};
 
 /// The facts about a holder that its lease does not record.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -19,10 +21,8 @@ pub(crate) struct HolderDetails {
 /// urgent sorts first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum HolderNotice {
-    /// The pod makes no progress.
+    /// The holder makes no progress.
     Stuck(Stall),
-    /// The Job was suspended after its grant.
-    Suspended,
     /// The hold ends at this time.
     HoldEnds(Micros),
 }
@@ -36,32 +36,17 @@ pub(crate) struct Holders<'a> {
     more: usize,
 }
 
-impl Stall {
-    /// Returns the problem as a message states it.
-    pub const fn describe(self) -> &'static str {
-        match self {
-            Self::CrashLoopBackOff => "CrashLoopBackOff",
-            Self::ImagePull => "cannot pull its image",
-            Self::ContainerConfig => "cannot create its container",
-            Self::NodeLost => "its node is not responding",
-        }
-    }
-}
-
 impl HolderDetails {
     /// Returns the details of a request, or `None` if it has none.
-    pub(crate) fn of(view: &RequestView, now: Micros) -> Option<Self> {
+    pub(crate) fn of(view: &RequestView, stall: Option<Stall>, now: Micros) -> Option<Self> {
         let claim = view.claim.as_ref();
-        let is_suspended = view.is_gate_open() && view.job.is_some_and(|job| job.suspended);
         // Until its holder confirms the grant, a hold has an end time in the past.
         let hold_end = claim.and_then(|claim| claim.hold_end(now));
         let hold_end = hold_end.filter(|end| *end > now);
-        let stuck = view.progress.stall.map(HolderNotice::Stuck);
+        let stuck = stall.map(HolderNotice::Stuck);
         let details = Self {
             description: claim.and_then(|claim| claim.description.clone()),
-            notice: stuck
-                .or(is_suspended.then_some(HolderNotice::Suspended))
-                .or(hold_end.map(HolderNotice::HoldEnds)),
+            notice: stuck.or(hold_end.map(HolderNotice::HoldEnds)),
         };
         (details != Self::default()).then_some(details)
     }
@@ -93,15 +78,22 @@ impl<'a> Holders<'a> {
     }
 
     /// Returns the end of a waiting message, which is empty if there is no holder to name.
-    pub(crate) fn suffix(&self) -> String {
-        if self.listed.is_empty() {
+    pub(crate) fn suffix(&self, limit: Option<&LimitKey>) -> String {
+        let Some((first, details)) = self.listed.first() else {
             return String::new();
-        }
+        };
+        // One command is enough to make progress, and the length of an event is limited.
+        let remedy = match (details.and_then(|it| it.notice), limit) {
+            (Some(HolderNotice::Stuck(stall)), Some(limit)) => {
+                format!("; {} is stuck: {}", first.name, stall.remedy(limit, first))
+            }
+            _ => String::new(),
+        };
         let listed = self.listed.iter();
         let names = listed.map(|(lease, details)| holder(lease, *details));
         let more = (self.more > 0).then(|| format!("{} more", self.more));
         let names: Vec<String> = names.chain(more).collect();
-        format!("; held in this namespace by {}", names.join(", "))
+        format!("; held in this namespace by {}{remedy}", names.join(", "))
     }
 }
 
@@ -119,8 +111,12 @@ fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
         Amount::Shared => Some("shared".to_owned()),
     };
     let notice = details.and_then(|it| it.notice).map(|notice| match notice {
-        HolderNotice::Stuck(stall) => format!("stuck: {}", stall.describe()),
-        HolderNotice::Suspended => "stuck: suspended".to_owned(),
+        HolderNotice::Stuck(stall) => {
+            let expiry = lease.describe_expiry();
+            let expiry = expiry.filter(|_| stall == Stall::ClaimDeleted);
+            let expiry = expiry.map_or_else(String::new, |it| format!(", {it}"));
+            format!("stuck: {}{expiry}", stall.describe())
+        }
         HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
     });
     let remarks: Vec<String> = amount.into_iter().chain(notice).collect();

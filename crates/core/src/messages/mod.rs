@@ -11,6 +11,7 @@ mod named_slots;
 mod overtaking;
 mod reason;
 mod request_status;
+mod stall;
 mod text;
 mod waiting;
 

@@ -315,7 +315,7 @@ impl Context {
             };
             return format!("{} ({claim})", cause.sentence()).into();
         }
-        let holders = self.holders(cause, namespace).suffix();
+        let holders = self.holders(cause, namespace).suffix(cause.limit());
         if let Cause::NamespaceFull(_) = cause {
             return WaitMessage {
                 text: format!("{}{holders}", cause.sentence()),

@@ -30,6 +30,7 @@ impl Request {
         if self.is_unresolved()
             || !self.view.is_gate_open()
             || limit.is_released(self.uid())
+            || self.is_presumed_dead(limit, context.now.tick)
             || ended
         {
             return None;

@@ -15,6 +15,7 @@
 //! | `observe.rs` | watch events, live reads and patch responses |
 //! | `presence.rs` | whether the object still exists |
 //! | `termination.rs` | whether the holder has terminated |
+//! | `terminating.rs` | pods that stay terminating |
 //! | `release.rs` | freeing the slots of a terminated holder |
 //! | `adopt.rs` | counting running holders that have no lease |
 //! | `claim.rs` | admission and deletion of claims |
@@ -26,6 +27,7 @@
 //! | `back_off.rs` | claims that suspend rate limits |
 //! | `prompt_status.rs` | causes that a claim's client needs immediately |
 //! | `job.rs` | whole Jobs |
+//! | `stuck.rs` | holders that make no progress |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,7 +61,9 @@ mod reconcile;
 mod release;
 mod resolve;
 mod reuse;
+mod stuck;
 mod take_size;
+mod terminating;
 mod termination;
 mod timeout;
 mod uncounted;
@@ -78,6 +82,7 @@ use patch_retry::PatchRetry;
 use plan::Plan;
 use presence::Presence;
 use resolve::ResolveInput;
+use stuck::StallState;
 use wait_report::WaitReport;
 
 /// A request and its state.
@@ -110,6 +115,8 @@ pub(crate) struct Request {
     read_base: Version,
     /// When termination was first presumed.
     presumed_since: Option<Tick>,
+    /// When the pod was first observed terminating on a node.
+    terminating_since: Option<Tick>,
     /// Whether the pod's node is confirmed to be out of service.
     node_out_of_service: bool,
     /// The time until which the request is ineligible, and the cause.
@@ -139,6 +146,8 @@ pub(crate) struct Request {
     claim: ClaimObservations,
     /// Job-specific state.
     job: JobObservations,
+    /// Whether the holder is stuck.
+    stall: StallState,
 }
 
 /// The progress of a request's grant.
@@ -173,6 +182,7 @@ impl Request {
             live_read: LiveRead::default(),
             read_base: Version(0),
             presumed_since: None,
+            terminating_since: None,
             node_out_of_service: false,
             retry_after: None,
             first_seen: now,
@@ -187,6 +197,7 @@ impl Request {
             held_since: None,
             claim: ClaimObservations::default(),
             job: JobObservations::default(),
+            stall: StallState::default(),
         }
     }
 

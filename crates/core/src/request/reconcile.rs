@@ -86,6 +86,7 @@ impl Request {
             Situation::NoShape => self.check_deadlines(context, actions),
         }
         self.poll_if_unwatched(context, actions);
+        self.track_stall(context, actions);
     }
 
     fn situation(&mut self, context: &Context) -> Situation {

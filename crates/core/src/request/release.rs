@@ -192,6 +192,7 @@ impl Request {
             self.shrink_leases(context, actions);
         } else {
             self.free_if_released(context, actions);
+            self.free_if_overdue(context, actions);
         }
         if self.is_back_off() {
             // An operator can revoke it through an annotation on one of these limits.

@@ -99,7 +99,7 @@ mod tests {
             phase,
             containers,
             by_pod_gc,
-            stall: None,
+            ..Progress::default()
         };
         view.node = bound.then(|| "node-1".into());
         view

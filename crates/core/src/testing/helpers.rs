@@ -11,6 +11,7 @@ use super::{limit_spec, pod};
 pub(crate) const SUSPENDED: JobView = JobView {
     suspended: true,
     lacks_pods: false,
+    is_unready: false,
     failing: false,
 };
 

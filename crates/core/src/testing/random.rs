@@ -77,7 +77,8 @@ fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
         let stats = controller.ledger.take_stats();
         coverage.conflicts += stats.conflicts;
         coverage.unknown += stats.unknown;
-        coverage.releases += stats.releases_confirmed + stats.releases_presumed;
+        coverage.releases +=
+            stats.releases_confirmed + stats.releases_presumed + stats.releases_expired;
     }
     Ok(coverage)
 }

@@ -71,6 +71,10 @@ pub(super) fn lost_response(effect: &Effect) -> Option<Command> {
             uid: uid.clone(),
             found: Found::Unknown,
         },
+        Effect::DiagnoseJob { job, .. } => Command::JobDiagnosed {
+            job: job.clone(),
+            stall: None,
+        },
         Effect::ReadJobPods { job, .. } => Command::JobPodsRead {
             job: job.clone(),
             running: None,

@@ -77,6 +77,8 @@ pub struct Server {
     pub pods: BTreeMap<Uid, RequestView>,
     /// Deleted Jobs whose pods are still running.
     pub left_pods: BTreeMap<Uid, RequestView>,
+    /// The stall that the pods of each Job have in common.
+    pub(crate) job_stalls: BTreeMap<Uid, crate::Stall>,
     /// All changes so far.
     pub log: Vec<Entry>,
     /// The CRD rules that are enforced.
@@ -279,6 +281,9 @@ impl Server {
             }
             (_, Command::JobPodsRead { job, running }) => {
                 *running = Some(self.left_pods.contains_key(job));
+            }
+            (_, Command::JobDiagnosed { job, stall }) => {
+                *stall = self.job_stalls.get(job).map(|it| (*it, Micros(0)));
             }
             (_, Command::NodeRead { out_of_service, .. }) => *out_of_service = Some(false),
             _ => {}

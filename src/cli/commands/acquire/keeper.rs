@@ -14,11 +14,12 @@ use tokio::sync::oneshot;
 use super::ipc::KeeperMessage;
 use super::parent::{Parent, own_start_time, terminate};
 use super::programs::Programs;
-use super::release_notice::ReleaseNotice;
+use super::release_notice::{self, ReleaseNotices, Variables};
 use super::watcher::{Watcher, WatcherMessage};
 use super::{Acquired, Arguments, OnLoss, default_holder};
 use crate::cli::acquisition::backend::{Backend, Detail};
 use crate::cli::acquisition::held::Held;
+use crate::cli::acquisition::outage;
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output;
@@ -76,16 +77,10 @@ async fn keep(
     };
     let lease = held.slots.lease().map(|(_, lease)| lease);
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
-    let (notice, uid) = (
-        ReleaseNotice::listen(),
-        held.slots.uid().unwrap_or_default(),
-    );
-    let watcher = (on_loss == OnLoss::Term).then(|| {
-        Watcher::start(
-            pid,
-            &uid,
-            &WatcherMessage::Held(held.deadlines(), Vec::new()),
-        )
+    let notices = ReleaseNotices::listen();
+    let watcher = (on_loss != OnLoss::Nothing).then(|| {
+        let message = WatcherMessage::Held(held.deadlines(), Vec::new());
+        Watcher::start(pid, &variables(&held), &message)
     });
     let granted = KeeperMessage::Granted(acquired(&held, backend), held.name_variables.clone());
     // Once the grant is reported the script may start programs, so its exit alone no longer
@@ -93,7 +88,7 @@ async fn keep(
     if send(&granted).is_err() || confirmation.await != Ok(true) {
         return release(held).await;
     }
-    hold(held, parent, programs, watcher, notice).await
+    hold(held, parent, programs, watcher, notices).await
 }
 
 /// Holds the slots until they are released or lost, or until the parent and its programs have exited.
@@ -102,19 +97,22 @@ async fn hold(
     parent: &Parent,
     mut programs: Programs,
     mut watcher: Option<io::Result<Watcher>>,
-    mut notice: ReleaseNotice,
+    mut notices: ReleaseNotices,
 ) -> Result<u8, CliError> {
-    let uid = held.slots.uid().unwrap_or_default();
     let mut lost = std::pin::pin!(held.slots.lost());
     loop {
         tokio::select! {
             biased;
             // Without a watcher, a loss terminates nothing. Renewals continue, in case the signal
             // had another sender.
-            () = notice.received() => watcher = None,
+            () = notices.released.received() => watcher = None,
+            () = notices.failed.received() => {
+                drop(watcher);
+                return release(held).await;
+            }
             loss = &mut lost => {
                 let is_released = match loss {
-                    Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, notice.received()).await.is_ok(),
+                    Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, notices.released.received()).await.is_ok(),
                     loss => loss == Loss::ReleasedByAnother,
                 };
                 let message = if is_released { WatcherMessage::Done } else { WatcherMessage::Lost };
@@ -134,17 +132,24 @@ async fn hold(
         if let Some(it) = &mut watcher {
             let message = WatcherMessage::Held(held.deadlines(), programs.running());
             if !it.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
-                *it = Watcher::start(parent.pid().as_raw(), &uid, &message);
+                *it = Watcher::start(parent.pid().as_raw(), &variables(&held), &message);
             }
         }
     }
 }
 
+fn variables(held: &Held) -> Variables {
+    release_notice::variables(held.slots.uid().unwrap_or_default(), held.claim())
+}
+
 /// Waits for the grant, reporting why the request is still waiting.
 async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliError> {
-    let request = arguments
+    let mut request = arguments
         .request
         .validate(&default_holder(arguments.parent))?;
+    if arguments.on_loss == OnLoss::Continue {
+        request.outage.on_loss = outage::OnLoss::Continue;
+    }
     let since = Instant::now();
     let mut log = WaitLog::default();
     let mut acquired = std::pin::pin!(backend.acquire(&request));

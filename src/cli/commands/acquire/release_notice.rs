@@ -1,9 +1,9 @@
-//! Notifies a local keeper that `sluice release` has released its claim.
+//! Notifies a local keeper of the result of `sluice release`.
 //!
 //! The controller deletes a released claim immediately. A keeper whose connection is dead misses
 //! the release, would later find the claim gone, and would terminate a script that no longer needs
-//! the slots. The notice is sent only after the server has accepted the release, so a release that
-//! fails leaves the script guarded. Tested in `tests/it/cli/lost.rs`.
+//! the slots. If the release never reached the server, the keeper takes it over, so that its
+//! renewals stop. Tested in `tests/it/cli/lost.rs`.
 
 use nix::sys::signal::{Signal, kill};
 use tokio::signal::unix::{self, SignalKind};
@@ -12,31 +12,71 @@ use crate::cli::process::processes::{self, Process};
 
 /// The watcher's environment variable with the UID of the claim. The keeper itself starts before
 /// the claim exists.
-pub(super) const VARIABLE: &str = "SLUICE_WATCHED_CLAIM";
+const UID: &str = "SLUICE_WATCHED_CLAIM";
+/// The same for the claim's name, which is random. Without a server, `sluice release` has no UID.
+const NAME: &str = "SLUICE_WATCHED_NAME";
+/// The watcher's environment variable with the process ID of its keeper.
+const KEEPER: &str = "SLUICE_KEEPER";
 
 /// Ignored by default, so it is harmless to a process that has adopted an orphaned watcher.
-const SIGNAL: Signal = Signal::SIGURG;
+const RELEASED: Signal = Signal::SIGURG;
+const RELEASE_FAILED: Signal = Signal::SIGUSR1;
+
+/// The variables by which `sluice release` finds a keeper's watcher.
+pub(super) type Variables = [(&'static str, String); 3];
+
+/// Returns the variables for the watcher of this process's claim.
+pub(super) fn variables(uid: String, name: String) -> Variables {
+    let keeper = std::process::id().to_string();
+    [(UID, uid), (NAME, name), (KEEPER, keeper)]
+}
 
 /// Notifies the keeper of the claim with this UID, if it runs on this host as the same user.
 pub(in crate::cli) fn send(uid: &str) {
-    let watchers = processes::with_variable(VARIABLE, uid).into_iter();
-    // An ID of 0, for a parent in another PID namespace, would signal this process group.
-    let keepers = watchers.filter_map(Process::of).map(|it| it.parent);
-    for keeper in keepers.filter(|it| it.as_raw() > 0) {
+    for watcher in watchers(UID, uid) {
         // The keeper may have exited, because it has observed the release.
-        let _ = kill(keeper, SIGNAL);
+        let _ = kill(watcher.parent, RELEASED);
     }
 }
 
-/// The keeper's receiver for the notice.
+/// Requests the keeper of the named claim to release it. Returns whether there is such a keeper.
+pub(in crate::cli) fn delegate(name: &str) -> bool {
+    watchers(NAME, name).any(|watcher| {
+        let of_parent = processes::with_variable(KEEPER, &watcher.parent.to_string());
+        of_parent.contains(&watcher.pid) && kill(watcher.parent, RELEASE_FAILED).is_ok()
+    })
+}
+
+fn watchers(variable: &str, value: &str) -> impl Iterator<Item = Process> {
+    let watchers = processes::with_variable(variable, value).into_iter();
+    // An ID of 0, for a parent in another PID namespace, would signal this process group.
+    let watchers = watchers.filter_map(Process::of);
+    watchers.filter(|it| it.parent.as_raw() > 0)
+}
+
+/// The keeper's receivers for the notices.
+pub(super) struct ReleaseNotices {
+    /// The server has accepted the release.
+    pub(super) released: ReleaseNotice,
+    /// The release did not reach the server.
+    pub(super) failed: ReleaseNotice,
+}
+
+/// The receiver for one kind of notice.
 pub(super) struct ReleaseNotice(Option<unix::Signal>);
 
-impl ReleaseNotice {
+impl ReleaseNotices {
     /// Starts listening. If that fails, no notice is ever received.
     pub(super) fn listen() -> Self {
-        Self(unix::signal(SignalKind::from_raw(SIGNAL as i32)).ok())
+        let listen = |it: Signal| ReleaseNotice(unix::signal(SignalKind::from_raw(it as i32)).ok());
+        Self {
+            released: listen(RELEASED),
+            failed: listen(RELEASE_FAILED),
+        }
     }
+}
 
+impl ReleaseNotice {
     /// Waits for a notice.
     pub(super) async fn received(&mut self) {
         if let Some(signal) = &mut self.0

@@ -13,9 +13,9 @@ use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use super::parent::{Parent, own_start_time, terminate};
-use super::release_notice;
+use super::release_notice::Variables;
 use crate::cli::process::clock::{self, Moment};
-use crate::cli::process::deadlines::{DeadlineAction, DeadlineTracker, Deadlines};
+use crate::cli::process::deadlines::{DeadlineAction, DeadlineTracker, Deadlines, GRACE};
 use crate::cli::process::guardian::current_exe_command;
 use crate::cli::process::ipc::{self, messages};
 use crate::cli::process::processes::Identity;
@@ -55,13 +55,17 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Spawns a watcher for the claim with this UID, and sends it the first message.
-    pub(super) fn start(parent: i32, uid: &str, held: &WatcherMessage) -> io::Result<Self> {
+    /// Spawns a watcher with these environment variables, and sends it the first message.
+    pub(super) fn start(
+        parent: i32,
+        variables: &Variables,
+        held: &WatcherMessage,
+    ) -> io::Result<Self> {
         let mut child = current_exe_command()
             .arg0("slots-watcher")
             .arg(NAME)
             .args([parent.to_string(), own_start_time().to_string()])
-            .env(release_notice::VARIABLE, uid)
+            .envs(variables.clone())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -103,6 +107,7 @@ pub(in crate::cli) fn run(arguments: &WatcherArgs) -> u8 {
     let mut tracker = DeadlineTracker::new(Deadlines {
         term_at: never,
         kill_at: never,
+        grace: GRACE,
     });
     loop {
         let timeout = tracker

@@ -129,6 +129,11 @@ fn evaluate_guards(response: Result<Pod, Error>) -> Finding {
     }
 }
 
+/// Returns whether an error message reports that Sluice's webhook could not be called.
+pub(super) fn is_webhook_failure(message: &str) -> bool {
+    Rejection::of(message) == Rejection::WebhookUnreachable
+}
+
 /// The reason why the API server rejected a pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Rejection {

@@ -88,7 +88,8 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     }
     let (limits, unguarded) = (limits(&found), found.iter().find_map(unguarded));
     let mut findings = vec![limits];
-    findings.extend(super::holders::awaiting_proof(context, &found).await);
+    findings.extend(super::aftermath::disabled(&found));
+    findings.extend(super::holders::stuck(context, &found).await);
     findings.extend(pods(context, found, &holders).await);
     findings.extend(unguarded);
     findings
@@ -282,7 +283,7 @@ fn is_gated(pod: &DynamicObject) -> bool {
 }
 
 /// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
-fn join_truncated(names: &[String]) -> String {
+pub(super) fn join_truncated(names: &[String]) -> String {
     let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
     match names.len().saturating_sub(NAMED_MAX) {
         0 => first.join(", "),

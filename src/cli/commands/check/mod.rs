@@ -6,6 +6,7 @@
 //! `tests/it/chart/end_to_end.rs`.
 
 mod admission;
+mod aftermath;
 mod cluster_state;
 mod deployment;
 mod finding;
@@ -31,8 +32,9 @@ const DEFAULT_NAMESPACE: &str = "sluice-system";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
-Three checks appear only if they find a problem: `holders` (a pod is waiting for proof of termination), `placement` (all
-controller replicas share a node) and `policies`. Multiple releases are checked in turn and must serve different namespaces.
+Six checks appear only if they find a problem: `holders` (a holder is stuck), `disabled` (a limit has mode Disabled),
+`memory` (a controller was OOM-killed), `backoff` (a workload has not retried pods that the webhook failed), `placement`
+(all controller replicas share a node) and `policies`. Multiple releases are checked in turn and must serve different namespaces.
 
 Examples:
   sluice check --pre      before installing: server version, how pods will be gated, your permissions
@@ -80,6 +82,8 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
     match deployment::find(context, namespace).await {
         Ok(releases) => {
             for release in &releases {
+                // An OOM kill explains the failures that follow.
+                findings.extend(aftermath::oom_kills(context, release).await);
                 findings.extend(admission::check(context, Some(release)).await);
                 findings.push(release.replicas());
                 findings.extend(placement::check(context, release).await);
@@ -93,5 +97,6 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
         }
     }
     findings.extend(cluster_state::limits_and_pods(context).await);
+    findings.extend(aftermath::backoffs(context).await);
     findings
 }

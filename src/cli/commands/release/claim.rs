@@ -9,10 +9,10 @@ use crate::cli::args::{ObjectName, Server};
 use crate::cli::commands::acquire::release_notice;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::patch_json;
-use crate::cli::output;
+use crate::cli::output::{self, format};
 use crate::cli::poll;
-use crate::cli::query::{claims, request};
-use crate::ledger::HolderKind;
+use crate::cli::query::{claims, limits, request, rows};
+use crate::ledger::{ClaimView, HolderKind, Stall};
 
 /// Releases the named claim and waits for the controller to free its slots.
 pub(super) async fn release(
@@ -22,11 +22,12 @@ pub(super) async fn release(
 ) -> Result<(), CliError> {
     let label = format!("claim {}/{}", server.namespace, &**name);
     let api = request::api(&server.client, HolderKind::Claim, Some(&server.namespace));
-    let Some(object) = find(&api, name, &label).await? else {
-        return Err(CliError::Missing(format!(
-            "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims",
-            server.namespace
-        )));
+    let find = async || poll::retry(deadline, async || find(&api, name, &label).await).await;
+    let found = find()
+        .await
+        .map_err(|error| still_held(error, name, None))?;
+    let Some(object) = found else {
+        return Err(missing(server, name, &label).await);
     };
     let read = claims::read(object.clone(), None);
     if request::is_terminal(&read.phase) {
@@ -38,11 +39,18 @@ pub(super) async fn release(
         {"op": "test", "path": "/spec/session", "value": session},
         {"op": "add", "path": "/spec/release", "value": true},
     ]);
-    let released = patch_json(&api, name, operations).await;
-    released.map_err(|source| failed(format!("failed to release {label}"), source))?;
+    let released = poll::retry(deadline, async || {
+        match patch_json(&api, name, operations.clone()).await {
+            // An earlier attempt was applied, and the controller has deleted the claim.
+            Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+            result => result.map_err(|source| failed(format!("failed to release {label}"), source)),
+        }
+    });
+    let released = released.await;
+    released.map_err(|error| still_held(error, name, read.view.claim.as_ref()))?;
     release_notice::send(object.metadata.uid.as_deref().unwrap_or_default());
     let free = poll::poll_until(deadline, async || {
-        let now = find(&api, name, &label).await?;
+        let now = find().await?;
         let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
         let is_free = same.is_none_or(|it| request::is_terminal(&claims::read(it, None).phase));
         Ok::<_, CliError>(is_free.then_some(()))
@@ -53,6 +61,57 @@ pub(super) async fn release(
             "{label} is released, but no controller has freed its slots yet; use `sluice check` to verify that one is running"
         ))),
     }
+}
+
+/// Stops the local renewals of a claim whose release did not reach the server, and adds to the
+/// error how long its slots stay held.
+fn still_held(error: CliError, name: &str, claim: Option<&ClaimView>) -> CliError {
+    if !error.is_transient() {
+        return error;
+    }
+    let is_stopped = release_notice::delegate(name);
+    let until = match claim.map_or((None, None), |it| (it.until, it.terms)) {
+        (Some(end), _) => format!("until {}", format::display_time(end)),
+        (None, Some(terms)) if is_stopped => {
+            format!("for up to {} s more", terms.linger().0 / 1000)
+        }
+        (None, None) if is_stopped => "until the lease expires; renewals have stopped".to_owned(),
+        (None, _) => "until the hold ends or the claim is no longer renewed".to_owned(),
+    };
+    CliError::Unfinished(format!(
+        "{error}; the slots are still held {until}. Run the command again once the API server responds"
+    ))
+}
+
+/// Returns the error for a claim that does not exist. If it was deleted without a release, its
+/// leases remain.
+async fn missing(server: &Server, name: &str, label: &str) -> CliError {
+    let all = limits::list_visible(server).await;
+    let leases = all
+        .iter()
+        .flat_map(|limit| rows::entries(limit).map(move |it| (limit, it.0)));
+    let leases = leases.filter(|(_, lease)| {
+        lease.kind == HolderKind::Claim
+            && lease.name.as_str() == name
+            && lease.namespace.as_str() == server.namespace
+    });
+    let held = leases.map(|(limit, lease)| {
+        let expiry = lease.describe_expiry();
+        let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));
+        let remedy = Stall::ClaimDeleted.remedy(&limit.key, lease);
+        format!("still holds {}{expiry}: {remedy}", limit.key)
+    });
+    let held: Vec<String> = held.collect();
+    CliError::Missing(match held.is_empty() {
+        true => format!(
+            "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims",
+            server.namespace
+        ),
+        false => format!(
+            "{label} was deleted without a release, and {}",
+            held.join("; it also ")
+        ),
+    })
 }
 
 async fn find(

@@ -68,10 +68,12 @@ pub(super) async fn supervise(
         };
         return Err(with_exit_code(exit::LOST, message));
     }
+    let lease = held.slots.lease().map(|(_, lease)| lease.as_secs());
     let released = signals.unless_interrupted(held.release()).await;
     if let Err(reason) = released.unwrap_or_else(|| Err("interrupted by a signal".to_owned())) {
+        let within = lease.map_or_else(String::new, |it| format!(", in about {it} s"));
         output::print_stderr(format_args!(
-            "failed to release the slots: {reason}; they are freed when the lease expires"
+            "failed to release the slots: {reason}; they are freed when the lease expires{within}"
         ));
     }
     // A signal may have killed the guardian before the command started.
@@ -112,6 +114,10 @@ impl Supervisor {
             ("SLUICE_TOKENS", Some(held.tokens(false))),
             ("SLUICE_LOCK_TOKENS", Some(held.tokens(true))),
             ("SLUICE_CLAIM", Some(held.claim())),
+            (
+                "SLUICE_BYPASSED",
+                held.slots.is_bypassed().then(|| "1".to_owned()),
+            ),
         ];
         let names = held.name_variables.iter();
         environment.extend(names.map(|(name, value)| (name.as_str(), value.clone())));

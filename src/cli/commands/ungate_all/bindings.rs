@@ -1,8 +1,8 @@
 //! Deletes the admission objects that add the gate to new pods, and those that require it.
 
-use kube::api::{Api, DeleteParams, DynamicObject};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams};
 use kube::core::{ApiResource, GroupVersionKind};
-use kube::{Client, Error};
+use kube::{Client, Error, ResourceExt as _};
 
 use super::POLICY_LAG;
 use crate::cli::args::ObjectName;
@@ -54,10 +54,37 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
     Ok(())
 }
 
+/// Lists the objects of every release that add or require the gate, in the API versions that this
+/// cluster serves.
+pub(in crate::cli) async fn find(client: &Client) -> Result<Vec<DynamicObject>, CliError> {
+    let ours = ListParams::default().labels("app.kubernetes.io/part-of=sluice");
+    let mut found = Vec::new();
+    for (version, kind) in MUTATING_KINDS.into_iter().chain([("v1", VALIDATING)]) {
+        let suffix = if kind == VALIDATING {
+            "-request"
+        } else {
+            "-gate"
+        };
+        match api(client, version, kind).list(&ours).await {
+            Ok(list) => found.extend(
+                list.into_iter()
+                    .filter(|it| it.name_any().ends_with(suffix)),
+            ),
+            Err(Error::Api(status)) if status.code == 404 => {}
+            Err(source) => return Err(failed(format!("failed to list {kind}s"), source)),
+        }
+    }
+    Ok(found)
+}
+
+fn api(client: &Client, version: &str, kind: &str) -> Api<DynamicObject> {
+    let resource = GroupVersionKind::gvk("admissionregistration.k8s.io", version, kind);
+    Api::all_with(client.clone(), &ApiResource::from_gvk(&resource))
+}
+
 /// Deletes an object. Returns `true` if it existed.
 async fn delete(client: &Client, version: &str, kind: &str, name: &str) -> Result<bool, CliError> {
-    let resource = GroupVersionKind::gvk("admissionregistration.k8s.io", version, kind);
-    let api: Api<DynamicObject> = Api::all_with(client.clone(), &ApiResource::from_gvk(&resource));
+    let api = api(client, version, kind);
     match api.delete(name, &DeleteParams::default()).await {
         Ok(_) => Ok(true),
         // The object may not exist, and on some clusters its kind does not exist either.

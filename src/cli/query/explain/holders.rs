@@ -61,14 +61,7 @@ pub(in crate::cli) async fn add_to_holder(
 
 /// Describes the leases of a pod that no longer exists.
 pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<String> {
-    let (client, clock) = (&server.client, &server.clock);
-    let all = match limits::list_both(client, clock, None).await {
-        Ok(all) => all,
-        // The caller is already reporting the missing pod, so a second failure is ignored.
-        Err(_) => limits::list_both(client, clock, Some(&server.namespace))
-            .await
-            .unwrap_or_default(),
-    };
+    let all = limits::list_visible(server).await;
     let mut leases = all.iter().flat_map(rows::entries).map(|it| it.0);
     let lease =
         leases.find(|it| it.name.as_str() == name && it.namespace.as_str() == server.namespace);

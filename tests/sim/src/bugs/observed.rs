@@ -20,6 +20,8 @@ const PROVEN: Progress = Progress {
     containers: Containers::AllTerminated,
     by_pod_gc: false,
     stall: None,
+    stall_from: Micros(0),
+    grace: Span(0),
 };
 
 const fn object_bug(name: &'static str, on_object: fn(&mut Object, &super::memory::Memory)) -> Bug {
@@ -38,6 +40,11 @@ pub(super) const BUGS: &[Bug] = &[
             if let ReleasePolicy::Presumed { settle } = &mut spec.release {
                 *settle = Span(0);
             }
+        });
+    }),
+    object_bug("TerminatingWithoutTimeout", |object, _| {
+        spec(object, |spec| {
+            spec.terminating_timeout = spec.terminating_timeout.map(|_| Span(0));
         });
     }),
     object_bug("ConfirmedByTime", |object, _| {

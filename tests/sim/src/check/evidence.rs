@@ -22,6 +22,13 @@ impl Checker {
         if self.exempted.contains(uid) || self.released.contains(&(key.clone(), uid.clone())) {
             return None;
         }
+        let timeout = limit.spec.read().and_then(|it| it.terminating_timeout);
+        if let Some((timeout, deleted)) = timeout.zip(self.deleted.get(uid))
+            && now.saturating_sub(*deleted)
+                >= timeout.0.saturating_mul(10 * SETTLE_TOLERANCE_PERCENT)
+        {
+            return None;
+        }
         match self.pods.get(uid) {
             Some(seen) if !is_gate_open(seen) => return None,
             Some(seen) if !seen.pod.phase.is_terminal() => {

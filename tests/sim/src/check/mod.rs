@@ -66,6 +66,8 @@ pub struct Checker {
     gone: BTreeMap<Uid, Arc<SeenPod>>,
     /// When a pod was first observed terminated or gone, in microseconds of true time.
     ended: BTreeMap<Uid, u64>,
+    /// When a pod's deletion was requested, in microseconds of true time.
+    deleted: BTreeMap<Uid, u64>,
     /// All pods whose gate was ever open, and all claims that were ever granted.
     opened: BTreeSet<Uid>,
     /// Pods and claims that are no longer checked, because users forged their annotations or a restore changed their

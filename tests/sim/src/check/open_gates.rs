@@ -35,6 +35,9 @@ impl Checker {
         if now.pod.phase.is_terminal() {
             self.ended.entry(uid.clone()).or_insert(entry.at);
         }
+        if now.pod.deleting {
+            self.deleted.entry(uid.clone()).or_insert(entry.at);
+        }
         let by_user = entry.by == Writer::User;
         if is_gate_open(now) {
             self.opened.insert(uid.clone());

@@ -11,6 +11,7 @@ mod clones;
 mod holds;
 mod late;
 mod slot_names;
+mod terminating;
 
 use sluice::api::names;
 use sluice::ledger::testing::server::{entries, limit};
@@ -211,6 +212,14 @@ pub const ALL: &[(&str, Run)] = &[
     (
         "a hold ends early if the server's clock jumps ahead, and the next token is higher",
         holds::clock_jumps,
+    ),
+    (
+        "a terminating pod is released after its timeout, and a new leader does not adopt it",
+        terminating::released,
+    ),
+    (
+        "a recreated limit counts a terminating pod until its timeout",
+        terminating::adopted,
     ),
     (
         "a blocked request is not overtaken by a lower priority",

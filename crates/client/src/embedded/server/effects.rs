@@ -85,6 +85,7 @@ impl EmbeddedServer {
                 uid,
                 found: Found::Unknown,
             },
+            Effect::DiagnoseJob { job, .. } => Command::JobDiagnosed { job, stall: None },
             Effect::ReadJobPods { job, .. } => Command::JobPodsRead { job, running: None },
             Effect::ReadNode(node) => Command::NodeRead {
                 node,

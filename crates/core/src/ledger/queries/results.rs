@@ -123,3 +123,12 @@ impl BlockedRequests {
         }
     }
 }
+
+/// The holders of one limit or lock that are stuck for the same cause.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StuckHolders {
+    /// The number of holders.
+    pub holders: usize,
+    /// When this leader first observed one of them stuck.
+    pub since: Micros,
+}

@@ -21,4 +21,6 @@ mod priority;
 mod reuse;
 mod services;
 mod shares;
+mod stuck_holders;
+mod terminating;
 mod wait_events;

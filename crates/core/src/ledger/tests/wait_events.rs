@@ -16,7 +16,7 @@ fn events<'a>(harness: &'a Harness, reason: &str) -> Vec<&'a str> {
 }
 
 /// Returns the holders that each `WaitingForSlots` event names.
-fn named(harness: &Harness) -> Vec<&str> {
+pub(super) fn named(harness: &Harness) -> Vec<&str> {
     let notes = events(harness, "WaitingForSlots").into_iter();
     let holders = notes.map(|it| it.split_once("; held in this namespace by "));
     holders.map(|it| it.map_or("", |it| it.1)).collect()
@@ -28,7 +28,7 @@ fn described(name: &str, slots: &str, description: &str) -> RequestView {
     view
 }
 
-fn change(harness: &mut Harness, uid: &Uid, change: impl FnOnce(&mut RequestView)) {
+pub(super) fn change(harness: &mut Harness, uid: &Uid, change: impl FnOnce(&mut RequestView)) {
     let mut view = harness.server.pods[uid].clone();
     change(&mut view);
     harness.server.put_pod(view);
@@ -109,8 +109,11 @@ fn stuck_holder_is_listed_first_and_each_change_is_reported() {
     }
     let expected = [
         "a, b, c, 1 more",
-        "d (stuck: cannot pull its image), a, b, 1 more",
-        "d (stuck: its node is not responding), a, b, 1 more",
+        "d (stuck: cannot pull its image), a, b, 1 more; d is stuck: fix it, or run `kubectl delete pod d -n ns`",
+        &format!(
+            "d (stuck: its node is not responding), a, b, 1 more; d is stuck: make sure that its containers have \
+             stopped, then run `sluice release gpu -n ns --holder {last} --force --reason 'containers have stopped'`"
+        ),
         "a, b, c, 1 more",
     ];
     assert_eq!(named(&harness), expected);
@@ -133,7 +136,10 @@ fn events_about_a_crashing_holder_back_off() {
     );
     harness.settle(bounds::HOLDER_EVENT_BACKOFF_MAX.0 / 1000 + 10);
     let last = named(&harness).pop();
-    assert_eq!(last, Some("holder (stuck: CrashLoopBackOff)"));
+    assert!(
+        last.unwrap()
+            .starts_with("holder (stuck: CrashLoopBackOff);")
+    );
 }
 
 #[test]
@@ -147,7 +153,8 @@ fn suspended_job_filling_its_share_is_reported() {
     create(&mut harness, pod("waiter", "gpu"));
     harness.settle(3);
     let notes = events(&harness, "NamespaceFull");
-    let expected = "; held in this namespace by job/train (stuck: suspended)";
+    let expected = "; held in this namespace by job/train (stuck: suspended); \
+                    train is stuck: resume it, or run `kubectl delete job train -n ns`";
     assert!(notes[0].ends_with(expected), "{notes:?}");
 }
 

@@ -1,0 +1,100 @@
+//! Tracks whether a holder is stuck, and since when. Only events and metrics depend on it.
+//!
+//! The controller does not watch the pods of a whole Job, so it lists them periodically while none
+//! is ready and the Job blocks a request. Tested in `ledger/tests/stuck_holders.rs`.
+
+use super::{Action, Actions, Phase, Request};
+use crate::data::bounds::{JOB_DIAGNOSIS_EVERY, STALL_FORGOTTEN_AFTER};
+use crate::data::{Effect, End, Micros, Span, Stall, Tick};
+use crate::queue::Context;
+
+/// In-memory state about the stall of a holder.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct StallState {
+    current: Option<Stall>,
+    /// When this process first observed the stall, ignoring short recoveries.
+    since: Micros,
+    /// When the previous stall ended.
+    recovered_at: Option<Tick>,
+    /// The stall of a Job's pods according to the latest list, and the time from which it applies.
+    of_pods: Option<(Stall, Micros)>,
+    /// When to list a Job's pods next.
+    list_at: Option<Tick>,
+}
+
+impl Request {
+    /// Returns why the holder is stuck and since when, as of its latest reconcile.
+    pub(crate) fn stuck(&self) -> Option<(Stall, Micros)> {
+        Some((self.stall.current?, self.stall.since))
+    }
+
+    /// Handles a list of a Job's pods.
+    pub(crate) fn on_job_diagnosed(&mut self, stall: Option<(Stall, Micros)>) {
+        self.stall.of_pods = stall;
+    }
+
+    /// Classifies the holder, and schedules a wakeup for when time alone changes the result.
+    pub(super) fn track_stall(&mut self, context: &Context, actions: &mut Actions) {
+        let now = context.now;
+        let is_holder = self.phase == Phase::Held && !self.held.is_empty();
+        self.diagnose_job(is_holder, context, actions);
+        let progress = &self.view.progress;
+        if is_holder && progress.stall.is_some() && progress.stall_from > now.server {
+            let delay = progress.stall_from.since(now.server).plus(Span(1));
+            actions.push(Action::WakeAt(now.tick.after(delay)));
+        }
+        let stall = is_holder.then(|| self.classify_stall(context)).flatten();
+        let state = &mut self.stall;
+        let is_recent = |at| now.tick.since(at) < STALL_FORGOTTEN_AFTER;
+        match (state.current, stall) {
+            (Some(_), None) => state.recovered_at = Some(now.tick),
+            (None, Some(_)) if !state.recovered_at.is_some_and(is_recent) => {
+                state.since = now.server;
+            }
+            _ => {}
+        }
+        state.current = stall;
+    }
+
+    fn classify_stall(&self, context: &Context) -> Option<Stall> {
+        let now = context.now;
+        let of_pods = self.stall.of_pods.filter(|(_, from)| *from <= now.server);
+        let of_pods = of_pods.map(|(stall, _)| stall);
+        let mut limits = self.leases(context).map(|(_, limit, _)| limit);
+        match self.termination() {
+            _ if self.presence.pods_may_remain() => of_pods,
+            End::Confirmed => None,
+            End::Presumed if self.is_claim() => {
+                self.presence.is_gone().then_some(Stall::ClaimDeleted)
+            }
+            // Otherwise the slots are freed after the settling time.
+            End::Presumed => limits
+                .any(|limit| self.settles_at(limit, now).is_none())
+                .then_some(Stall::Unconfirmed),
+            End::Live => self.view.stall(now.server).or(of_pods),
+        }
+    }
+
+    /// Lists the pods of a Job that may be stuck, at a fixed interval.
+    fn diagnose_job(&mut self, is_holder: bool, context: &Context, actions: &mut Actions) {
+        let is_unready = self.view.job.is_some_and(|job| job.is_unready);
+        if !(is_holder && (is_unready || self.presence.pods_may_remain())) {
+            (self.stall.of_pods, self.stall.list_at) = (None, None);
+            return;
+        }
+        let now = context.now.tick;
+        let next = now.after(JOB_DIAGNOSIS_EVERY);
+        let list_at = self.stall.list_at.get_or_insert(next);
+        if *list_at <= now {
+            *list_at = next;
+            match self.held.iter().any(|key| context.queues.waiting(key) > 0) {
+                true => actions.push(Action::Effect(Effect::DiagnoseJob {
+                    job: self.view.uid.clone(),
+                    namespace: self.view.namespace.clone(),
+                })),
+                false => self.stall.of_pods = None,
+            }
+        }
+        actions.push(Action::WakeAt(*list_at));
+    }
+}

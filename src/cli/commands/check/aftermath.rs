@@ -1,0 +1,186 @@
+//! Reports what an outage leaves behind: an OOM-killed controller, disabled limits, and workloads
+//! that are backing off because the webhook was unreachable.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{Event, Pod};
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams};
+use kube::core::Selector;
+
+use super::admission::is_webhook_failure;
+use super::cluster_state::join_truncated;
+use super::deployment::Release;
+use super::{CheckContext, Finding};
+use crate::cli::output::table::printable;
+use crate::ledger::{LimitObject, Mode};
+
+/// The maximum number of pods or events to read.
+const READ_MAX: u32 = 500;
+/// The longest backoff of a Job or ReplicaSet after a failed pod creation, in microseconds.
+const BACKOFF_MAX: i64 = 1_000 * 1_000_000;
+
+/// Reports controller replicas whose latest container exit was an OOM kill.
+pub(super) async fn oom_kills(context: &CheckContext, release: &Release) -> Option<Finding> {
+    let selector = release.deployment.spec.as_ref()?.selector.clone();
+    let replicas = ListParams::default().labels_from(&Selector::try_from(selector).ok()?);
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &release.deployment.namespace()?);
+    // The `placement` check reports a missing permission.
+    let pods = pods.list(&replicas.limit(READ_MAX)).await.ok()?;
+    let killed: Vec<String> = pods
+        .iter()
+        .filter(|it| was_oom_killed(it))
+        .map(|it| it.name_any())
+        .collect();
+    (!killed.is_empty()).then(|| {
+        Finding::warning(
+            "memory",
+            format!(
+                "the controller was OOMKilled in pod {}",
+                join_truncated(&killed)
+            ),
+            "raise controller.resources.limits.memory in the chart's values",
+        )
+    })
+}
+
+fn was_oom_killed(pod: &Pod) -> bool {
+    let containers = pod
+        .status
+        .iter()
+        .flat_map(|it| &it.container_statuses)
+        .flatten();
+    let states = containers.flat_map(|it| it.state.iter().chain(&it.last_state));
+    let mut exits = states.filter_map(|it| it.terminated.as_ref());
+    exits.any(|it| it.reason.as_deref() == Some("OOMKilled"))
+}
+
+/// Reports limits and locks that admit everything.
+pub(super) fn disabled(limits: &[LimitObject]) -> Option<Finding> {
+    let is_disabled =
+        |it: &&LimitObject| it.spec.read().is_some_and(|it| it.mode == Mode::Disabled);
+    let keys = limits.iter().filter(is_disabled).map(|it| &it.key);
+    // A worker's limit follows its family.
+    let names = keys.filter(|it| it.parent().is_none());
+    let names: Vec<String> = names
+        .map(|it| format!("{}/{}", it.namespace, it.short()))
+        .collect();
+    (!names.is_empty()).then(|| {
+        Finding::warning(
+            "disabled",
+            format!(
+                "mode Disabled, so nothing is limited: {}",
+                join_truncated(&names)
+            ),
+            "set spec.mode to Active once the limit should apply again",
+        )
+    })
+}
+
+/// Reports workloads whose latest attempt to create a pod failed at the webhook. They retry with
+/// exponential backoff, so they stay down after the controller has recovered.
+pub(super) async fn backoffs(context: &CheckContext) -> Option<Finding> {
+    let api: Api<Event> = Api::all(context.client.clone());
+    let of_reason = async |reason: &str| {
+        let params = ListParams::default().fields(&format!("reason={reason}"));
+        api.list(&params.limit(READ_MAX))
+            .await
+            .ok()
+            .map(|it| it.items)
+    };
+    let now = i64::try_from(context.clock.micros()).ok()?;
+    let mut failures = of_reason("FailedCreate").await?;
+    failures.retain(|it| {
+        is_webhook_failure(it.message.as_deref().unwrap_or_default())
+            && now.saturating_sub(last_seen(it)) < BACKOFF_MAX
+    });
+    failures.first()?;
+    let workloads = backing_off(&failures, &of_reason("SuccessfulCreate").await?);
+    (!workloads.is_empty()).then(|| {
+        Finding::warning(
+            "backoff",
+            format!(
+                "waiting to retry pods that were denied while the webhook was unreachable: {}",
+                join_truncated(&workloads)
+            ),
+            "once a controller is ready, they retry within 17 minutes; for a Deployment, `kubectl rollout restart` skips that delay",
+        )
+    })
+}
+
+/// Returns the workloads that have created no pod since their failure.
+fn backing_off(failures: &[Event], successes: &[Event]) -> Vec<String> {
+    let has_recovered = |failure: &Event| {
+        successes.iter().any(|it| {
+            it.involved_object.uid == failure.involved_object.uid
+                && last_seen(it) >= last_seen(failure)
+        })
+    };
+    let objects = failures
+        .iter()
+        .filter(|it| !has_recovered(it))
+        .map(|it| &it.involved_object);
+    let names = objects.map(|it| {
+        let [kind, namespace, name] =
+            [&it.kind, &it.namespace, &it.name].map(|it| it.as_deref().unwrap_or_default());
+        printable(&format!("{kind} {namespace}/{name}"))
+    });
+    names.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn last_seen(event: &Event) -> i64 {
+    let time = event
+        .last_timestamp
+        .as_ref()
+        .or(event.metadata.creation_timestamp.as_ref());
+    time.map_or(0, |it| it.0.as_microsecond())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn oom_kill_is_found_before_and_after_the_restart() {
+        let pod = |field: &str, reason: &str| {
+            let container =
+                json!({"name": "c", field: {"terminated": {"exitCode": 137, "reason": reason}}});
+            from_value(json!({"status": {"containerStatuses": [container]}})).unwrap()
+        };
+        assert!(was_oom_killed(&pod("state", "OOMKilled")));
+        assert!(was_oom_killed(&pod("lastState", "OOMKilled")));
+        assert!(!was_oom_killed(&pod("lastState", "Error")));
+    }
+
+    #[test]
+    fn only_disabled_limits_are_listed() {
+        let limit = |name, mode| {
+            fixtures::read(&fixtures::limit(
+                name,
+                json!({"slots": 1, "mode": mode}),
+                &[],
+            ))
+        };
+        assert_eq!(disabled(&[limit("a", "Paused")]), None);
+        let found = disabled(&[limit("a", "Active"), limit("b", "Disabled")])
+            .unwrap()
+            .found;
+        assert!(found.ends_with(": team/b"), "{found}");
+    }
+
+    #[test]
+    fn workload_is_backing_off_until_it_creates_a_pod() {
+        let event = |name: &str, minute: u8| -> Event {
+            let object = json!({"kind": "Job", "namespace": "ci", "name": name, "uid": name});
+            let at = format!("2026-11-21T10:{minute:02}:00Z");
+            from_value(json!({"metadata": {}, "involvedObject": object, "lastTimestamp": at}))
+                .unwrap()
+        };
+        let failures = [event("a", 5), event("a", 6), event("b", 5), event("c", 5)];
+        let found = backing_off(&failures, &[event("a", 1), event("b", 7)]);
+        assert_eq!(found, ["Job ci/a", "Job ci/c"]);
+    }
+}

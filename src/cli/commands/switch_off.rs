@@ -1,0 +1,98 @@
+//! `sluice switch-off`: stops gating pods and starts those that are waiting, without a controller.
+//!
+//! Tested in `tests/it/chart/switch_off.rs`.
+
+use std::collections::BTreeSet;
+
+use kube::api::DynamicObject;
+use kube::{Client, ResourceExt as _};
+
+use super::ungate_all::{self, Finalizers, bindings};
+use crate::cli::args::{Connection, ObjectName};
+use crate::cli::error::CliError;
+use crate::cli::output::table::printable;
+use crate::cli::output::{self, format};
+use crate::cli::query::claims;
+
+/// Arguments of `sluice switch-off`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice switch-off --dry-run
+  sluice switch-off
+
+Deletes the admission policy bindings or the webhook configuration that gate pods, for every release
+in the cluster. Then starts all waiting pods and Jobs at once, beyond their limits. Requires cluster
+administrator permissions, but no controller. Limits, locks and their holders are not changed.")]
+pub(in crate::cli) struct Arguments {
+    /// Print what would be deleted, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (client, _clock) = arguments.connection.open().await?;
+    let found = bindings::find(&client).await?;
+    let names: BTreeSet<String> = found.iter().map(|it| it.name_any()).collect();
+    if arguments.dry_run {
+        let names = Vec::from_iter(names).join(", ");
+        return output::print_line(&match names.as_str() {
+            "" => "nothing gates new pods; would start all waiting pods and Jobs".to_owned(),
+            names => format!("would delete {names}, and start all waiting pods and Jobs"),
+        });
+    }
+    if names.is_empty() {
+        output::print_line("nothing gates new pods")?;
+    }
+    let names: Vec<ObjectName> = names.iter().filter_map(|it| it.parse().ok()).collect();
+    let started = ungate_all::start_all(&client, &names, &[], Finalizers::Retain).await;
+    output::print_line(&still_blocked(&client).await)?;
+    // The way back is needed even if some pods could not be started.
+    for line in restore_commands(&found) {
+        output::print_line(&line)?;
+    }
+    started
+}
+
+/// Describes the requests that only a controller can grant.
+async fn still_blocked(client: &Client) -> String {
+    let waiting = match claims::list_relevant(client, None, None).await {
+        Ok(claims) => {
+            let waiting = claims.iter().filter(|it| !it.view.is_gate_open()).count();
+            format!("{} waiting", format::counted(waiting, "claim"))
+        }
+        Err(error) => printable(&error.to_string()),
+    };
+    format!(
+        "still limited: scripts and SDK clients ({waiting}). With a controller, set a limit's mode to Disabled to admit \
+         them; without one, only those with --if-unavailable proceed continue"
+    )
+}
+
+/// Returns how to restore the deleted objects of each release.
+fn restore_commands(deleted: &[DynamicObject]) -> BTreeSet<String> {
+    let helm = |release: &str, namespace: &str| {
+        format!(
+            "`helm upgrade {release} CHART -n {namespace} --reset-then-reuse-values` (with Helm 4, add --force-conflicts)"
+        )
+    };
+    let restore = |object: &DynamicObject| {
+        let annotation = |key| object.annotations().get(key).map(|it| printable(it));
+        let release = annotation("meta.helm.sh/release-name");
+        match release.zip(annotation("meta.helm.sh/release-namespace")) {
+            Some((release, namespace)) => format!("run {}", helm(&release, &namespace)),
+            None => "apply or sync Sluice's manifests again".to_owned(),
+        }
+    };
+    let mut steps: Vec<String> = deleted.iter().map(restore).collect();
+    if steps.is_empty() {
+        steps.push(format!(
+            "apply Sluice's manifests again, or run {}",
+            helm("RELEASE", "NAMESPACE")
+        ));
+    }
+    let line = |step| format!("to switch Sluice back on, {step}");
+    steps.iter().map(line).collect()
+}

@@ -1,0 +1,71 @@
+//! Tests `sluice switch-off` with each gating mechanism, while no controller is running.
+
+use kube::api::PostParams;
+
+use super::helm::{NAMESPACE, RELEASE, eventually};
+use super::helm_cluster::{HelmCluster, requesting_pod, wait_until_gating};
+use crate::support::tools::run_to_exit;
+use crate::support::{PodFacts as _, SLUICE, dry_run};
+
+impl HelmCluster {
+    /// Switches Sluice off, and checks that it deleted `kind` and that new pods start.
+    async fn switch_off(&self, kind: &str, pod: &str) {
+        let mut command = std::process::Command::new(&*SLUICE);
+        command
+            .arg("switch-off")
+            .env("KUBECONFIG", self.plane.kubeconfig());
+        let (code, printed, stderr) = run_to_exit(&mut command);
+        assert_eq!(code, Some(0), "{printed}{stderr}");
+        let restore = format!("helm upgrade {RELEASE} CHART -n {NAMESPACE}");
+        for part in [
+            &format!("{kind} sluice-gate deleted"),
+            "still limited: scripts",
+            &restore,
+        ] {
+            assert!(printed.contains(part), "no {part:?} in {printed}");
+        }
+        let (pods, pod) = (self.pods(), requesting_pod(pod, "gpu"));
+        assert!(
+            !pods
+                .create(&PostParams::default(), &pod)
+                .await
+                .unwrap()
+                .is_gated()
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "takes long: .ci/long runs it"]
+async fn switch_off_detects_policies_and_the_webhook() {
+    let cluster = HelmCluster::start().await;
+    cluster.helm.install(&[]).await.unwrap();
+    cluster.create_first_waiting_pod().await;
+    cluster
+        .switch_off("MutatingAdmissionPolicyBinding", "second")
+        .await;
+    cluster.running("first").await;
+
+    cluster.helm.upgrade(&[]).await.unwrap();
+    wait_until_gating(&cluster.pods()).await;
+    cluster
+        .helm
+        .upgrade(&[r#"admission.policy="webhook""#])
+        .await
+        .unwrap();
+    eventually("the webhook to deny pods", async || {
+        let created = cluster
+            .pods()
+            .create(&dry_run(), &requesting_pod("probe", "gpu"))
+            .await;
+        let error = created.err().ok_or("admitted")?.to_string();
+        error
+            .contains("failed calling webhook")
+            .then_some(())
+            .ok_or(error)
+    })
+    .await;
+    cluster
+        .switch_off("MutatingWebhookConfiguration", "third")
+        .await;
+}

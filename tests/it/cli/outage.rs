@@ -1,0 +1,189 @@
+//! Tests commands whose API server or controller is unavailable: `--on-loss`, `--grace`,
+//! `--if-unavailable`, and releases. `tests/workloads` tests the SDK's timing.
+
+use std::process::Command;
+
+use serde_json::json;
+
+use super::lost::lose;
+use super::output_json;
+use super::run::{Running, UNTIL_GO};
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Link, Proxy};
+
+fn through(proxy: &Proxy, fixture: &Fixture, line: &str) -> Command {
+    let mut command = fixture.sluice_here(line);
+    command.env("KUBECONFIG", proxy.kubeconfig(fixture));
+    command
+}
+
+async fn start(proxy: &Proxy, fixture: &Fixture, line: &str, script: &str) -> Running {
+    let script = format!("echo > started; {script}");
+    let running = Running::spawn(through(proxy, fixture, line), &script);
+    running.wait_for_line(fixture, "started").await;
+    running
+}
+
+#[tokio::test]
+async fn command_continues_and_is_counted_again() {
+    let fixture = Fixture::with_limit("cli-continue", "gpu", 1).await;
+    let proxy = Proxy::to_server(&fixture);
+    let line = "run --slots gpu --lease 15s --on-loss continue";
+    let running = start(&proxy, &fixture, line, UNTIL_GO).await;
+    let holder = &output_json(&fixture, "holders gpu")["items"][0];
+    assert!(holder["renewed"].as_str().unwrap() < holder["expires"].as_str().unwrap());
+    proxy.set(Link::Reset);
+    fixture.holder("other", "gpu").await;
+    proxy.set(Link::Healthy);
+    fixture.waiting("gpu", 1).await;
+    fixture.end("other").await;
+    running.wait_for_stderr(&fixture, "held again").await;
+    // A forced release still stops the command.
+    lose(&fixture).await;
+    let (status, _, stderr) = running.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
+    for transition in [
+        "the lease has expired",
+        "the claim has expired",
+        "held again",
+    ] {
+        assert_eq!(stderr.matches(transition).count(), 1, "{stderr}");
+    }
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn options_that_cannot_work_are_rejected() {
+    let fixture = Fixture::with_limit("cli-outage-usage", "gpu", 1).await;
+    fixture
+        .granting("env", json!({"slots": 1, "slotNames": ["amber"]}))
+        .await;
+    for (line, cause) in [
+        ("run --slots env --on-loss continue", "has slot names"),
+        ("run --slots gpu --lease 20s --grace 11s", "maximum of 10 s"),
+    ] {
+        let (code, out, stderr) =
+            run_to_exit(fixture.sluice_here(line).args(["--", "echo", "ran"]));
+        assert!(
+            code != Some(0) && out.is_empty() && stderr.contains(cause),
+            "{stderr}"
+        );
+    }
+    fixture.holders("env", []).await;
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn grace_period_lets_a_command_checkpoint_within_the_lock_delay() {
+    let fixture = Fixture::new("cli-grace").await;
+    fixture
+        .granting("gpu", json!({"slots": 1, "lockDelaySeconds": 10}))
+        .await;
+    let proxy = Proxy::to_server(&fixture);
+    // Without the option, SIGKILL follows after one second.
+    let script = "trap 'sleep 6; echo saved; exit' TERM; while :; do sleep 0.1; done";
+    let line = "run --slots gpu --lease 15s --grace 10s";
+    let running = start(&proxy, &fixture, line, script).await;
+    proxy.set(Link::Reset);
+    running
+        .wait_for_stderr(&fixture, "the command was stopped")
+        .await;
+    let (status, out, stderr) = running.wait();
+    assert_eq!((status.code(), &*out), (Some(122), "saved\n"), "{stderr}");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn command_proceeds_only_in_an_outage() {
+    let fixture = Fixture::with_limit("cli-proceed", "gpu", 1).await;
+    let proxy = Proxy::to_server(&fixture);
+    let line = "run --slots gpu --if-unavailable proceed";
+    let proceeds = |cause: &str| {
+        let (code, out, stderr) = run_to_exit(through(&proxy, &fixture, line).args([
+            "--",
+            "printenv",
+            "SLUICE_BYPASSED",
+        ]));
+        assert_eq!((code, &*out), (Some(0), "1\n"), "{stderr}");
+        assert_eq!(
+            stderr.matches("proceeding without slots").count(),
+            1,
+            "{stderr}"
+        );
+        assert!(
+            stderr.contains(cause) && !stderr.contains("permission"),
+            "{stderr}"
+        );
+    };
+    proxy.set(Link::Reset);
+    proceeds("the API server is not responding");
+    proxy.set(Link::Healthy);
+    fixture.kill_controllers();
+    // On a busy machine, the API server may be the first to miss the deadline.
+    proceeds("responding");
+    fixture.start_controller();
+    fixture.holder("next", "gpu").await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
+    let fixture = Fixture::with_limit("cli-requeue", "gpu", 1).await;
+    fixture.holder("first", "gpu").await;
+    let proxy = Proxy::to_server(&fixture);
+    let waiter = Running::spawn(
+        through(&proxy, &fixture, "run --slots gpu --lease 15s"),
+        "echo ran",
+    );
+    fixture.waiting("gpu", 1).await;
+    proxy.set(Link::Reset);
+    waiter
+        .wait_for_stderr(&fixture, "the API server is not responding")
+        .await;
+    fixture.end("first").await;
+    let is_revoked = async || fixture.kubectl("get slotclaims").contains("Revoked");
+    fixture.within(60, "the grant to expire", is_revoked).await;
+    proxy.set(Link::Healthy);
+    let (status, out, stderr) = waiter.wait();
+    assert_eq!((status.code(), &*out), (Some(0), "ran\n"), "{stderr}");
+    assert!(!stderr.contains("permission"), "{stderr}");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn release_is_retried_and_reports_slots_that_stay_held() {
+    let fixture = Fixture::with_limit("cli-release-retry", "gpu", 1).await;
+    fixture.sluice("hold gpu --for 1h --id demo");
+    let proxy = Proxy::to_server(&fixture);
+    proxy.set(Link::Reset);
+    let release = |wait| {
+        through(
+            &proxy,
+            &fixture,
+            &format!("release claim/demo --wait-seconds {wait}"),
+        )
+    };
+    let (code, _, stderr) = run_to_exit(&mut release("1s"));
+    assert!(
+        code == Some(1) && stderr.contains("the slots are still held"),
+        "{stderr}"
+    );
+    let stderr = tempfile::NamedTempFile::new().unwrap();
+    let mut releasing = release("1m")
+        .stderr(stderr.reopen().unwrap())
+        .spawn()
+        .unwrap();
+    let retries = async || {
+        std::fs::read_to_string(stderr.path())
+            .unwrap()
+            .contains("retrying")
+    };
+    fixture
+        .eventually("the first attempt to fail", retries)
+        .await;
+    proxy.set(Link::Healthy);
+    assert!(releasing.wait().unwrap().success());
+    fixture.holders("gpu", []).await;
+    fixture.finish().await;
+}
