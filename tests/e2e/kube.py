@@ -1,6 +1,7 @@
 """Access to the cluster under test: its API, the history of its pods, and its nodes."""
 
 import http.client
+import itertools
 import json
 import shlex
 import socket
@@ -143,6 +144,18 @@ class Cluster:
     def tag_image(self, name: str, alias: str) -> None:
         for node in self.nodes:
             self.on_node(node, f"ctr -n k8s.io images tag --force {name} {alias}")
+
+    @contextmanager
+    def api_outage(self) -> Iterator[None]:
+        """Refuses all connections to the API server from both nodes and their pods, including the controllers."""
+        rules = [f"{chain} -p tcp --dport 6443 -j REJECT --reject-with tcp-reset" for chain in ["OUTPUT", "FORWARD"]]
+        for node, rule in itertools.product(self.nodes, rules):
+            self.on_node(node, f"iptables -w -I {rule}")
+        try:
+            yield
+        finally:
+            for node, rule in itertools.product(self.nodes, rules):
+                self.on_node(node, f"iptables -w -D {rule}")
 
     @contextmanager
     def partitioned(self, node: str) -> Iterator[None]:

@@ -18,6 +18,20 @@ with client.concurrency("{limit}", lease={lease}) as slots:
         time.sleep(0.25)
 """
 
+# Records the start, the duration and the outcome of each call.
+SERVICE = """
+import os, time, sluice
+
+client = sluice.Client(if_unavailable="proceed")
+calls = open("/shared/" + os.environ["POD"] + ".calls", "a", buffering=1)
+now = lambda: time.clock_gettime(time.CLOCK_BOOTTIME)
+while True:
+    start = now()
+    with client.concurrency("{limit}", lease={lease}, on_loss="continue") as slots:
+        print(start, now() - start, int(slots.bypassed), file=calls)
+    time.sleep(0.25)
+"""
+
 
 def program(command: list[str]) -> Json:
     variables = [
@@ -36,3 +50,7 @@ def sluice_run(limit: str, script: str, *options: str) -> Json:
 
 def python(limit: str, seconds: int = 3600, pod: bool = False) -> Json:
     return program(["python", "-c", PYTHON.format(limit=limit, lease=LEASE_SECONDS, beats=seconds * 4, pod=pod)])
+
+
+def service(limit: str) -> Json:
+    return program(["python", "-c", SERVICE.format(limit=limit, lease=LEASE_SECONDS)])

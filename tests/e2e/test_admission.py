@@ -74,12 +74,11 @@ def test_without_a_controller(mechanism, installation, namespace):
     namespace.wait_for_removal("holder")
 
 
-def test_controllers_can_restart_while_gating_is_switched_off(mechanism, installation, namespace):
-    gates = {
-        "policies": "mutatingadmissionpolicybinding/sluice-gate mutatingadmissionpolicybinding/sluice-job-gate",
-        "webhook": "mutatingwebhookconfiguration/sluice-gate",
-    }
-    requests = "validatingadmissionpolicybinding/sluice-request validatingadmissionpolicybinding/sluice-job-request"
+def test_switch_off_starts_pods_without_a_controller(mechanism, installation, namespace):
+    namespace.create_limit("one")
+    namespace.create_pod("holder", "one")
+    namespace.wait_for_start("holder")
+    namespace.create_successor("waiting", "one")
     pod = {"metadata": {"name": "probe", "annotations": {"sluice.dev/slots": "one"}}, "spec": namespace.pod_spec()}
 
     def admission():
@@ -88,11 +87,14 @@ def test_controllers_can_restart_while_gating_is_switched_off(mechanism, install
         except ApiError:
             return "denied"
 
-    run(f"kubectl delete {gates[mechanism]} {requests}")
+    installation.scale(0)
     try:
-        wait_for("gating to stop", lambda: admission() == "not gated")
-        run(f"kubectl delete pod -n {NAMESPACE} {installation.controllers()[0]['metadata']['name']}")
-        installation.wait_for_rollout()
+        printed = run("sluice switch-off").stdout
+        assert f"helm upgrade sluice CHART -n {NAMESPACE}" in printed
+        namespace.wait_for_start("waiting")
+        assert admission() == "not gated"
+        # The controllers must be able to start while the gating objects are missing.
+        installation.scale(2)
     finally:
         installation.upgrade()
     wait_for("gating to resume", lambda: admission() == "gated", 30)

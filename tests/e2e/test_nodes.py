@@ -115,6 +115,47 @@ def test_partition_of_the_leaders_node(cluster, installation, namespace):
     recording.save("partition", namespace, {f"partitioned-{name}": name for name in kept})
 
 
+def test_a_deployment_recovers_from_a_lost_node_only_with_a_timeout(cluster, installation, namespace):
+    survivor = installation.leader_node()
+    node = cluster.other_node(survivor)
+    namespace.create_limit("timeout", terminatingTimeoutSeconds=5)
+    namespace.create_limit("plain")
+    preferred = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
+    spec = namespace.pod_spec(
+        restartPolicy="Always",
+        terminationGracePeriodSeconds=5,
+        affinity={
+            "nodeAffinity": {
+                "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": preferred}]
+            }
+        },
+        # Kubernetes evicts the pods of a lost node after five minutes by default.
+        tolerations=[{"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "tolerationSeconds": 1}],
+    )
+    for name in ["timeout", "plain"]:
+        template = {"metadata": {"labels": {"app": name}, "annotations": {"sluice.dev/slots": name}}, "spec": spec}
+        deployment = {"selector": {"matchLabels": {"app": name}}, "template": template}
+        namespace.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": deployment})
+    wait_for("both pods to start", lambda: len(namespace.intervals()) == 2)
+    old = {pod["metadata"]["labels"]["app"]: pod for pod in namespace.pods()}
+    assert {pod["spec"]["nodeName"] for pod in old.values()} == {node}
+
+    with cluster.partitioned(node):
+        wait_for("the replacement to start", lambda: len(namespace.intervals("timeout-")) == 2, 180)
+        # The timeout accepts this overlap, as docs/workloads.md says.
+        namespace.wait_for_work(old["timeout"]["metadata"]["name"], 1)
+        released = wait_for("the warning", lambda: namespace.events("PresumedRelease"))
+        assert [it["involvedObject"]["name"] for it in released] == ["timeout"]
+
+        assert len(namespace.intervals("plain-")) == 1
+        release = f"sluice release plain -n {namespace.name} --holder {old['plain']['metadata']['uid']} --force"
+        assert release in namespace.run("sluice why climit/plain")
+        assert release in run("sluice check", check=False).stdout
+        run(f"{release} --reason drill")
+        wait_for("the other replacement to start", lambda: len(namespace.intervals("plain-")) == 2)
+    installation.wait_for_rollout()
+
+
 def test_a_node_that_is_out_of_service_releases_its_slots(cluster, installation, namespace):
     node = cluster.other_node(installation.leader_node())
     stop = namespace.directory / "stop"

@@ -87,12 +87,12 @@ class Namespace:
     def apply(self, manifest: Json) -> None:
         run(f"kubectl apply -n {self.name} -f -", stdin=json.dumps(manifest))
 
-    def create_limit(self, name: str, slots: int = 1, policy: str = "Presumed") -> None:
+    def create_limit(self, name: str, slots: int = 1, policy: str = "Presumed", **spec: Any) -> None:
         limit = {
             "apiVersion": "sluice.dev/v1alpha1",
             "kind": "ConcurrencyLimit",
             "metadata": {"name": name},
-            "spec": {"slots": slots, "releasePolicy": policy},
+            "spec": {"slots": slots, "releasePolicy": policy, **spec},
         }
         self.cluster.request("POST", f"/apis/sluice.dev/v1alpha1/namespaces/{self.name}/concurrencylimits", limit)
 
