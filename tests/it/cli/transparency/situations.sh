@@ -11,6 +11,8 @@ soon() { for _ in $(seq 600); do eval "$1" && return; sleep 0.05; done; echo "ne
 tree() { for child in $(pgrep -P "$1"); do tree "$child"; done; echo "$1"; }
 # What a program sees that starts others: 7, or -15 after a TERM.
 seen() { python3 -c 'import subprocess, sys; print(subprocess.run(sys.argv[1:]).returncode)' "$@"; }
+# Makes the next `timeout` expire once its command has created the file `ready`.
+expire_when_ready() { { soon 'rm ready 2>/dev/null' && pkill -ALRM -P $$ -x timeout; } & }
 
 terminal() { python3 "$FOLDER/terminal.py"; }
 
@@ -61,14 +63,17 @@ with_xargs() {
   echo 1 | xargs $RUN sh -c 'exit 3'; echo $?; echo 1 | xargs $RUN sh -c 'kill $$' 2>/dev/null; echo $?
 }
 with_timeout() {
-  timeout 3 $RUN sleep 60; echo $?
-  timeout -s INT --preserve-status 3 $RUN sh -c 'trap "exit 5" INT; while :; do sleep 0.05; done'; echo $?
+  expire_when_ready; timeout 80 $RUN sh -c ': >ready; exec sleep 60'; echo $?
+  expire_when_ready
+  timeout -s INT --preserve-status 80 $RUN sh -c 'trap "exit 5" INT; : >ready; while :; do sleep 0.05; done'; echo $?
 }
 with_timeout_in_the_foreground() {
-  timeout --foreground 3 $RUN sh -c 'trap "echo told; exit 5" TERM; while :; do sleep 0.05; done'; echo $?
+  expire_when_ready
+  timeout --foreground 80 $RUN sh -c 'trap "echo told; exit 5" TERM; : >ready; while :; do sleep 0.05; done'; echo $?
 }
 with_timeout_that_kills() {
-  timeout -k 1 3 $RUN sh -c 'trap "" TERM; echo $$ >pid; while :; do sleep 0.05; done'; echo $?
+  expire_when_ready
+  timeout -k 1 80 $RUN sh -c 'trap "" TERM; echo $$ >pid; : >ready; while :; do sleep 0.05; done'; echo $?
   soon '! kill -0 $(cat pid) 2>/dev/null'; echo gone
 }
 with_nohup_and_time() {
