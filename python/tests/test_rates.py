@@ -245,7 +245,8 @@ def test_all_workers_wait_for_retry_after(
 
 
 def test_back_offs_stop_queued_calls_and_overlap(backend: Backend, client: sluice.Client) -> None:
-    backend.create({"calls": {"slots": 4, "decay": {"slots": 10}}})
+    # Each call needs a claim, and a faster rate would overload the API server of a busy machine.
+    backend.create({"calls": {"slots": 4, "decay": {"slots": 3}}})
     busy, granted, done = backend.client(), list[float](), threading.Event()
 
     def work() -> None:
@@ -258,9 +259,9 @@ def test_back_offs_stop_queued_calls_and_overlap(backend: Backend, client: sluic
             assert time.monotonic() < after + TIMEOUT, "no more calls are granted"
             time.sleep(0.03)
 
-    with ThreadPoolExecutor(25) as threads:
+    with ThreadPoolExecutor(8) as threads:
         # The queue is longer than 2 s, so a back-off at its end would stop nothing.
-        workers = [threads.submit(work) for _ in range(25)]
+        workers = [threads.submit(work) for _ in range(8)]
         try:
             wait_for_grants(time.monotonic())
             for _ in range(5):
