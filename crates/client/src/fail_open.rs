@@ -71,6 +71,8 @@ where
     }
     // An interruption that was too short for an outage has used up the timeout.
     (request.draft.timeout, request.max_retries) = (Some(Duration::ZERO), None);
+    // The new claim must not supersede a request that arrived in the meantime.
+    request.draft.only_latest = None;
     tokio::select! {
         biased;
         result = acquire(request) => result.or(Err(error)),

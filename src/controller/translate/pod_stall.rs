@@ -80,16 +80,23 @@ fn not_started(status: &PodStatusWire) -> Option<(Stall, Micros)> {
 }
 
 /// Detects a pod whose main container has terminated while another keeps running. Service meshes
-/// inject their proxy as the first container.
+/// inject their proxy as the first container. Containers whose names differ only in a trailing
+/// number are equal workers.
 fn sidecar_only(pod: &PodWire) -> Option<(Stall, Micros)> {
     let statuses = &pod.status.container_statuses;
-    statuses.iter().find(|it| it.state.running.is_some())?;
+    let running = || statuses.iter().filter(|it| it.state.running.is_some());
+    running().next()?;
     let mut names = pod.spec.containers.iter().map(|it| &it.name);
     let annotated = pod.metadata.annotations.get(DEFAULT_CONTAINER);
     let main = annotated.or_else(|| names.find(|name| !name.ends_with("-proxy")))?;
     let main = statuses.iter().find(|it| it.name == *main)?;
     let since = parse_time(finished_at(main)?)?;
-    Some((Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
+    let has_running_peer = running().any(|it| without_number(&it.name) == without_number(&main.name));
+    (!has_running_peer).then(|| (Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
+}
+
+fn without_number(name: &str) -> &str {
+    name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-')
 }
 
 fn finished_at(container: &ContainerStatusWire) -> Option<&str> {
@@ -181,7 +188,9 @@ mod tests {
         let mut initializing = pending("True", None);
         initializing["initContainerStatuses"] = json!([{"state": {"running": {}}}]);
         let gated = pending("False", Some("SchedulingGated"));
-        for status in [initializing, gated, with_exited("helper"), with_exited("")] {
+        let mut workers = with_exited("main");
+        workers["containerStatuses"][0]["name"] = "main-2".into();
+        for status in [initializing, gated, with_exited("helper"), with_exited(""), workers] {
             assert_eq!(after(86_400, &json!({}), &status), None, "{status}");
         }
         let distant = json!({"deletionTimestamp": "292277026596-12-04T15:30:07Z"});

@@ -1,8 +1,8 @@
 //! Finds and releases orphaned claims: those that this client created but no longer wants.
 //!
 //! A claim is orphaned if the response to its create was lost and no task manages it, which the
-//! watch may reveal later, or if its release got no response. Cleanup is best effort; an orphan that is missed expires with its lease,
-//! unless it is pod-bound.
+//! watch may reveal later, or if its release got no response. Cleanup is best effort; an orphan
+//! that is missed expires with its lease, unless it is pod-bound.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,16 +49,18 @@ pub(super) fn release_later(engine: &Arc<Engine>, at: ClaimAt, last: i64) {
     let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
     engine.spawn(async move {
         let mut backoff = Backoff::new(BACKOFF_MAX, BACKOFF_MAX);
+        let mut retry_after = Duration::ZERO;
         loop {
-            tokio::time::sleep(backoff.pause(fastrand::f64())).await;
+            tokio::time::sleep(backoff.pause(fastrand::f64()).max(retry_after)).await;
             if weak.upgrade().is_none_or(|engine| engine.is_closed()) {
                 return;
             }
             let release = store.release_after(&at, last);
-            match tokio::time::timeout(store.request_timeout(), release).await {
-                Err(_) | Ok(Err(StoreError::Unknown(_) | StoreError::Busy { .. })) => {}
+            retry_after = match tokio::time::timeout(store.request_timeout(), release).await {
+                Err(_) => Duration::ZERO,
+                Ok(Err(error @ (StoreError::Unknown(_) | StoreError::Busy { .. }))) => error.pause(),
                 Ok(_) => return,
-            }
+            };
         }
     });
 }

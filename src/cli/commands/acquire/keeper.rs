@@ -100,16 +100,14 @@ async fn hold(
     mut notices: ReleaseNotices,
 ) -> Result<u8, CliError> {
     let mut lost = std::pin::pin!(held.slots.lost());
+    let (mut is_released, mut has_release_failed) = (false, false);
     loop {
         tokio::select! {
             biased;
             // Without a watcher, a loss terminates nothing. Renewals continue, in case the signal
             // had another sender.
-            () = notices.released.received() => watcher = None,
-            () = notices.failed.received() => {
-                drop(watcher);
-                return release(held).await;
-            }
+            () = notices.released.received() => (watcher, is_released) = (None, true),
+            () = notices.failed.received() => has_release_failed = true,
             loss = &mut lost => {
                 let is_released = match loss {
                     Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, notices.released.received()).await.is_ok(),
@@ -126,7 +124,7 @@ async fn hold(
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         programs.poll();
-        if programs.have_exited() && !parent.is_running() {
+        if is_released && has_release_failed || programs.have_exited() && !parent.is_running() {
             return release(held).await;
         }
         if let Some(it) = &mut watcher {

@@ -20,7 +20,9 @@ const KEEPER: &str = "SLUICE_KEEPER";
 
 /// Ignored by default, so it is harmless to a process that has adopted an orphaned watcher.
 const RELEASED: Signal = Signal::SIGURG;
-const RELEASE_FAILED: Signal = Signal::SIGUSR1;
+/// Also ignored by default. A signal does not identify its sender, and batch systems signal every
+/// process of a job, so this one has an effect only together with [`RELEASED`].
+const RELEASE_FAILED: Signal = Signal::SIGWINCH;
 
 /// The variables by which `sluice release` finds a keeper's watcher.
 pub(super) type Variables = [(&'static str, String); 3];
@@ -43,7 +45,8 @@ pub(in crate::cli) fn send(uid: &str) {
 pub(in crate::cli) fn delegate(name: &str) -> bool {
     watchers(NAME, name).any(|watcher| {
         let of_parent = processes::with_variable(KEEPER, &watcher.parent.to_string());
-        of_parent.contains(&watcher.pid) && kill(watcher.parent, RELEASE_FAILED).is_ok()
+        let send = |signal| kill(watcher.parent, signal).is_ok();
+        of_parent.contains(&watcher.pid) && send(RELEASE_FAILED) && send(RELEASED)
     })
 }
 
@@ -56,7 +59,7 @@ fn watchers(variable: &str, value: &str) -> impl Iterator<Item = Process> {
 
 /// The keeper's receivers for the notices.
 pub(super) struct ReleaseNotices {
-    /// The server has accepted the release.
+    /// The script no longer needs the slots.
     pub(super) released: ReleaseNotice,
     /// The release did not reach the server.
     pub(super) failed: ReleaseNotice,
