@@ -380,6 +380,30 @@ spec:
                 maximum: 1000000
                 minimum: 0
                 type: integer
+              startup:
+                description: 'If set, this is a startup limit: a pod releases its
+                  slots when it first becomes Ready, and is not counted again. Not
+                  allowed with `decay`, `perWorker`, `slotNames` or `releasePolicy:
+                  Confirmed`. Once set, this field can be edited but not removed.'
+                properties:
+                  timeoutSeconds:
+                    default: 600
+                    description: Seconds after its grant at which a pod that is not
+                      Ready releases its slots. The pod is not stopped. A change of
+                      leader restarts the timeout.
+                    format: int32
+                    maximum: 86400
+                    minimum: 1
+                    type: integer
+                  until:
+                    description: State in which a pod releases its slots. The only
+                      value is `Ready`.
+                    enum:
+                    - Ready
+                    type: string
+                required:
+                - until
+                type: object
               terminatingTimeoutSeconds:
                 description: 'Seconds after its grace period at which a pod that is
                   still terminating, as on a lost node, is presumed dead and released.
@@ -423,6 +447,14 @@ spec:
                 it requires releasePolicy: Presumed'
               rule: '!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy)
                 || self.releasePolicy != ''Confirmed'''
+            - message: 'spec.startup cannot be combined with decay, perWorker, slotNames
+                or releasePolicy: Confirmed'
+              rule: '!has(self.startup) || !has(self.decay) && !has(self.perWorker)
+                && !has(self.slotNames) && (!has(self.releasePolicy) || self.releasePolicy
+                != ''Confirmed'')'
+            - message: spec.startup must not be removed; to count running pods, delete
+                the limit and create it again
+              rule: '!has(oldSelf.startup) || has(self.startup)'
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
@@ -2598,8 +2630,7 @@ metadata:
 spec:
   failurePolicy: Fail
   # Runs again if a later policy or webhook modifies a pod that this policy gated, but not for a pod that only gets its
-  # annotation later. A policy that adds the annotation must also add the gate and label, or the "request" policy denies
-  # the pod (see examples/force-slots-on-namespace.yaml).
+  # annotation later. The "request" policy denies such a pod, and points to admission.podRules.
   reinvocationPolicy: IfNeeded
   matchConstraints:
     resourceRules:
@@ -2618,7 +2649,7 @@ spec:
       && !(request.namespace in ['kube-system'])
       && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         || object.metadata.?annotations.orValue({}).exists(k, (k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
-        || object.metadata.?annotations.orValue({}).exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+        || object.metadata.?annotations.orValue({}).exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
       && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
@@ -2651,7 +2682,7 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        (!variables.requests && !variables.annotations.exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))) ? []
+        (!variables.requests && !variables.annotations.exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))) ? []
          : has(object.metadata.labels)
          ? [JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}]
          : [JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}}])
@@ -3173,7 +3204,7 @@ spec:
       : variables.changed.filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
   - name: unknown
     expression: >-
-      variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+      variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
@@ -3288,11 +3319,13 @@ spec:
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$') && variables.attempt == string(int(variables.oldAttempt) + 1)
+  # A request that a pod rule has extended is immutable.
   - name: deniedAnnotations
     expression: >-
       variables.changedAnnotations.filter(k, !(variables.editable
         && (k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            || k == 'sluice.dev/attempt' && variables.edited && variables.raised)))
+            || k == 'sluice.dev/attempt' && variables.edited && variables.raised))
+        || 'sluice.dev/rules' in variables.oldAnnotations && k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'])
   - name: deniedLabels
     expression: >-
       variables.changedLabels.filter(k, !(variables.editable && k == 'sluice.dev/worker'))
@@ -3381,12 +3414,16 @@ spec:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
       'annotation ' + variables.deniedAnnotations[0]
-      + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
+      + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
         ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
         : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.oldAnnotations) && !variables.wasGated
         ? ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it'
-        : (variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+        : (variables.editable && 'sluice.dev/rules' in variables.oldAnnotations
+            && variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/rules']
+          ? ': cannot change, because pod rules apply to this pod (see its annotation sluice.dev/rules); create a new pod. To'
+            + ' apply a manifest again, list the entries of the rules in it'
+          : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           ? ': cannot change after the pod has its slots; create a new pod'
           : ': only the Sluice controller may change it')
           + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt')
@@ -3708,7 +3745,7 @@ spec:
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: unknown
     expression: >-
-      variables.annotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+      variables.annotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
@@ -4334,14 +4371,16 @@ spec:
     message: >-
       the annotations of this Job exceed 131072 bytes in total, which leaves too
       little space for the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
-  # The mutating policy sets these fields. They are missing only if it is not installed or they were changed afterwards.
+  # The mutating policy sets these fields. They are missing only if it is not installed, or if a later policy or webhook
+  # added the annotation or changed them.
   - expression: >-
       !variables.creates || (object.spec.?suspend.orValue(false)
         && object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
     message: >-
       a Job with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with
       "suspend: true" in its spec and the label sluice.dev/managed: "true", or it would run without its slots. This cluster
-      does not add them automatically: set both in the manifest
+      does not add them when another mutating webhook or policy adds the annotation: limit the Job's pods
+      with pod rules instead (chart value admission.podRules), or also set both
 ---
 # Least-privilege rules for Sluice's service accounts. RBAC can only grant create, patch and delete on all limits. The
 # controller needs those verbs only for worker limits, which are owned by their family's limit, and to delete locks with
@@ -4585,14 +4624,18 @@ spec:
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: foreign
     expression: >-
-      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']))
+      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']))
   validations:
   - expression: >-
       !variables.requests || object.spec.?nodeName.orValue('') == ''
-    message: >-
-      a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove
-      spec.nodeName (use a nodeSelector or node affinity to select the node), or remove the annotations
-      sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits
+    messageExpression: >-
+      'a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove'
+      + ' spec.nodeName (use a nodeSelector or node affinity to select the node), or '
+      + ('sluice.dev/rules' in variables.annotations
+        ? 'ask a cluster administrator to exempt the pod from the pod rules '
+          + strings.quote(variables.annotations['sluice.dev/rules'].size() > 64 ? variables.annotations['sluice.dev/rules'].substring(0, 64) + '...' : variables.annotations['sluice.dev/rules']) + (variables.annotations['sluice.dev/rules'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+          + ' (chart value admission.podRules, field nodeNamePolicy)'
+        : 'remove the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits')
   - expression: variables.tooLong.size() == 0
     messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
   - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
@@ -4706,8 +4749,8 @@ spec:
     message: >-
       the annotations of this pod exceed 131072 bytes in total, which leaves too little space for
       the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
-  # The mutating policy adds the gate and label. They are missing only if it is not installed or they were removed
-  # afterwards. Pods with spec.nodeName cannot have a gate and are denied above.
+  # The mutating policy adds the gate and label. They are missing only if it is not installed, or if a later policy or
+  # webhook added the annotation or removed them. Pods with spec.nodeName cannot have a gate and are denied above.
   #
   # `sluice check` recognises this denial by the policy name and the word "schedulingGates", so use that word in no other
   # message here. Released versions match "This cluster does not add it" instead; keep that phrase verbatim.
@@ -4715,7 +4758,8 @@ spec:
       !variables.requests || variables.gated || object.spec.?nodeName.orValue('') != ''
     message: >-
       a pod with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with the scheduling gate
-      sluice.dev/slots, or it would run without its slots. This cluster does not add it automatically: add
+      sluice.dev/slots, or it would run without its slots. This cluster does not add it when another mutating webhook or policy adds the annotation: use
+      pod rules instead (chart value admission.podRules), or also add
       "schedulingGates: [{name: sluice.dev/slots}]" to the pod's spec and the label sluice.dev/managed: "true"
       to its metadata. If the cluster is older than Kubernetes 1.36, install Sluice
       with Helm or with install-before-1.36.yaml

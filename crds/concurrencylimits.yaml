@@ -257,6 +257,24 @@ spec:
                 maximum: 1000000.0
                 minimum: 0.0
                 type: integer
+              startup:
+                description: 'If set, this is a startup limit: a pod releases its slots when it first becomes Ready, and is not counted again. Not allowed with `decay`, `perWorker`, `slotNames` or `releasePolicy: Confirmed`. Once set, this field can be edited but not removed.'
+                properties:
+                  timeoutSeconds:
+                    default: 600
+                    description: Seconds after its grant at which a pod that is not Ready releases its slots. The pod is not stopped. A change of leader restarts the timeout.
+                    format: int32
+                    maximum: 86400.0
+                    minimum: 1.0
+                    type: integer
+                  until:
+                    description: State in which a pod releases its slots. The only value is `Ready`.
+                    enum:
+                    - Ready
+                    type: string
+                required:
+                - until
+                type: object
               terminatingTimeoutSeconds:
                 description: 'Seconds after its grace period at which a pod that is still terminating, as on a lost node, is presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`.'
                 format: int32
@@ -276,6 +294,10 @@ spec:
               rule: '!has(self.pausedNames) || self.pausedNames.size() == 0 || (has(self.slotNames) && (has(self.perWorker) || self.pausedNames.all(k, !k.contains('':''))))'
             - message: 'terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed'
               rule: '!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != ''Confirmed'''
+            - message: 'spec.startup cannot be combined with decay, perWorker, slotNames or releasePolicy: Confirmed'
+              rule: '!has(self.startup) || !has(self.decay) && !has(self.perWorker) && !has(self.slotNames) && (!has(self.releasePolicy) || self.releasePolicy != ''Confirmed'')'
+            - message: spec.startup must not be removed; to count running pods, delete the limit and create it again
+              rule: '!has(oldSelf.startup) || has(self.startup)'
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true

@@ -45,7 +45,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<()> {
-    let policies = policies::render().await?;
+    let policies = policies::render(&serde_json::json!([])).await?;
     let mut report = Report::default();
     let (stage, nodes) = start(Options::default(), &policies).await?;
     backlog::compare(&stage, "raised rates", 5, Goal::AtLeast(2.0), &mut report).await?;

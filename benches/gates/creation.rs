@@ -39,15 +39,46 @@ struct Side<'a> {
     namespace: String,
 }
 
+/// The costs of each kind of request without policies, and with them.
+type Costs = [[Cost; REQUESTS.len()]; 2];
+
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let policies = render().await?;
+    report_costs(&compare(stage, &json!([])).await?, report);
+    Ok(())
+}
+
+/// Part (p): the creation of pods that no pod rule matches.
+pub(super) async fn run_with_rules(stage: &Stage, report: &mut Report) -> Result<()> {
+    let rules = |selector: &str| -> Value {
+        let rule = |number| {
+            let mut rule = json!({"name": format!("rule-{number}"), "namespaceSelector": {}, "podSelector": {}, "slots": ["db"]});
+            rule[selector] = json!({"matchLabels": {"selected": number}});
+            rule
+        };
+        (0..4).map(rule).collect()
+    };
+    for (what, rules) in [
+        ("no rules", json!([])),
+        ("4 rules by pod label", rules("podSelector")),
+        ("4 rules by namespace label", rules("namespaceSelector")),
+    ] {
+        let [without, with] = compare(stage, &rules)
+            .await?
+            .map(|[create, ..]| median(create.times));
+        let line = format!("(p) create a pod, {what}: time without / with policies");
+        report.add(line, without / with, "", Goal::None);
+    }
+    Ok(())
+}
+
+async fn compare(stage: &Stage, rules: &Value) -> Result<Costs> {
+    let policies = render(rules).await?;
     let another = Stage::set().await?;
     let mut sides = Vec::new();
     for stage in [stage, &another] {
         let namespace = stage.plane.namespace("creation").await?;
         sides.push(Side { stage, namespace });
     }
-    // The costs without policies, and with them.
     let mut costs = [const { [const { Cost::new() }; REQUESTS.len()] }; 2];
     for half in 0..2 {
         for (index, side) in sides.iter().enumerate() {
@@ -63,11 +94,10 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         }
     }
     set(stage, &sides[0].namespace, &policies, false).await?;
-    report_costs(&costs, report);
-    Ok(())
+    Ok(costs)
 }
 
-fn report_costs([without, with]: &[[Cost; REQUESTS.len()]; 2], report: &mut Report) {
+fn report_costs([without, with]: &Costs, report: &mut Report) {
     for (index, (what, goal)) in REQUESTS.into_iter().enumerate() {
         let (without, with) = (&without[index], &with[index]);
         let time = |cost: &Cost| median(cost.times.iter().copied());

@@ -17,6 +17,7 @@
 //! | `n` | the same for a limit with 200 names, against an unnamed one with 200 slots |
 //! | `o` | the same with history logging, against a controller that runs with `sluice::history=off` |
 //! | `f` | creating and updating unrelated pods, with and without Sluice's admission policies |
+//! | `p` | creating unrelated pods, with pod rules |
 //!
 //! Everything is a ratio of medians of interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
@@ -52,8 +53,8 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Parts of this benchmark; (e) is `cargo bench --bench ledger`.
-const PARTS: [&str; 14] = [
-    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o",
+const PARTS: [&str; 15] = [
+    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p",
 ];
 
 #[tokio::main]
@@ -77,6 +78,7 @@ async fn main() -> ExitCode {
         "m" => names::against_earlier_version(stage, report).await,
         "n" => names::against_unnamed(stage, report).await,
         "o" => history::run(stage, report).await,
+        "p" => creation::run_with_rules(stage, report).await,
         _ => statuses::run(stage, report).await,
     })
     .await

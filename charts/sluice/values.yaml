@@ -146,6 +146,11 @@ admission:
   # holders of the slots they request. The controller discovers them within ten minutes, or immediately if their
   # template has the label sluice.dev/managed: "true". Until then, their slots can be granted to other requests.
   excludedNamespaces: [kube-system]
+  # -- Rules that add a request to new pods, for pods that you cannot annotate and for limits that tenants must not avoid.
+  # At most 16. Each has a name, a namespaceSelector and a podSelector (one of them can be {}), and the slots, locks or
+  # rateLimits to request. A matching pod with spec.nodeName is denied, unless the rule has nodeNamePolicy: Skip. Example:
+  # [{name: backups, namespaceSelector: {}, podSelector: {matchLabels: {app: backup}}, slots: [shared/backups]}]
+  podRules: []
 
 webhook:
   # -- Port on which the controller serves the admission webhook, if it is used (admission.policy). Private GKE clusters allow

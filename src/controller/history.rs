@@ -152,6 +152,8 @@ fn log_transition(transition: &Transition, line: &HistoryLine) {
         TransitionKind::Released(ReleaseCause::Confirmed) => ("released", Some("confirmed")),
         TransitionKind::Released(ReleaseCause::Presumed) => ("released", Some("presumed")),
         TransitionKind::Released(ReleaseCause::Forced) => ("released", Some("forced")),
+        TransitionKind::Released(ReleaseCause::Ready) => ("released", Some("ready")),
+        TransitionKind::Released(ReleaseCause::Timeout) => ("released", Some("timeout")),
     };
     let lease = &transition.lease;
     let mode = match lease.amount {

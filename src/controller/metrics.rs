@@ -147,11 +147,13 @@ const STAT_COUNTERS: [StatCounter; 15] = [
 ];
 
 /// Values of the `kind` label of the `releases` counter, each with its accessor.
-const RELEASE_KINDS: [(&str, ReadStat); 5] = [
+const RELEASE_KINDS: [(&str, ReadStat); 7] = [
     ("confirmed", |it| it.releases_confirmed),
     ("presumed", |it| it.releases_presumed),
     ("expired", |it| it.releases_expired),
     ("forced", |it| it.releases_forced),
+    ("ready", |it| it.releases_ready),
+    ("timeout", |it| it.releases_timeout),
     ("void", |it| it.releases_void),
 ];
 
@@ -381,7 +383,7 @@ impl MetricsState {
         );
         registry.register(
             "releases",
-            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), expired (a hold or claim ended without a release), forced (by an operator), void (cancelled grant)",
+            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), expired (a hold or claim ended without a release), forced (by an operator), ready and timeout (startup limits), void (cancelled grant)",
             self.releases.clone(),
         );
         self.register_failures();

@@ -23,10 +23,12 @@ mod ca_injector;
 mod certificate;
 mod mutate;
 mod mutate_job;
+pub(crate) mod pod_rules;
 mod review;
 mod server;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kube::Client;
@@ -37,6 +39,8 @@ use tracing::info;
 
 use crate::client::ServerClock;
 use crate::listen::listen;
+
+pub use pod_rules::{PodRules, PodRulesError};
 
 /// How long the webhook keeps serving after shutdown begins, so that every node can remove its
 /// address from the Service.
@@ -73,13 +77,32 @@ impl Webhook {
         client: Client,
         clock: ServerClock,
     ) -> std::io::Result<Self> {
+        Self::start_with_rules(settings, PodRules::default(), client, clock).await
+    }
+
+    /// Like [`start`](Self::start), but also serves these pod rules.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the address cannot be bound.
+    pub async fn start_with_rules(
+        settings: Settings,
+        rules: PodRules,
+        client: Client,
+        clock: ServerClock,
+    ) -> std::io::Result<Self> {
         let listener = TcpListener::from_std(listen(settings.address)?)?;
         info!(address = %listener.local_addr()?, "serving the admission webhook");
         let (identity, identity_rx) = watch::channel(None);
         let (trusted_tx, trusted) = watch::channel(false);
         let (stopping, stopping_rx) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        tasks.spawn(server::serve(listener, identity_rx, stopping_rx));
+        tasks.spawn(server::serve(
+            listener,
+            identity_rx,
+            stopping_rx,
+            Arc::new(rules),
+        ));
         let trust = ca_injector::CaInjector {
             client,
             clock,

@@ -4,7 +4,7 @@ use k8s_openapi::ByteString;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{mutate, mutate_job};
+use super::{PodRules, mutate, mutate_job};
 use crate::controller::transport::PatchOperation;
 
 #[derive(Deserialize)]
@@ -16,6 +16,8 @@ struct Review {
 #[serde(rename_all = "camelCase")]
 struct AdmissionRequest {
     uid: String,
+    #[serde(default)]
+    namespace: String,
     user_info: UserInfo,
     object: Value,
     /// Null for a create request.
@@ -33,8 +35,14 @@ struct UserInfo {
 /// failure policy specifies.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReviewError {
-    #[error("unknown path {0}; expected /gate, /attempt, /claim-user, /job-gate or /job-attempt")]
+    #[error(
+        "unknown path {0}; expected /gate, /attempt, /claim-user, /job-gate, /job-attempt or /rule/NAME"
+    )]
     UnknownPath(String),
+    #[error(
+        "unknown pod rule {0:?}; retry when the controllers have restarted with the current chart values"
+    )]
+    UnknownRule(String),
     #[error("invalid admission.k8s.io/v1 AdmissionReview: {0}")]
     InvalidReview(serde_json::Error),
     #[error("failed to serialize the patch: {0}")]
@@ -42,7 +50,7 @@ pub(super) enum ReviewError {
 }
 
 /// Returns the response body for a review. `path` names the policy to apply.
-pub(super) fn respond(path: &str, body: &[u8]) -> Result<Vec<u8>, ReviewError> {
+pub(super) fn respond(rules: &PodRules, path: &str, body: &[u8]) -> Result<Vec<u8>, ReviewError> {
     let Review { request } = serde_json::from_slice(body).map_err(ReviewError::InvalidReview)?;
     let patch = match path {
         "/gate" => mutate::gate(&request.object),
@@ -51,6 +59,9 @@ pub(super) fn respond(path: &str, body: &[u8]) -> Result<Vec<u8>, ReviewError> {
         "/job-gate" => mutate_job::replace_only_failed(&request.object),
         "/job-attempt" => mutate_job::attempt(&request.old_object, &request.object),
         "/claim-user" => mutate::claim_user(&request.object, &request.user_info.username),
+        _ if let Some(rule) = path.strip_prefix("/rule/") => rules
+            .apply(rule, &request.namespace, &request.object)
+            .ok_or_else(|| ReviewError::UnknownRule(rule.to_owned()))?,
         _ => return Err(ReviewError::UnknownPath(path.to_owned())),
     };
     write(&request.uid, &patch).map_err(ReviewError::Serialize)
@@ -72,6 +83,10 @@ fn write(uid: &str, patch: &[PatchOperation]) -> serde_json::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn respond(path: &str, body: &[u8]) -> Result<Vec<u8>, ReviewError> {
+        super::respond(&PodRules::default(), path, body)
+    }
 
     fn review(object: &Value, old: &Value) -> Vec<u8> {
         let request = json!({
@@ -122,6 +137,8 @@ mod tests {
     fn unknown_paths_and_invalid_reviews_are_errors() {
         let unknown = respond("/mutate", &review(&json!({}), &Value::Null)).unwrap_err();
         assert!(unknown.to_string().contains("/mutate"), "{unknown}");
+        let unknown = respond("/rule/new", &review(&json!({}), &Value::Null));
+        assert!(matches!(unknown, Err(ReviewError::UnknownRule(_))));
         for body in ["", "{}", "[1", r#"{"request": {"uid": "u"}}"#] {
             assert!(respond("/gate", body.as_bytes()).is_err(), "{body}");
         }

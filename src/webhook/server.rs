@@ -19,6 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{debug, warn};
 
+use super::PodRules;
 use super::review::{self, ReviewError};
 use crate::connections::next;
 
@@ -41,13 +42,19 @@ pub(super) async fn serve(
     listener: TcpListener,
     identity: watch::Receiver<Identity>,
     stopping: watch::Receiver<bool>,
+    rules: Arc<PodRules>,
 ) {
     let mut connections = JoinSet::new();
     loop {
         let stream = next(&listener).await;
         let identity = identity.borrow().clone();
         if let Some(identity) = identity {
-            connections.spawn(connection(stream, identity, stopping.clone()));
+            connections.spawn(connection(
+                stream,
+                identity,
+                stopping.clone(),
+                Arc::clone(&rules),
+            ));
         }
         while connections.try_join_next().is_some() {}
         if connections.len() >= CONNECTIONS_MAX {
@@ -60,6 +67,7 @@ async fn connection(
     stream: TcpStream,
     identity: Arc<ServerConfig>,
     stopping: watch::Receiver<bool>,
+    rules: Arc<PodRules>,
 ) {
     let handshake = TlsAcceptor::from(identity).accept(stream);
     let stream = match tokio::time::timeout(CLIENT_TIMEOUT, handshake).await {
@@ -70,9 +78,9 @@ async fn connection(
         Err(_) => return debug!("TLS handshake timed out"),
     };
     let service = service_fn(|request| {
-        let stopping = *stopping.borrow();
+        let (stopping, rules) = (*stopping.borrow(), Arc::clone(&rules));
         async move {
-            let mut response = respond(request).await;
+            let mut response = respond(&rules, request).await;
             if stopping {
                 // Make the API server reconnect, so that its next request can reach another
                 // replica.
@@ -91,16 +99,18 @@ async fn connection(
     }
 }
 
-async fn respond(request: Request<Incoming>) -> Response<Full<Bytes>> {
+async fn respond(rules: &PodRules, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let path = request.uri().path().to_owned();
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
     let (status, kind, body) = match tokio::time::timeout(CLIENT_TIMEOUT, body).await {
-        Ok(Ok(body)) => match review::respond(&path, &body.to_bytes()) {
+        Ok(Ok(body)) => match review::respond(rules, &path, &body.to_bytes()) {
             Ok(respond) => (StatusCode::OK, "application/json", respond),
             Err(error) => {
                 warn!(%path, %error, "failed to handle admission review");
                 let status = match error {
-                    ReviewError::UnknownPath(_) => StatusCode::NOT_FOUND,
+                    ReviewError::UnknownPath(_) | ReviewError::UnknownRule(_) => {
+                        StatusCode::NOT_FOUND
+                    }
                     ReviewError::InvalidReview(_) => StatusCode::BAD_REQUEST,
                     ReviewError::Serialize(_) => StatusCode::INTERNAL_SERVER_ERROR,
                 };
@@ -147,7 +157,7 @@ mod tests {
                 socket.shutdown(Shutdown::Both).unwrap();
                 let listener = TcpListener::from_std(listener).unwrap();
                 let (identity, stopping) = (watch::channel(None).1, watch::channel(false).1);
-                let serving = serve(listener, identity, stopping);
+                let serving = serve(listener, identity, stopping, Arc::default());
                 let served = tokio::time::timeout(Duration::from_secs(60), serving).await;
                 assert!(served.is_err());
             });

@@ -234,4 +234,20 @@
    spec: {terminatingTimeoutSeconds: 300}}
 - {story: a timeout for terminating pods that need proof, rule: timeout-presumes, kinds: [limit, lock], verdict: refused,
    spec: {terminatingTimeoutSeconds: 300, releasePolicy: Confirmed}}
+- {story: a startup limit, rule: startup-alone, kinds: [limit], verdict: accepted, spec: {slots: 5, startup: {until: Ready}}}
+- {story: a startup limit that needs proof, rule: startup-alone, kinds: [limit], verdict: refused,
+   spec: {startup: {until: Ready}, releasePolicy: Confirmed}}
+- {story: a startup limit with names, rule: startup-alone, kinds: [limit], verdict: refused,
+   spec: {startup: {until: Ready}, slotNames: [a]}}
+- {story: a startup limit with a refill rate, rule: startup-alone, kinds: [limit], verdict: refused,
+   spec: {startup: {until: Ready}, decay: {slots: 1}}}
+- {story: a startup limit per worker, rule: startup-alone, kinds: [limit], verdict: refused,
+   spec: {startup: {until: Ready}, perWorker: {}}}
+- {story: a startup limit without an end, kinds: [limit], verdict: refused, message: spec.startup.until, spec: {startup: {}}}
+- {story: a startup timeout of zero, kinds: [limit], verdict: refused, message: spec.startup.timeoutSeconds,
+   spec: {startup: {until: Ready, timeoutSeconds: 0}}}
+- {story: startup added and edited, rule: startup-stays, kinds: [limit], verdict: accepted,
+   steps: [{spec: {slots: 4, startup: {until: Ready}}}, {spec: {slots: 4, startup: {until: Ready, timeoutSeconds: 5}}}]}
+- {story: startup removed, rule: startup-stays, kinds: [limit], verdict: refused, spec: {startup: {until: Ready}},
+   steps: [{spec: {slots: 4}}]}
 - {story: too long a settling time, kinds: [lock], verdict: refused, message: spec.settleSeconds, spec: {settleSeconds: 86401}}

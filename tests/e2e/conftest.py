@@ -27,7 +27,17 @@ from workload import Namespace  # noqa: E402
 
 DIRECTORY = Path(os.environ["SLUICE_E2E_DIRECTORY"])
 # The first installation is the quick start's, and the uninstall comes last, so that Sluice is installed only once.
-ORDER = ["quick_start", "termination", "programs", "named_slots", "nodes", "outage", "admission", "lifecycle"]
+ORDER = [
+    "quick_start",
+    "termination",
+    "programs",
+    "named_slots",
+    "startup",
+    "nodes",
+    "outage",
+    "admission",
+    "lifecycle",
+]
 NUMBERS = itertools.count(1)
 
 

@@ -36,6 +36,7 @@ in a way that tolerates its absence. A new value must tolerate it, because `helm
 {{- if eq (toJson .Values.enabled) "false" -}}
 {{- fail (printf "enabled is false, but only a parent chart can act on it: add `condition: %s.enabled` to the dependency in its Chart.yaml" .Chart.Name) -}}
 {{- end -}}
+{{- include "sluice.rules.validate" . -}}
 {{- $selector := include "sluice.selectorLabels" . | fromYaml -}}
 {{- $maps := dict "commonLabels" .Values.commonLabels "controller.podLabels" .Values.controller.podLabels "controller.podAnnotations" .Values.controller.podAnnotations -}}
 {{- range $path, $map := $maps -}}

@@ -2,6 +2,10 @@
 {{- $pod := dict "root" . "component" "controller" "container" "controller" -}}
 {{- /* SLUICE_ADMISSION_POLICIES: the policies whose absence the controller reports (condition Unguarded). */ -}}
 {{- $env := list (dict "name" "SLUICE_ADMISSION_POLICIES" "value" (include "sluice.policies" .)) (dict "name" "SLUICE_LOG" "value" (include "sluice.logLevel" .)) -}}
+{{- if .Values.admission.podRules -}}
+{{- /* The webhook applies these rules, and `sluice check` reads them with either mechanism. */ -}}
+{{- $env = append $env (dict "name" "SLUICE_POD_RULES" "value" (include "sluice.rules.variable" .)) -}}
+{{- end -}}
 {{- if .Values.controller.hostNetwork -}}
 {{- /* The Lease names the leader by HOSTNAME, which on the host network is the node's name. */ -}}
 {{- $env = append $env (dict "name" "HOSTNAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) -}}

@@ -188,7 +188,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const SLUICE_NAMES: [AnnotationDoc; 12] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 13] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -200,6 +200,12 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 12] = [
         "label",
         "`true`",
         "required on every gated pod, because the controller watches only pods with this label",
+    ),
+    annotation(
+        names::RULES,
+        &[],
+        "`rule=entry`, …",
+        "the entries that pod rules requested; with it, `sluice.dev/slots`, `locks` and `rate-limits` cannot be edited",
     ),
     annotation(
         names::ATTEMPT,

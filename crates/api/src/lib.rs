@@ -45,7 +45,7 @@ pub mod crds;
 pub mod reference;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON,
+    CustomResourceDefinition, JSON, JSONSchemaProps,
 };
 use kube::CustomResourceExt;
 
@@ -60,7 +60,7 @@ pub use conditions::{ConditionReason, ConditionType};
 pub use granted::{AttemptText, BadRecord, Granted, GrantedKind, GrantedLease};
 pub use key::{BadKey, Key, QualifiedKey};
 pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker};
-pub use limit_extension::{ConcurrencyLimitSpecExtension, LockSpecExtension};
+pub use limit_extension::{ConcurrencyLimitSpecExtension, LockSpecExtension, Startup, StartupEnd};
 pub use lock::{Lock, LockSpec};
 pub use rate::{BadRate, Rate};
 pub use request::{Amount, BadAnnotation, IfMissing, Mention, MentionKind, OnTimeout, RequestSpec};
@@ -74,22 +74,28 @@ pub use status::{
 /// Returns the CRDs of all kinds.
 pub fn all_crds() -> Vec<CustomResourceDefinition> {
     vec![
-        complete_spec(ConcurrencyLimit::crd()),
-        complete_spec(Lock::crd()),
+        complete_spec(
+            ConcurrencyLimit::crd(),
+            limit_extension::extend_limit_schema,
+        ),
+        complete_spec(Lock::crd(), limit_extension::extend_lock_schema),
         claim::crd(),
     ]
 }
 
 /// Defaults `spec` to `{}`, so that an object can be created without one. Every field of the spec
 /// must have a default. Also adds the fields of the spec's extension type.
-fn complete_spec(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+fn complete_spec(
+    mut crd: CustomResourceDefinition,
+    extend: fn(&mut JSONSchemaProps),
+) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         let schema = version.schema.as_mut();
         let schema = schema.and_then(|it| it.open_api_v3_schema.as_mut());
         let fields = schema.and_then(|it| it.properties.as_mut());
         if let Some(spec) = fields.and_then(|it| it.get_mut("spec")) {
             spec.default = Some(JSON(serde_json::json!({})));
-            limit_extension::extend_schema(spec);
+            extend(spec);
         }
     }
     crd

@@ -45,6 +45,8 @@ pub const GATE: &str = "sluice.dev/slots";
 pub const MANAGED: &str = "sluice.dev/managed";
 /// The only value of the [`MANAGED`] label.
 pub const MANAGED_VALUE: &str = "true";
+/// Annotation: the entries that pod rules requested for the pod, such as `tenants=shared/batch`.
+pub const RULES: &str = "sluice.dev/rules";
 
 // === written by the controller, on pods ===
 
@@ -157,6 +159,7 @@ mod tests {
             REQUEST_GROUP,
             GATE,
             MANAGED,
+            RULES,
             ATTEMPT,
             GRANTED,
             TOKENS,

@@ -41,7 +41,7 @@ pub struct SchemaRule {
 }
 
 /// All rules. Each kind's definition lists the ones that apply to it.
-pub const ALL: [&SchemaRule; 35] = [
+pub const ALL: [&SchemaRule; 37] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
     &SELECTOR_GIVEN,
@@ -56,6 +56,8 @@ pub const ALL: [&SchemaRule; 35] = [
     &EPOCH_NEVER_BACK,
     &ONE_LEADER,
     &TIMEOUT_PRESUMES,
+    &STARTUP_ALONE,
+    &STARTUP_STAYS,
     &NAMES_VALID,
     &NAMES_RANGE_BOUNDED,
     &NAMES_DISTINCT,
@@ -218,6 +220,23 @@ pub const TIMEOUT_PRESUMES: SchemaRule = SchemaRule {
     name: "timeout-presumes",
     message: "terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed",
     cel: "!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != 'Confirmed'",
+};
+
+/// Limits: a startup limit releases running pods, so it cannot promise exclusion. It does not
+/// support rates or workers either.
+pub const STARTUP_ALONE: SchemaRule = SchemaRule {
+    name: "startup-alone",
+    message: "spec.startup cannot be combined with decay, perWorker, slotNames or releasePolicy: Confirmed",
+    cel: "!has(self.startup) || !has(self.decay) && !has(self.perWorker) && !has(self.slotNames) \
+          && (!has(self.releasePolicy) || self.releasePolicy != 'Confirmed')",
+};
+
+/// Limits: without `startup`, the limit would have to recount the running pods, and that could race
+/// with a queued release.
+pub const STARTUP_STAYS: SchemaRule = SchemaRule {
+    name: "startup-stays",
+    message: "spec.startup must not be removed; to count running pods, delete the limit and create it again",
+    cel: "!has(oldSelf.startup) || has(self.startup)",
 };
 
 /// Limits and locks: `from: Selector` requires a selector.

@@ -1,6 +1,7 @@
 //! `sluice create`: creates a limit or lock. Omitted fields get the server's defaults.
 
 mod names;
+mod pruning;
 
 use std::collections::BTreeMap;
 
@@ -34,6 +35,7 @@ Examples:
   sluice create gpu --names 0..3 --per-worker
   sluice create licences/matlab --slots 5 --allow-namespaces All --release-policy Confirmed
   sluice create api --slots 10 --decay 2/1s    # rate limit that refills two slots per second
+  sluice create warmup --slots 5 --until-ready    # at most five pods are starting
   sluice create lock/production --lease 30 --lock-delay 5
   sluice create matlab --slots 3 --dry-run > matlab.yaml")]
 pub(in crate::cli) struct Arguments {
@@ -90,6 +92,12 @@ pub(in crate::cli) struct Arguments {
     /// presumed dead, such as 5m.
     #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     terminating_timeout: Option<i32>,
+    /// Release a pod's slots when it first becomes Ready. Creates a startup limit.
+    #[arg(long, conflicts_with_all = ["names", "per_worker", "decay"])]
+    until_ready: bool,
+    /// Time after which a pod that is not Ready releases its slots, such as 5m. Defaults to 10m.
+    #[arg(long, value_name = "TIME", requires = "until_ready", value_parser = seconds::parse::<i32>)]
+    startup_timeout: Option<i32>,
     /// Refill rate, such as 2/s, 100/min or 5/90s. Creates a rate limit.
     #[arg(long, value_name = "N/TIME")]
     decay: Option<String>,
@@ -137,10 +145,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     ensure_not_in_family(&server, &target).await?;
     let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
     let api = limits::api(&server.client, &target);
-    let created = match arguments.names {
-        Some(_) => names::create(&api, &target, &object).await?,
-        None => post(&api, &target, &PostParams::default(), &object).await?,
-    };
+    let created = pruning::create(&api, &target, &object).await?;
     let text = || {
         let slots = created.data["spec"]["slots"].as_u64();
         let slots = slots.map(|it| format::counted(it, "slot"));
@@ -154,7 +159,11 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let refill = arguments.decay.as_ref();
         let refill = refill.map(|rate| format!(" and a refill rate of {}", rate.trim()));
         let (names, refill) = (names.unwrap_or_default(), refill.unwrap_or_default());
-        format!("{target} created{with}{names}{refill}\n")
+        let startup = match arguments.until_ready {
+            true => " for starting pods",
+            false => "",
+        };
+        format!("{target} created{with}{names}{refill}{startup}\n")
     };
     arguments.output.one(&created, text)
 }
@@ -231,6 +240,17 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
                 "{key} is a lock: --names applies only to limits; remove it, or specify a limit"
             ));
         }
+        LimitKind::Lock if arguments.until_ready => {
+            return Err(format!(
+                "{key} is a lock: --until-ready applies only to limits; to start pods one at a time, create a limit with --slots 1"
+            ));
+        }
+        LimitKind::Limit
+            if arguments.until_ready
+                && arguments.release_policy.as_deref() == Some("Confirmed") =>
+        {
+            return Err("--until-ready releases pods that are still running, so it cannot be combined with --release-policy Confirmed".to_owned());
+        }
         LimitKind::Lock => {
             let only_limits = arguments.slots.is_some()
                 || arguments.per_worker
@@ -290,6 +310,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
             "terminatingTimeoutSeconds",
             number(arguments.terminating_timeout),
         ),
+        ("startup", arguments.until_ready.then(|| startup(arguments))),
         ("decay", decay.transpose()?),
         (
             "maxSlotsPerNamespace",
@@ -331,6 +352,13 @@ fn number(value: Option<i32>) -> Option<Value> {
 
 fn text(value: &Option<String>) -> Option<Value> {
     value.clone().map(Value::from)
+}
+
+fn startup(arguments: &Arguments) -> Value {
+    json_object([
+        ("until", Some("Ready".into())),
+        ("timeoutSeconds", number(arguments.startup_timeout)),
+    ])
 }
 
 fn family(arguments: &Arguments) -> Result<Value, String> {
@@ -437,6 +465,11 @@ mod tests {
             json!({"slots": 10, "decay": {"slots": 100, "perSeconds": 60},
                    "leaseDurationSeconds": 30, "lockDelaySeconds": 5})
         );
+        let warmup = "warmup --slots 5 --until-ready --startup-timeout 2m";
+        assert_eq!(
+            build_manifest("team", warmup).unwrap()["spec"],
+            json!({"slots": 5, "startup": {"until": "Ready", "timeoutSeconds": 120}})
+        );
         let lock = "lock/deploy --mode Paused --allow-namespaces team=a,tier=gold";
         let lock = build_manifest("team", lock).unwrap();
         assert_eq!(lock["kind"], "Lock");
@@ -532,6 +565,13 @@ mod tests {
             (
                 "gpu --slots 3 --per-worker --override W_1=4",
                 "invalid worker name",
+            ),
+            ("lock/deploy --until-ready", "a limit with --slots 1"),
+            ("gpu --slots 3 --startup-timeout 1m", "--until-ready"),
+            ("gpu --slots 3 --until-ready --decay 1/s", "--decay"),
+            (
+                "gpu --slots 3 --until-ready --release-policy Confirmed",
+                "cannot be combined",
             ),
             ("gpu --slots -1", "-1"),
             ("gpu --slots 3 --decay 2", "--decay \"2\": "),

@@ -37,6 +37,7 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
         unscheduled: None,
         other_gates: Vec::new(),
         unknown_annotation: None,
+        rules: None,
         is_annotated_later: false,
         health,
         reported: (!reason.is_empty() || !message.is_empty()).then_some((reason, message)),

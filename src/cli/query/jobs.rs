@@ -81,6 +81,7 @@ pub(in crate::cli) fn read(
         unscheduled: None,
         other_gates: Vec::new(),
         unknown_annotation: api::request::unknown_annotation(&annotations).map(|it| it.to_string()),
+        rules: None,
         is_annotated_later: false,
         health: Health::default(),
         view,

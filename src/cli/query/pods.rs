@@ -46,6 +46,7 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
     };
     let unknown_annotation =
         api::request::unknown_annotation(&meta.annotations).map(|it| it.to_string());
+    let rules = meta.annotations.get(names::RULES).map(|it| printable(it));
     let owner_info = OwnerInfo::new(&meta.owner_references, Some(&meta.labels));
     let (workload, owner) = (
         Workload::of(owner_info),
@@ -70,6 +71,7 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
         unscheduled,
         other_gates,
         unknown_annotation,
+        rules,
         is_annotated_later: false,
         health: Health::default(),
         view,

@@ -50,6 +50,8 @@ pub(in crate::cli) struct RequestInfo {
     pub(in crate::cli) other_gates: Vec<String>,
     /// The description of an annotation whose key is probably misspelt.
     pub(in crate::cli) unknown_annotation: Option<String>,
+    /// The pod's record of the pod rules that applied to it.
+    pub(in crate::cli) rules: Option<String>,
     /// Whether the request is known to have been written after the pod was created. Only
     /// [`pods::read`] sets it.
     pub(in crate::cli) is_annotated_later: bool,

@@ -12,7 +12,7 @@ use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
 use crate::api::{ConcurrencyLimitSpecExtension, LockSpecExtension, names};
-use crate::convert::{limit_spec, lock_spec, with_terminating_timeout};
+use crate::convert::{limit_spec, lock_spec, with_startup, with_terminating_timeout};
 use crate::ledger::{
     ExternalUsage, LimitKey, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
 };
@@ -86,6 +86,7 @@ fn read_spec(kind: LimitKind, json: &str) -> Result<LimitSpec, String> {
         LimitKind::Limit => {
             let spec = limit_spec(serde_json::from_str(json).map_err(text)?)?;
             let more: ConcurrencyLimitSpecExtension = serde_json::from_str(json).map_err(text)?;
+            let spec = with_startup(spec, more.startup)?;
             (spec, more.terminating_timeout_seconds)
         }
         LimitKind::Lock => {

@@ -91,7 +91,8 @@ fn sidecar_only(pod: &PodWire) -> Option<(Stall, Micros)> {
     let main = annotated.or_else(|| names.find(|name| !name.ends_with("-proxy")))?;
     let main = statuses.iter().find(|it| it.name == *main)?;
     let since = parse_time(finished_at(main)?)?;
-    let has_running_peer = running().any(|it| without_number(&it.name) == without_number(&main.name));
+    let has_running_peer =
+        running().any(|it| without_number(&it.name) == without_number(&main.name));
     (!has_running_peer).then(|| (Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
 }
 
@@ -190,7 +191,13 @@ mod tests {
         let gated = pending("False", Some("SchedulingGated"));
         let mut workers = with_exited("main");
         workers["containerStatuses"][0]["name"] = "main-2".into();
-        for status in [initializing, gated, with_exited("helper"), with_exited(""), workers] {
+        for status in [
+            initializing,
+            gated,
+            with_exited("helper"),
+            with_exited(""),
+            workers,
+        ] {
             assert_eq!(after(86_400, &json!({}), &status), None, "{status}");
         }
         let distant = json!({"deletionTimestamp": "292277026596-12-04T15:30:07Z"});

@@ -11,7 +11,7 @@ use crate::ledger::{Containers, PodPhase, Progress, Span};
 /// container statuses.
 const REJECTED_PREFIX: &str = "Pod was rejected: ";
 
-/// Extracts the termination state from a pod's status.
+/// Extracts the readiness and the termination state from a pod's status.
 pub(super) fn progress(pod: &PodWire) -> Progress {
     let phase = match pod.status.phase.as_deref() {
         Some("Succeeded" | "Failed") => PodPhase::Terminal,
@@ -25,6 +25,11 @@ pub(super) fn progress(pod: &PodWire) -> Progress {
     Progress {
         phase,
         containers: containers(pod),
+        ready: pod
+            .status
+            .conditions
+            .iter()
+            .any(|it| it.is("Ready", "True")),
         by_pod_gc,
         grace: Span::seconds(grace.map_or(0, i64::unsigned_abs)),
         ..Progress::default()

@@ -162,6 +162,11 @@ impl<'a> Candidate<'a> {
         }
     }
 
+    /// Returns `true` if this limit must adopt it when it has no lease.
+    pub(super) fn is_adopted_by(self, limit: &Limit) -> bool {
+        limit.startup_seconds.is_none() || matches!(self, Self::Claim(_))
+    }
+
     /// Returns `true` if it no longer counts against this limit, so that its lease may be removed permanently.
     pub(super) fn is_over(self, limit: &Limit) -> bool {
         match self {

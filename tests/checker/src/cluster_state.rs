@@ -72,6 +72,8 @@ pub(super) struct Incarnation {
     pub(super) held: BTreeMap<String, Held>,
     /// Holders that an operator ever released here.
     pub(super) released: BTreeSet<String>,
+    /// The shortest startup timeout of any version. A release is retried even if the timeout is raised.
+    pub(super) shortest_startup_seconds: Option<i64>,
 }
 
 /// The entry that a holder has, or had.
@@ -95,6 +97,8 @@ pub(super) struct Holder {
     pub(super) node_out: bool,
     /// When its gate was first observed to be removed.
     pub(super) granted_at: Option<i64>,
+    /// Whether any version without our gate was Ready.
+    pub(super) was_ready: bool,
 }
 
 impl ClusterState {
@@ -297,11 +301,13 @@ impl ClusterState {
                 end: End::Live,
                 node_out: false,
                 granted_at: None,
+                was_ready: false,
             });
             holder.last = Arc::clone(pod);
             holder.gone = new.is_none();
             if !pod.gated {
                 holder.granted_at.get_or_insert(self.now);
+                holder.was_ready |= pod.ready;
             }
             holder.end = holder.end.max(End::classify(pod, holder.gone));
             holder.node_out |= pod
@@ -397,11 +403,14 @@ impl LimitHistory {
                 deleted: false,
                 held: BTreeMap::new(),
                 released: BTreeSet::new(),
+                shortest_startup_seconds: None,
             });
         self.had_default_lease |= limit.lease_seconds.is_none();
         let lease = limit.lease_seconds.unwrap_or(0);
         self.longest_lease_seconds = self.longest_lease_seconds.max(lease);
         incarnation.last = Arc::clone(limit);
+        let timeouts = [incarnation.shortest_startup_seconds, limit.startup_seconds];
+        incarnation.shortest_startup_seconds = timeouts.into_iter().flatten().min();
         incarnation.released.extend(limit.released.iter().cloned());
         for entry in limit.status.entries() {
             let held = incarnation

@@ -46,6 +46,21 @@ pub(super) fn has_ended(holder: &Holder, limit: &Limit) -> bool {
     }
 }
 
+/// Returns `true` if this is a startup limit, and the pod has been Ready or may have timed out.
+pub(super) fn may_have_started(
+    cluster: &ClusterState,
+    object_ref: &ObjectRef,
+    limit: &Limit,
+    pod: &Holder,
+) -> bool {
+    let incarnation = cluster.incarnation(object_ref, &limit.uid);
+    let timeout = incarnation.and_then(|it| it.shortest_startup_seconds);
+    timeout.zip(pod.granted_at).is_some_and(|(seconds, since)| {
+        let earliest = cluster.at_least(seconds.saturating_mul(1000));
+        pod.was_ready || cluster.passed_ms(since) >= earliest
+    })
+}
+
 /// Whether an operator ever released this holder from this object.
 pub(super) fn was_released(
     cluster: &ClusterState,

@@ -14,6 +14,8 @@ const PARENT: &str = "sluice.dev/parent-generation";
 const WORKER_LABEL: &str = "sluice.dev/worker";
 /// `maxWorkers`, if the spec does not have it.
 const WORKERS_MAX: usize = 100;
+/// `startup.timeoutSeconds`, if the spec does not have it.
+const STARTUP_SECONDS: i64 = 600;
 
 /// One version of a limit or lock.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +48,8 @@ pub struct Limit {
     pub confirmed: bool,
     /// Whether a pod that stays terminating is presumed dead. A history has no times, so the simulation checks the delay.
     pub has_terminating_timeout: bool,
+    /// The timeout, if this is a startup limit.
+    pub startup_seconds: Option<i64>,
     /// The longest lease that it grants to a claim, if its owner has set one.
     pub lease_seconds: Option<i64>,
     /// Holders that an operator released by annotation.
@@ -164,6 +168,10 @@ impl Limit {
             },
             confirmed: spec["releasePolicy"] == "Confirmed",
             has_terminating_timeout: spec["terminatingTimeoutSeconds"].is_number(),
+            startup_seconds: spec["startup"].is_object().then(|| {
+                let timeout = spec["startup"]["timeoutSeconds"].as_i64();
+                timeout.unwrap_or(STARTUP_SECONDS)
+            }),
             lease_seconds: spec["leaseDurationSeconds"].as_i64(),
             released: released
                 .map(|uid| uid.trim().to_owned())

@@ -53,6 +53,8 @@ pub struct Pod {
     pub deleting: bool,
     pub node: Option<String>,
     pub phase: String,
+    /// Whether its `Ready` condition is true.
+    pub ready: bool,
     /// Whether its kubelet reports that all its containers have stopped.
     pub stopped: bool,
     /// Higher priorities go first.
@@ -87,6 +89,9 @@ impl Pod {
             deleting: metadata["deletionTimestamp"].is_string(),
             node: node.map(ToOwned::to_owned),
             phase: text(&object["status"]["phase"]),
+            ready: list(&object["status"]["conditions"])
+                .iter()
+                .any(|it| it["type"] == "Ready" && it["status"] == "True"),
             stopped: is_over(object) && !by_pod_gc(object),
             priority: priority(object, annotation(PRIORITY)),
             created: text(&metadata["creationTimestamp"]),

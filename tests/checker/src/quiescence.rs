@@ -10,7 +10,7 @@ use super::assumptions::Assumptions;
 use super::candidate::{Candidate, Claimant};
 use super::checker::Report;
 use super::claim::Phase;
-use super::cluster_state::ClusterState;
+use super::cluster_state::{ClusterState, Holder};
 use super::evidence::{End, has_ended, was_released};
 use super::limit::{Limit, Mode};
 use super::request::Entry;
@@ -81,6 +81,9 @@ fn leftovers(
         Some(_) if was_released(cluster, object_ref, limit, &entry.uid) => {
             Some("which an operator released")
         }
+        Some(Candidate::Pod(pod)) if entry.kind == "Pod" && has_started(pod, limit, now) => {
+            Some("which is Ready or has timed out")
+        }
         Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
             (!lingers(cluster, object_ref, claim, now)).then_some("which is gone or was revoked")
         }
@@ -102,6 +105,16 @@ fn leftovers(
             ))
         })
         .collect()
+}
+
+/// Returns `true` if a startup limit should have released this pod by now. A failover restarts the
+/// timeout, so this assumes that the leader has been stable for that long.
+fn has_started(pod: &Holder, limit: &Limit, now: i64) -> bool {
+    let timeout = limit.startup_seconds.zip(pod.granted_at);
+    timeout.is_some_and(|(seconds, since)| {
+        let is_overdue = since > 0 && now.saturating_sub(since) / 1000 > seconds + OVERDUE_SECONDS;
+        pod.end == End::Live && (pod.last.ready || is_overdue)
+    })
 }
 
 /// Returns `true` if a deleted or revoked hold still has to occupy its slots.
@@ -157,6 +170,7 @@ fn uncounted_holders(cluster: &ClusterState, object_ref: &ObjectRef, limit: &Lim
     let uncounted = cluster.candidates().filter(|(uid, holder)| {
         let lease = holder.record().and_then(|it| it.lease_on(object_ref));
         is_live(*holder)
+            && holder.is_adopted_by(limit)
             && limit.serves(object_ref, holder.namespace())
             && lease.is_some_and(|it| !it.rate)
             && limit.status.entry(uid).is_none()

@@ -42,11 +42,13 @@ pub enum Invariant {
     Names,
     /// 17: a limit grants nothing to a lower priority while a request is waiting for that limit alone.
     Priority,
+    /// 18: a startup limit never adopts a pod.
+    Startup,
 }
 
 impl Invariant {
     /// All of them, in order.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Capacity,
         Self::OneLease,
         Self::OpenGate,
@@ -64,6 +66,7 @@ impl Invariant {
         Self::Isolation,
         Self::Names,
         Self::Priority,
+        Self::Startup,
     ];
 
     /// Its number, from 1.
@@ -87,6 +90,7 @@ impl Invariant {
             Self::Isolation => 15,
             Self::Names => 16,
             Self::Priority => 17,
+            Self::Startup => 18,
         }
     }
 }

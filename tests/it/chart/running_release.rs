@@ -165,7 +165,7 @@ impl RunningRelease {
 
     /// Upgrades the release to values that change the Deployment, and simulates the rollout: stops the controller, runs
     /// `meanwhile`, then starts a controller from the new pod.
-    pub(super) async fn upgrade(&mut self, values: &[&str], meanwhile: impl AsyncFnOnce(&Fixture)) {
+    pub(crate) async fn upgrade(&mut self, values: &[&str], meanwhile: impl AsyncFnOnce(&Fixture)) {
         self.helm.upgrade(values).await.unwrap();
         self.wait_for_controller_pod_termination().await;
         self.stop_controller().await;

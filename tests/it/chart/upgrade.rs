@@ -11,6 +11,7 @@ mod clients;
 mod earlier_client;
 mod holds;
 mod named_slots;
+mod startup;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

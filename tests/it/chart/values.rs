@@ -1,10 +1,10 @@
 //! Tests the chart's values: schema validation, and deprecated names that must keep working.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::helm::{Helm, rendered};
 use super::render::{NEWEST, find};
-use crate::support::repository;
+use crate::support::{read_repository_file, repository};
 
 /// Covers values that have the correct type but are invalid on any cluster, and some that are unusual but valid.
 #[tokio::test]
@@ -94,4 +94,68 @@ async fn repository_can_include_the_registry() {
         let pod = &find(&objects, "Deployment", "sluice")["spec"]["template"]["spec"];
         assert_eq!(pod["containers"][0]["image"], format!("{image}:v9"));
     }
+}
+
+#[tokio::test]
+async fn mistakes_in_pod_rules_are_rejected() {
+    let helm = Helm::offline().await;
+    let rule = |fields: Value| {
+        let mut rule = json!({"name": "a", "namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "x"}}, "slots": ["db"]});
+        rule.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        rule
+    };
+    let numbered = |count: usize, length: usize| -> Vec<String> {
+        (0..count).map(|it| format!("{it:0length$}")).collect()
+    };
+    let requirement = |it: Value| json!({"podSelector": {"matchExpressions": [it]}});
+    let single = [
+        (json!({"slot": ["db"]}), "'slot' not allowed"),
+        (json!({"name": "a'"}), "/podRules/0/name"),
+        (
+            json!({"podSelector": {"matchLabels": {"app": "x'"}}}),
+            "/matchLabels/app",
+        ),
+        (
+            json!({"podSelector": {"matchLabels": {"a'": "x"}}}),
+            "does not match pattern",
+        ),
+        (json!({"podSelector": {}}), "would match every pod"),
+        (
+            requirement(json!({"key": "app", "operator": "In"})),
+            "In and NotIn need values",
+        ),
+        (json!({"slots": []}), "requests nothing"),
+        (json!({"slots": ["db=2"]}), "remove the amount"),
+        (json!({"slots": ["db'"]}), "expected [namespace/]name"),
+        (json!({"locks": ["shared"]}), "expected [namespace/]name"),
+        (json!({"rateLimits": ["db"]}), "both slots and rateLimits"),
+        (json!({"slots": numbered(65, 2)}), "at most 64 entries"),
+        (json!({"slots": numbered(20, 250)}), "4096 bytes"),
+    ];
+    let seventeen = numbered(17, 2)
+        .into_iter()
+        .map(|name| rule(json!({"name": name})));
+    let several = [
+        (
+            json!([rule(json!({})), rule(json!({}))]),
+            "rule a is defined twice",
+        ),
+        (seventeen.collect(), "maxItems"),
+    ];
+    let single = single.map(|(fields, cause)| (json!([rule(fields)]), cause));
+    for (rules, cause) in single.into_iter().chain(several) {
+        let value = format!("admission.podRules={rules}");
+        let error = helm.template(NEWEST, &[&value]).await.unwrap_err();
+        assert!(error.contains(cause), "{rules}: {error}");
+    }
+    let example = read_repository_file("examples/values/pod-rules.yaml");
+    let example: Value = serde_yaml::from_str(&example).unwrap();
+    let value = format!("admission.podRules={}", example["admission"]["podRules"]);
+    rendered(NEWEST, &[&value]).await;
+    let disabled = helm
+        .template(NEWEST, &[&value, r#"admission.policy="disabled""#])
+        .await;
+    assert!(disabled.unwrap_err().contains("nothing would apply them"));
 }

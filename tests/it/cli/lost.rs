@@ -70,6 +70,37 @@ async fn script_survives_its_own_release_while_the_keeper_is_disconnected() {
     fixture.finish().await;
 }
 
+/// Batch systems send such signals to every process of a job.
+#[tokio::test]
+async fn stray_signal_never_frees_the_slots_of_a_running_script() {
+    let fixture = Fixture::with_limit("cli-lost-signal", "gpu", 1).await;
+    let folder = tempfile::tempdir().unwrap();
+    let text = r#"
+        sluice acquire -n $NS --parent $$ --slots gpu --lease 15s -o json > grant || exit
+        sed -n 's/.*"keeper": //p' grant > keeper
+        read -r; exit 0"#;
+    let mut running = script(&fixture, text)
+        .current_dir(folder.path())
+        .spawn()
+        .unwrap();
+    let _input = running.stdin.take().unwrap();
+    let keeper = pid(&fixture, folder.path(), "keeper").await;
+    let keeper = keeper.trim().parse().unwrap();
+    send("-WINCH", keeper);
+    let is_renewed = async || {
+        fixture
+            .all_claims()
+            .await
+            .iter()
+            .any(|it| it.spec.renew.seq > 0)
+    };
+    fixture.eventually("a renewal", is_renewed).await;
+    send("-USR1", keeper);
+    fixture.holders("gpu", []).await;
+    assert_eq!(running.try_wait().unwrap().map(|it| it.code()), Some(None));
+    fixture.finish().await;
+}
+
 #[tokio::test]
 async fn failed_release_stops_the_renewals_but_not_the_script() {
     let fixture = Fixture::with_limit("cli-lost-unreleased", "gpu", 1).await;

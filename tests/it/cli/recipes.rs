@@ -21,6 +21,11 @@ const DEDICATED: [&str; 7] = [
     pods::PACE,
     pods::PRIORITY,
 ];
+/// The headings of the recipes that `tests/e2e/test_startup.py` runs on real nodes.
+const ON_REAL_NODES: [&str; 2] = [
+    "Protect a database from a mass restart",
+    "Limit an operator's backup Jobs",
+];
 /// The pod of the CronJob, as the page names it.
 const REPORT: &str = "shop-report-x7k2p";
 /// Command prefixes and their expected output. The mock programs print their fencing tokens.
@@ -49,7 +54,7 @@ async fn remaining_recipes_work_as_documented() {
 
     let page = read_repository_file(PAGE);
     let headings = page.lines().filter_map(|it| it.strip_prefix("## "));
-    let remaining = headings.filter(|it| !DEDICATED.contains(it));
+    let remaining = headings.filter(|it| !DEDICATED.contains(it) && !ON_REAL_NODES.contains(it));
     let mut checked = 0;
     for line in remaining.flat_map(|it| Recipe::named(it).lines()) {
         if line.starts_with("sluice holders") || line.starts_with("sluice release") {

@@ -35,7 +35,12 @@ impl Replicas {
         let service = format!("/api/v1/namespaces/{NAMESPACE}/services/sluice-webhook");
         let outside = json!({"spec": {"type": "ExternalName", "externalName": "localhost"}});
         patch_at(&client, &service, &outside, false).await.unwrap();
-        let ports = (0..5).map(|index| {
+        let configuration = patch_at(&client, CONFIGURATION, &json!({}), true).await;
+        let webhooks = configuration.unwrap().data["webhooks"]
+            .as_array()
+            .unwrap()
+            .len();
+        let ports = (0..webhooks).map(|index| {
             let path = format!("/webhooks/{index}/clientConfig/service/port");
             json!({"op": "replace", "path": path, "value": proxy.port()})
         });

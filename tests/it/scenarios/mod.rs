@@ -34,6 +34,7 @@ mod proof;
 mod random;
 mod rates;
 mod slots;
+mod startup;
 mod termination;
 mod timeouts;
 mod unguarded;

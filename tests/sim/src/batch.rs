@@ -255,6 +255,14 @@ pub const COMMON_WITH_HOLDS: [&str; 8] = [
     "hold: released",
 ];
 
+/// Coverage targets for startup limits in a hundred seeds.
+pub const COMMON_WITH_STARTUP: [&str; 4] = [
+    "startup: a user added or edited it",
+    "startup: a user recreated a limit without it",
+    "startup: released a Ready pod",
+    "startup: released a pod that is not Ready",
+];
+
 /// Additional coverage targets for named slots in a thousand seeds.
 const RARE_WITH_NAMES: [&str; 6] = [
     "names: a claim with a paused one was recalled",
@@ -273,7 +281,8 @@ impl Summary {
         let all = MUST_BE_REACHED
             .iter()
             .chain(with_names)
-            .chain(&COMMON_WITH_HOLDS);
+            .chain(&COMMON_WITH_HOLDS)
+            .chain(&COMMON_WITH_STARTUP);
         all.filter(missing).copied().collect()
     }
 }

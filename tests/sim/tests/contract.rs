@@ -14,6 +14,7 @@ use sluice::ledger::{
 mod backends;
 mod claims;
 mod slot_names;
+mod startup;
 use backends::helpers::{
     is_conflict, is_invalid, lease, limit, next, open_gate_of, patch, pod, put, raise_of, write,
 };
@@ -26,6 +27,7 @@ use slot_names::{
     named_spec_is_validated, named_status_needs_format_3_and_distinct_names,
     worker_limit_stores_and_validates_names,
 };
+use startup::startup_spec_is_validated;
 
 macro_rules! contract {
     ($($name:ident;)*) => {
@@ -65,6 +67,7 @@ contract! {
     claim_renewals_increase_and_release_is_final;
     claim_grant_revoke_and_delete_are_conditional;
     hold_expiry_changes_only_with_a_renewal;
+    startup_spec_is_validated;
     named_spec_is_validated;
     named_status_needs_format_3_and_distinct_names;
     worker_limit_stores_and_validates_names;

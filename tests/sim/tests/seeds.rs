@@ -1,7 +1,9 @@
 //! Runs a sample of seeds, and checks that the simulation is deterministic and reaches its coverage
 //! targets. `bugs.rs` checks that it detects bugs.
 
-use sluice_sim::batch::{Batch, COMMON_WITH_HOLDS, COMMON_WITH_NAMES, run_many};
+use sluice_sim::batch::{
+    Batch, COMMON_WITH_HOLDS, COMMON_WITH_NAMES, COMMON_WITH_STARTUP, run_many,
+};
 use sluice_sim::crash_points;
 use sluice_sim::run::run;
 use sluice_sim::simulation::plan::{EVENTS, Plan};
@@ -41,7 +43,8 @@ fn no_seed_violates_an_invariant() {
     assert!(sum.events >= sum.seeds * EVENTS, "{sum}");
     assert!(sum.faults >= sum.seeds * FAULTS, "{sum}");
     if sum.seeds >= SEEDS {
-        for what in COMMON_WITH_NAMES.into_iter().chain(COMMON_WITH_HOLDS) {
+        let common = COMMON_WITH_NAMES.into_iter().chain(COMMON_WITH_HOLDS);
+        for what in common.chain(COMMON_WITH_STARTUP) {
             assert!(sum.counts.contains_key(what), "not reached: {what}\n{sum}");
         }
     }

@@ -1,4 +1,6 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
+{{- /* The webhook has a separate entry for each rule. */}}
+{{- $rules := empty .ForWebhook | ternary (include "sluice.rules" . | fromJsonArray) list }}
 # Adds the scheduling gate and label to every pod that requests slots or locks. The policy runs inside the API server,
 # so it works while no controller is running. (Clusters without mutating policies use webhook.yaml, which reuses these
 # rules and conditions.) A pod with spec.nodeName cannot have a gate, and the "request" policy denies it. Mirror pods
@@ -18,8 +20,7 @@ metadata:
 spec:
   failurePolicy: Fail
   # Runs again if a later policy or webhook modifies a pod that this policy gated, but not for a pod that only gets its
-  # annotation later. A policy that adds the annotation must also add the gate and label, or the "request" policy denies
-  # the pod (see examples/force-slots-on-namespace.yaml).
+  # annotation later. The "request" policy denies such a pod, and points to admission.podRules.
   reinvocationPolicy: IfNeeded
   matchConstraints:
     resourceRules:
@@ -43,8 +44,12 @@ spec:
         {{- end }}
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
-      && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
-          || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
+      && {{ include "sluice.canWait" . }}
+      {{- with $rules }}
+      || (false {{- range . }} || {{ include "sluice.rules.mayMatch" . }}{{ end }})
+      && {{ include "sluice.serves" $ }}
+      && {{ include "sluice.rules.notExempt" $ }}
+      {{- end }}
   variables:
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
@@ -56,9 +61,20 @@ spec:
       variables.annotations.filter(k, {{ include "sluice.isControllerKey" "k" }})
   - name: finalizers
     expression: object.metadata.?finalizers.orValue([])
+  {{- if $rules }}
+  {{- include "sluice.rules.variables" . | nindent 2 }}
+  # With rules, the condition also admits pods with spec.nodeName. They keep their node, and must not get the label, or a
+  # reinvocation would treat them as copies.
+  - name: canWait
+    expression: >-
+      {{ include "sluice.canWait" . }}
+  {{- end }}
   # JSON patches, because an apply configuration cannot remove fields, and some servers reject it for pods with
   # duplicate list keys.
   mutations:
+  {{- if $rules }}
+  {{- include "sluice.rules.mutation" . | nindent 2 }}
+  {{- end }}
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
@@ -67,12 +83,15 @@ spec:
            ? [JSONPatch{op: 'replace', path: '/metadata/finalizers',
                 value: variables.finalizers.filter(f, f != 'sluice.dev/confirm-end')}]
            : [])
-        + (variables.requests && object.spec.?nodeName.orValue('') != ''
+        + (variables.requests && object.spec.?nodeName.orValue('') != ''{{ if $rules }} && variables.canWait{{ end }}
            ? [JSONPatch{op: 'remove', path: '/spec/nodeName'}]
            : [])
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
+        {{- if $rules }}
+        !variables.canWait ? [] :
+        {{- end }}
         (!variables.requests && !variables.annotations.exists(k, {{ include "sluice.isUnknownKey" "k" }}) ? []
          : has(object.metadata.labels)
          ? [JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}]

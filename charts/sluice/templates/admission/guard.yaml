@@ -94,11 +94,13 @@ spec:
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$') && variables.attempt == string(int(variables.oldAttempt) + 1)
+  # A request that a pod rule has extended is immutable.
   - name: deniedAnnotations
     expression: >-
       variables.changedAnnotations.filter(k, !(variables.editable
         && (k in [{{ include "sluice.keys.request" . }}]
-            || k == 'sluice.dev/attempt' && variables.edited && variables.raised)))
+            || k == 'sluice.dev/attempt' && variables.edited && variables.raised))
+        || 'sluice.dev/rules' in variables.oldAnnotations && k in [{{ include "sluice.keys.resources" . }}])
   - name: deniedLabels
     expression: >-
       variables.changedLabels.filter(k, !(variables.editable && k == 'sluice.dev/worker'))
@@ -123,7 +125,11 @@ spec:
         : variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
           && ![{{ include "sluice.keys.resources" . }}].exists(k, k in variables.oldAnnotations) && !variables.wasGated
         ? ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}'
-        : (variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
+        : (variables.editable && 'sluice.dev/rules' in variables.oldAnnotations
+            && variables.deniedAnnotations[0] in [{{ include "sluice.keys.resources" . }}, 'sluice.dev/rules']
+          ? ': cannot change, because pod rules apply to this pod (see its annotation sluice.dev/rules); create a new pod. To'
+            + ' apply a manifest again, list the entries of the rules in it'
+          : variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
           ? ': cannot change after the pod has its slots; create a new pod'
           : ': only the Sluice controller may change it')
           + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt')

@@ -59,14 +59,19 @@ spec:
     message: >-
       the annotations of this Job exceed {{ include "sluice.grammar.bytesMax" . }} bytes in total, which leaves too
       little space for the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
-  # The mutating policy sets these fields. They are missing only if it is not installed or they were changed afterwards.
+  # The mutating policy sets these fields. They are missing only if it is not installed, or if a later policy or webhook
+  # added the annotation or changed them.
   - expression: >-
       !variables.creates || (object.spec.?suspend.orValue(false)
         && object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
     message: >-
       a Job with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with
       "suspend: true" in its spec and the label sluice.dev/managed: "true", or it would run without its slots. This cluster
-      does not add them automatically: set both in the manifest
+      does not add them
+      {{- if include "sluice.mutates" . }} when another mutating webhook or policy adds the annotation: limit the Job's pods
+      with pod rules instead (chart value admission.podRules), or also set both
+      {{- else }} automatically: set both in the manifest
+      {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -38,14 +38,18 @@ spec:
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: foreign
     expression: >-
-      variables.fresh.filter(k, !(k in [{{ include "sluice.keys.request" . }}]))
+      variables.fresh.filter(k, !(k in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']))
   validations:
   - expression: >-
       !variables.requests || object.spec.?nodeName.orValue('') == ''
-    message: >-
-      a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove
-      spec.nodeName (use a nodeSelector or node affinity to select the node), or remove the annotations
-      sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits
+    messageExpression: >-
+      'a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove'
+      + ' spec.nodeName (use a nodeSelector or node affinity to select the node), or '
+      + ('sluice.dev/rules' in variables.annotations
+        ? 'ask a cluster administrator to exempt the pod from the pod rules '
+          + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/rules']" }}
+          + ' (chart value admission.podRules, field nodeNamePolicy)'
+        : 'remove the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits')
   {{- include "sluice.grammar.validations" . | nindent 2 }}
   - expression: >-
       variables.foreign.size() == 0
@@ -64,8 +68,8 @@ spec:
       || {{ include "sluice.grammar.bytes" "variables.annotations" }} <= {{ include "sluice.grammar.bytesMax" . }}
     message: >-
       {{- include "sluice.grammar.tooManyBytes" . | nindent 6 }}
-  # The mutating policy adds the gate and label. They are missing only if it is not installed or they were removed
-  # afterwards. Pods with spec.nodeName cannot have a gate and are denied above.
+  # The mutating policy adds the gate and label. They are missing only if it is not installed, or if a later policy or
+  # webhook added the annotation or removed them. Pods with spec.nodeName cannot have a gate and are denied above.
   #
   # `sluice check` recognises this denial by the policy name and the word "schedulingGates", so use that word in no other
   # message here. Released versions match "This cluster does not add it" instead; keep that phrase verbatim.
@@ -73,7 +77,11 @@ spec:
       !variables.requests || variables.gated || object.spec.?nodeName.orValue('') != ''
     message: >-
       a pod with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with the scheduling gate
-      sluice.dev/slots, or it would run without its slots. This cluster does not add it automatically: add
+      sluice.dev/slots, or it would run without its slots. This cluster does not add it
+      {{- if include "sluice.mutates" . }} when another mutating webhook or policy adds the annotation: use
+      pod rules instead (chart value admission.podRules), or also add
+      {{- else }} automatically: add
+      {{- end }}
       "schedulingGates: [{name: sluice.dev/slots}]" to the pod's spec and the label sluice.dev/managed: "true"
       to its metadata
       {{- if eq (include "sluice.mutates" .) "v1" }}. If the cluster is older than Kubernetes 1.36, install Sluice

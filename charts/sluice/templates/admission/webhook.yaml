@@ -21,6 +21,30 @@ metadata:
     # ignore it.
     admissions.enforcer/disabled: "true"
 webhooks:
+{{- /* An AdmissionReview has no namespace labels, so each rule has an entry with its selectors. It only adds annotations, and
+precedes "gate", which then matches. */}}
+{{- range include "sluice.rules" . | fromJsonArray }}
+{{- $served := (include "sluice.policyNamespaces" $ | fromYaml).namespaceSelector.matchExpressions | default list }}
+- name: {{ .name }}.rules.sluice.dev
+  clientConfig:
+    service: {name: {{ $service }}, namespace: {{ toYaml $.Release.Namespace }}, path: /rule/{{ .name }}, port: 443}
+  failurePolicy: Fail
+  reinvocationPolicy: IfNeeded
+  sideEffects: None
+  timeoutSeconds: 5
+  admissionReviewVersions: [v1]
+  namespaceSelector: {{ with concat .namespaces $served }}{{ dict "matchExpressions" . | toJson }}{{ else }}{}{{ end }}
+  objectSelector: {{ with .pods }}{{ dict "matchExpressions" . | toJson }}{{ else }}{}{{ end }}
+  rules:
+  - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}
+  matchConditions:
+  - name: not-exempt
+    expression: >-
+      {{ include "sluice.rules.notExempt" $ }}
+      {{- if eq .nodeNamePolicy "Skip" }}
+      && {{ include "sluice.canWait" . }}
+      {{- end }}
+{{- end }}
 {{- range $name := list "gate" "attempt" "claim-user" "job-gate" "job-attempt" }}
 {{- $file := include (printf "%s/admission/%s.yaml" $.Template.BasePath $name) $policies }}
 {{- $policy := (splitList "\n---\n" $file | first | fromYaml).spec }}

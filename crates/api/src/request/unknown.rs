@@ -51,6 +51,7 @@ impl fmt::Display for UnknownAnnotation {
 fn is_known(key: &str) -> bool {
     names::REQUEST_ANNOTATIONS.contains(&key)
         || names::CONTROLLER_ANNOTATIONS.contains(&key)
+        || key == names::RULES
         || key.starts_with(names::SLOT_NAMES_PREFIX)
 }
 
@@ -110,6 +111,7 @@ mod tests {
     fn valid_and_foreign_keys_are_not_reported() {
         let others = [
             "sluice.dev/slot-names.gpu",
+            "sluice.dev/rules",
             "example.com/slots",
             "sluice.example.com/slots",
             "sluicebox.io/slots",

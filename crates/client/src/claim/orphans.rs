@@ -58,7 +58,9 @@ pub(super) fn release_later(engine: &Arc<Engine>, at: ClaimAt, last: i64) {
             let release = store.release_after(&at, last);
             retry_after = match tokio::time::timeout(store.request_timeout(), release).await {
                 Err(_) => Duration::ZERO,
-                Ok(Err(error @ (StoreError::Unknown(_) | StoreError::Busy { .. }))) => error.pause(),
+                Ok(Err(error @ (StoreError::Unknown(_) | StoreError::Busy { .. }))) => {
+                    error.pause()
+                }
                 Ok(_) => return,
             };
         }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
+use sluice_api::rules::STARTUP_ALONE;
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
-use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec};
+use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec, Startup};
 use sluice_core::{
     Admits, Decay, FamilySpec, LOCK_UNITS, LimitSpec, Mode, Name, NamedSlots, Operator, Order,
     ReleasePolicy, Requirement, Sharing, Span,
@@ -43,6 +44,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         admits: admits(spec.allowed_namespaces)?,
         release: release(spec.release_policy, spec.settle_seconds)?,
         terminating_timeout: None,
+        startup_timeout: None,
         family: family.transpose()?,
         decay: spec.decay.map(decay).transpose()?,
         namespace_max: share.transpose()?,
@@ -63,6 +65,7 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         admits: admits(spec.allowed_namespaces)?,
         release: release(spec.release_policy, spec.settle_seconds)?,
         terminating_timeout: None,
+        startup_timeout: None,
         family: None,
         decay: None,
         namespace_max: None,
@@ -84,6 +87,22 @@ pub fn with_terminating_timeout(
     }
     Ok(LimitSpec {
         terminating_timeout: seconds_if_given(field, seconds)?,
+        ..spec
+    })
+}
+
+/// Adds `startup`, which is in the extension of a limit's spec.
+pub fn with_startup(spec: LimitSpec, startup: Option<Startup>) -> Result<LimitSpec, String> {
+    let is_plain = spec.decay.is_none()
+        && spec.family.is_none()
+        && spec.names.is_none()
+        && spec.release != ReleasePolicy::Confirmed;
+    if startup.is_some() && !is_plain {
+        return Err(STARTUP_ALONE.message.to_owned());
+    }
+    let timeout = startup.map(|it| it.timeout_seconds);
+    Ok(LimitSpec {
+        startup_timeout: seconds_if_given("spec.startup.timeoutSeconds", timeout)?,
         ..spec
     })
 }

@@ -10,5 +10,6 @@ pub use claim::{
     claim_grant, claim_mentions, claim_view, claim_wants, extend_view, seconds, wants_of,
 };
 pub use limit::{
-    api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names, with_terminating_timeout,
+    api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names, with_startup,
+    with_terminating_timeout,
 };

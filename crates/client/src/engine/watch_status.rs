@@ -37,7 +37,7 @@ impl WatchStatus {
         !self.is_started.swap(true, Relaxed)
     }
 
-    /// Returns whether the watch is believed to deliver events.
+    /// Returns whether the watch is considered to deliver events.
     pub(crate) fn is_healthy(&self) -> bool {
         self.is_healthy.load(Relaxed)
     }

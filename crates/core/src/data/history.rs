@@ -75,4 +75,8 @@ pub enum ReleaseCause {
     Presumed,
     /// An operator released the slots.
     Forced,
+    /// The pod became Ready under a startup limit.
+    Ready,
+    /// The pod was not Ready within the timeout of a startup limit.
+    Timeout,
 }

@@ -174,6 +174,8 @@ pub struct LimitSpec {
     pub release: ReleasePolicy,
     /// How long after its grace period a pod that is still terminating is presumed dead.
     pub terminating_timeout: Option<Span>,
+    /// Set for a startup limit: how long a pod that is not Ready retains its slots.
+    pub startup_timeout: Option<Span>,
     /// Set for a family, whose slots are held in one derived limit per worker.
     pub family: Option<FamilySpec>,
     /// The refill rate, if this is a limit with decay.
@@ -206,6 +208,7 @@ impl LimitSpec {
                 settle: Span::seconds(10),
             },
             terminating_timeout: None,
+            startup_timeout: None,
             family: None,
             decay: None,
             namespace_max: None,
@@ -214,6 +217,14 @@ impl LimitSpec {
             idle: None,
             names: None,
         }
+    }
+
+    /// Returns `true` if a running holder of this kind gets a lease when it has none.
+    ///
+    /// Kubernetes does not record that a pod was once Ready, so a startup limit that adopted pods
+    /// would count them again after a failed probe.
+    pub fn adopts(&self, kind: HolderKind) -> bool {
+        self.startup_timeout.is_none() || kind != HolderKind::Pod
     }
 }
 

@@ -196,13 +196,15 @@ pub enum End {
     Confirmed,
 }
 
-/// The fields of a pod's status that indicate termination or a stall.
+/// The fields of a pod's status that indicate readiness, termination or a stall.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Progress {
     /// The phase of the pod.
     pub phase: PodPhase,
     /// The state of its containers.
     pub containers: Containers,
+    /// Whether the pod's `Ready` condition is true.
+    pub ready: bool,
     /// Whether the pod has a `DisruptionTarget` condition with reason `DeletionByPodGC`, meaning
     /// that the phase was not written by a kubelet.
     pub by_pod_gc: bool,

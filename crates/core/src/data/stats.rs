@@ -17,6 +17,10 @@ pub struct Stats {
     pub releases_expired: u64,
     /// Leases released by an operator's annotation.
     pub releases_forced: u64,
+    /// Leases on startup limits released because the pod was Ready.
+    pub releases_ready: u64,
+    /// Leases on startup limits released because the pod was not Ready in time.
+    pub releases_timeout: u64,
     /// Leases removed because their attempt was invalidated.
     pub releases_void: u64,
     /// Running holders adopted.

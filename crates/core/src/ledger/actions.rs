@@ -10,6 +10,7 @@ use super::timers::Timer;
 use crate::data::bounds::{BATCH_CHANGES_MAX, NODE_CHECK_EVERY};
 use crate::data::{
     ClaimAction, ClaimView, Effect, LimitKey, Name, RequestAction, RequestPatch, RequestView, Uid,
+    Units,
 };
 use crate::limit::{NewLease, StaleReason};
 use crate::messages::EventMessage;
@@ -164,11 +165,32 @@ impl Ledger {
             ReleaseReason::Presumed if is_claim => &mut self.stats.releases_expired,
             ReleaseReason::Presumed => &mut self.stats.releases_presumed,
             ReleaseReason::Forced => &mut self.stats.releases_forced,
+            ReleaseReason::Ready => &mut self.stats.releases_ready,
+            ReleaseReason::StartupTimeout(_) => &mut self.stats.releases_timeout,
         };
         *counter = counter.saturating_add(1);
         self.record_release(key, uid, release);
-        let request = self.requests.get_mut(uid);
-        let Some(request) = request.filter(|_| release.reason != ReleaseReason::Void) else {
+        match release.reason {
+            // After its startup the pod keeps running, so no replacement follows it.
+            ReleaseReason::Void | ReleaseReason::Rate | ReleaseReason::Ready => {}
+            ReleaseReason::StartupTimeout(timeout) => {
+                self.emit_for_request(uid, EventMessage::StartupTimeout(key.clone(), timeout));
+            }
+            ReleaseReason::Confirmed | ReleaseReason::Presumed | ReleaseReason::Forced => {
+                self.on_holder_released(uid, key, release.reason, units);
+            }
+        }
+    }
+
+    /// Handles the release of a holder that has terminated, or that an operator released.
+    fn on_holder_released(
+        &mut self,
+        uid: &Uid,
+        key: &LimitKey,
+        reason: ReleaseReason,
+        units: Units,
+    ) {
+        let Some(request) = self.requests.get_mut(uid) else {
             return;
         };
         if let Some(held) = request.stop_holding(self.context.now.tick)
@@ -181,13 +203,17 @@ impl Ledger {
             .replacement_credits
             .credit(key, request.view(), units, now);
         let view = request.view();
-        let message = match release.reason {
+        let message = match reason {
             ReleaseReason::Presumed if request.is_terminating_pod() => {
                 EventMessage::FreedTerminating(name_of(view))
             }
             ReleaseReason::Presumed => EventMessage::Freed(view.kind(), name_of(view)),
             ReleaseReason::Forced => EventMessage::FreedByOperator(name_of(view)),
-            ReleaseReason::Void | ReleaseReason::Rate | ReleaseReason::Confirmed => return,
+            ReleaseReason::Void
+            | ReleaseReason::Rate
+            | ReleaseReason::Confirmed
+            | ReleaseReason::Ready
+            | ReleaseReason::StartupTimeout(_) => return,
         };
         self.emit_for_limit(key, message);
     }

@@ -84,6 +84,8 @@ impl Ledger {
             ReleaseReason::Confirmed => ReleaseCause::Confirmed,
             ReleaseReason::Presumed => ReleaseCause::Presumed,
             ReleaseReason::Forced => ReleaseCause::Forced,
+            ReleaseReason::Ready => ReleaseCause::Ready,
+            ReleaseReason::StartupTimeout(_) => ReleaseCause::Timeout,
         };
         if release.used {
             self.record_transition(TransitionKind::Released(cause), key, uid);

@@ -28,8 +28,8 @@ use std::sync::Arc;
 
 use crate::data::bounds::{BATCH_CHANGES_MAX, LEASES_MAX};
 use crate::data::{
-    Batch, ExternalUsage, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Name, Tick,
-    Token, Uid, Units, Version,
+    Batch, ExternalUsage, HolderKind, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode,
+    Name, Tick, Token, Uid, Units, Version,
 };
 use crate::messages::Conditions;
 
@@ -217,6 +217,11 @@ impl Limit {
     /// Returns `true` if the limit exists and lets requests through without a lease.
     pub(crate) fn is_disabled(&self) -> bool {
         self.mode() == Some(Mode::Disabled)
+    }
+
+    /// Returns `true` if a running holder of this kind gets a lease when it has none.
+    pub(crate) fn adopts(&self, kind: HolderKind) -> bool {
+        self.spec().is_none_or(|spec| spec.adopts(kind))
     }
 
     /// Returns `true` if the status records that pods are let through uncounted.

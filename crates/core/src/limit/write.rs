@@ -202,7 +202,8 @@ impl Limit {
             let release = self.removes.get(uid);
             let has_terminated = release
                 .is_some_and(|it| it.retained.is_none() && it.lease.attempt == new.lease.attempt);
-            if has_terminated || new.is_void {
+            // The limit may have become a startup limit since the adoption was queued.
+            if has_terminated || new.is_void || !self.adopts(new.lease.kind) {
                 draft.dropped.push(uid.clone());
                 continue;
             }

@@ -49,6 +49,8 @@ pub enum Cause {
     PodsOnly(LimitKey),
     /// The limit has slot names, which a whole Job cannot pass to its pods.
     NamedForPods(LimitKey),
+    /// The limit counts pods until they are Ready, and a whole Job has no readiness.
+    StartupForPods(LimitKey),
     /// The limit is being deleted.
     Deleting(LimitKey),
     /// The limit is new, and its running holders are being counted.
@@ -121,7 +123,9 @@ impl Cause {
             Self::NamesMissing(_) => (Reason::NamesMissing, true),
             Self::NamespaceFull(_) => (Reason::NamespaceFull, false),
             Self::Forbidden(_) => (Reason::NamespaceNotAllowed, true),
-            Self::PodsOnly(_) | Self::NamedForPods(_) => (Reason::PodsOnly, true),
+            Self::PodsOnly(_) | Self::NamedForPods(_) | Self::StartupForPods(_) => {
+                (Reason::PodsOnly, true)
+            }
             Self::Deleting(_) => (Reason::LimitDeleting, false),
             Self::NotCounted(_) => (Reason::LimitNotCounted, false),
             Self::Quarantined(_) => (Reason::LimitQuarantined, true),
@@ -161,6 +165,7 @@ impl Cause {
             | Self::Forbidden(limit)
             | Self::PodsOnly(limit)
             | Self::NamedForPods(limit)
+            | Self::StartupForPods(limit)
             | Self::Deleting(limit)
             | Self::NotCounted(limit)
             | Self::Quarantined(limit)
@@ -224,6 +229,9 @@ impl Cause {
             ),
             Self::NamedForPods(limit) => format!(
                 "{limit} has slot names, which a whole Job cannot pass to its pods; move the annotation to spec.template.metadata of the Job"
+            ),
+            Self::StartupForPods(limit) => format!(
+                "{limit} counts pods until they are Ready (spec.startup), and a whole Job has no readiness; move the annotation to spec.template.metadata of the Job"
             ),
             Self::NamespaceFull(limit) => format!(
                 "this namespace has reached its share of {limit}; see its spec.maxSlotsPerNamespace"

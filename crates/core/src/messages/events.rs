@@ -3,8 +3,9 @@
 //! `ledger/event_recorder.rs` decides whether to emit an event, and formats the message only if it
 //! does.
 
+use super::text::duration;
 use super::{Cause, NO_PODS, NameConflict, Quarantine};
-use crate::data::{HolderKind, LimitKey, Token};
+use crate::data::{HolderKind, LimitKey, Span, Token};
 
 /// The content of an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,6 +38,8 @@ pub(crate) enum EventMessage {
     FreedByOperator(String),
     /// The slots of a pod that stayed terminating were released.
     FreedTerminating(String),
+    /// A pod was not Ready within the timeout of this startup limit.
+    StartupTimeout(LimitKey, Span),
     /// A running pod has an implausibly high token.
     ImplausibleToken(LimitKey, Token),
     /// An adopted holder has a slot name that another holder has too.
@@ -79,6 +82,7 @@ impl EventMessage {
             Self::Freed(HolderKind::Claim, _) => ("ClaimEnded", true),
             Self::Freed(HolderKind::Pod | HolderKind::Job, _) => ("PresumedRelease", true),
             Self::FreedTerminating(_) => ("PresumedRelease", true),
+            Self::StartupTimeout(..) => ("StartupTimeout", true),
             Self::FreedByOperator(_) => ("ForcedRelease", true),
             Self::ImplausibleToken(..) => ("TokenDisbelieved", true),
             Self::NameConflict(_) => ("NameConflict", true),
@@ -128,6 +132,10 @@ impl EventMessage {
             ),
             Self::FreedTerminating(holder) => format!(
                 "released the slots of {holder}, which was still terminating after its grace period and spec.terminatingTimeoutSeconds; it may still be running on its node"
+            ),
+            Self::StartupTimeout(key, timeout) => format!(
+                "pod was not Ready within {}; released its slots of {key}. The pod was not stopped",
+                duration(timeout)
             ),
             Self::FreedByOperator(holder) => format!(
                 "released the slots of {holder} at an operator's request (annotation sluice.dev/release)"

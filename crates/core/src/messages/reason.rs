@@ -59,7 +59,8 @@ reasons! {
     NamespaceFull,
     /// The limit does not allow requests from this namespace.
     NamespaceNotAllowed,
-    /// The limit requires proof of termination or has slot names, so it cannot serve a whole Job.
+    /// The limit requires proof of termination, has slot names or is a startup limit, so it cannot
+    /// serve a whole Job.
     PodsOnly,
     /// The limit is being deleted.
     LimitDeleting,

@@ -1,6 +1,6 @@
 //! Formats user input and timestamps for messages.
 
-use crate::data::Micros;
+use crate::data::{Micros, Span};
 
 const SECONDS_PER_DAY: u64 = 86_400;
 /// The last second that RFC 3339 can represent: the end of the year 9999.
@@ -40,6 +40,15 @@ pub(super) fn timestamp(at: Micros) -> String {
     let day = days.saturating_add(1);
     let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+}
+
+/// Formats whole seconds in the largest unit that is exact, such as `90s`, `10m` or `2h`.
+pub(super) fn duration(span: Span) -> String {
+    match span.0 / 1000 {
+        seconds if seconds > 0 && seconds % 3600 == 0 => format!("{}h", seconds / 3600),
+        seconds if seconds > 0 && seconds % 60 == 0 => format!("{}m", seconds / 60),
+        seconds => format!("{seconds}s"),
+    }
 }
 
 fn is_leap(year: u64) -> bool {

@@ -5,6 +5,7 @@
 
 use super::Cause;
 use super::cause::REQUEST_FEWER;
+use super::text::duration;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
     Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, LimitState, Micros, Span, Units,
@@ -28,6 +29,8 @@ pub(crate) struct WaitContext<'a> {
     pub(crate) kind: LimitKind,
     pub(crate) capacity: Units,
     pub(crate) decay: Option<Decay>,
+    /// The timeout, if this is a startup limit.
+    pub(crate) startup_timeout: Option<Span>,
     /// Units that were consumed and have not refilled yet.
     pub(crate) consumed: Units,
     /// External usage, and the current time.
@@ -97,6 +100,12 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
                 ", {hold_fewer} of them from namespaces that hold fewer slots"
             ));
         }
+    }
+    if let Some(timeout) = context.startup_timeout {
+        let timeout = duration(timeout);
+        text.push_str(&format!(
+            "; a pod releases its slots when it is Ready, or after {timeout}"
+        ));
     }
     WaitMessage {
         text,
@@ -176,8 +185,16 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
                 None => reserved(cause, context),
             };
             let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
+            let mut holders = context.status.into_iter().flat_map(LimitState::entries);
+            let are_starting =
+                context.startup_timeout.is_some() && holders.all(|it| it.kind == HolderKind::Pod);
+            let by = if are_starting {
+                " by starting pods"
+            } else {
+                ""
+            };
             let usage = format!(
-                "; {held} of {} slots are held{}",
+                "; {held} of {} slots are held{by}{}",
                 context.capacity,
                 outside.unwrap_or_default()
             );
@@ -281,6 +298,7 @@ mod tests {
                 kind: LimitKind::Limit,
                 capacity: 3,
                 decay: None,
+                startup_timeout: None,
                 consumed: 0,
                 outside: None,
                 status: None,

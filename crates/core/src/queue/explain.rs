@@ -356,6 +356,7 @@ impl Context {
             kind: key.kind,
             capacity: limit.capacity(),
             decay: limit.decay(),
+            startup_timeout: limit.spec().and_then(|spec| spec.startup_timeout),
             consumed: limit.unrefilled(self.now.tick),
             outside: limit.outside().map(|outside| (outside, self.now.server)),
             status: limit.status(),

@@ -66,7 +66,7 @@ impl Request {
         names: Option<&LeaseSlotNames>,
     ) -> Option<NewLease> {
         // Slots consumed for a rate are not held.
-        if amount.is_rate() {
+        if amount.is_rate() || !limit.adopts(self.view.kind()) {
             return None;
         }
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);

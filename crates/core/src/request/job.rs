@@ -77,7 +77,8 @@ impl Request {
 
     /// Returns a cause if one of the Job's limits serves only single pods. A whole Job cannot
     /// provide proof of termination, because its conditions also count pods on lost nodes as
-    /// terminated. It cannot receive slot names either, because its pods have no grant record.
+    /// terminated. It cannot receive slot names, because its pods have no grant record, and it is
+    /// never Ready.
     pub(super) fn pods_only_cause(&self, context: &Context) -> Option<Cause> {
         let id = self.queue_state.shape().filter(|_| self.is_job())?;
         let mut demand = context.queues.shape(id)?.demand.iter();
@@ -86,6 +87,9 @@ impl Request {
             let spec = limit?.spec().filter(|_| !amount.is_rate())?;
             if spec.release == ReleasePolicy::Confirmed {
                 return Some(Cause::PodsOnly(key.clone()));
+            }
+            if spec.startup_timeout.is_some() {
+                return Some(Cause::StartupForPods(key.clone()));
             }
             spec.names
                 .is_some()

@@ -16,6 +16,7 @@
 //! | `presence.rs` | whether the object still exists |
 //! | `termination.rs` | whether the holder has terminated |
 //! | `terminating.rs` | pods that stay terminating |
+//! | `startup.rs` | pods that release their slots once they are Ready |
 //! | `release.rs` | freeing the slots of a terminated holder |
 //! | `adopt.rs` | counting running holders that have no lease |
 //! | `claim.rs` | admission and deletion of claims |
@@ -61,6 +62,7 @@ mod reconcile;
 mod release;
 mod resolve;
 mod reuse;
+mod startup;
 mod stuck;
 mod take_size;
 mod terminating;
@@ -142,6 +144,8 @@ pub(crate) struct Request {
     unknown_annotation_reported: bool,
     /// When the request was first observed holding its slots.
     held_since: Option<Tick>,
+    /// Whether a version of the pod before the latest one was Ready.
+    was_ready: bool,
     /// Claim-specific state.
     claim: ClaimObservations,
     /// Job-specific state.
@@ -195,6 +199,7 @@ impl Request {
             timeout_reported: false,
             unknown_annotation_reported: false,
             held_since: None,
+            was_ready: false,
             claim: ClaimObservations::default(),
             job: JobObservations::default(),
             stall: StallState::default(),

@@ -6,6 +6,7 @@
 
 use super::job::may_leave_pods;
 use super::patch_retry::PatchState;
+use super::startup::is_ready;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{BACKOFF_MIN, RECHECK_EVERY, REFUSALS_BEFORE_EVENT};
 use crate::data::{
@@ -28,9 +29,15 @@ impl Request {
         self.presence.on_version(view.version);
         let is_newer = view.version > self.view.version;
         if is_newer {
-            self.view = view;
+            self.replace_view(view);
         }
         is_newer
+    }
+
+    /// Replaces the latest version. Several versions can arrive between two reconciles.
+    fn replace_view(&mut self, view: Box<RequestView>) {
+        self.was_ready |= is_ready(&self.view);
+        self.view = view;
     }
 
     /// Returns `true` and schedules a live read if a relisted version is older than the known one,
@@ -273,7 +280,7 @@ impl Request {
     /// object.
     fn observe_response(&mut self, view: Box<RequestView>) {
         if view.version > self.view.version {
-            self.view = view;
+            self.replace_view(view);
         }
     }
 

@@ -193,6 +193,7 @@ impl Request {
         } else {
             self.free_if_released(context, actions);
             self.free_if_overdue(context, actions);
+            self.free_if_started(context, actions);
         }
         if self.is_back_off() {
             // An operator can revoke it through an annotation on one of these limits.

@@ -29,7 +29,8 @@ impl Request {
         for (key, amount) in resolved.into_demand() {
             let limit = context.limits.existing(&key);
             // Slots consumed for a rate are not held, and a `Disabled` limit counts no holders.
-            if amount.is_rate() || limit.is_some_and(Limit::is_disabled) {
+            let ignores_holder = |it: &Limit| it.is_disabled() || !it.adopts(self.view.kind());
+            if amount.is_rate() || limit.is_some_and(ignores_holder) {
                 continue;
             }
             if limit.is_some_and(|it| it.quarantine().is_some()) {

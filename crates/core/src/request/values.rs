@@ -93,4 +93,8 @@ pub(crate) enum ReleaseReason {
     Presumed,
     /// An operator released the lease.
     Forced,
+    /// The pod is Ready, and the lease is on a startup limit.
+    Ready,
+    /// The pod was not Ready within this timeout of a startup limit.
+    StartupTimeout(Span),
 }

@@ -61,6 +61,9 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
         },
         confirmed: spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed),
         has_terminating_timeout: spec.is_some_and(|it| it.terminating_timeout.is_some()),
+        startup_seconds: spec
+            .and_then(|it| it.startup_timeout)
+            .map(|it| number(it.0 / 1_000)),
         lease_seconds: spec.and_then(|it| it.lease).map(|it| number(it.0 / 1_000)),
         released: object.released.iter().map(Uid::to_string).collect(),
         decay: spec.and_then(|it| it.decay).map(decay),

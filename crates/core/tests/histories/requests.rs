@@ -59,6 +59,7 @@ fn pod(view: &RequestView) -> objects::Pod {
         deleting: view.deleting,
         node: node.or_else(|| is_started_job(view).then(|| "any".to_owned())),
         phase: if is_terminal { "Failed" } else { "Running" }.to_owned(),
+        ready: view.progress.ready,
         stopped: is_stopped && !view.progress.by_pod_gc,
         priority: view.priority.into(),
         created: view.arrival.0.to_string(),

@@ -95,7 +95,7 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     findings
 }
 
-fn read_failure(check: &'static str, error: &CliError) -> Finding {
+pub(super) fn read_failure(check: &'static str, error: &CliError) -> Finding {
     match error {
         CliError::Server { source, .. } => Finding::from_error(check, source),
         other => Finding::failed(check, other.to_string(), "run the command again"),
@@ -232,7 +232,7 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
         match uncounted.never {
             Some(cause) => never.push(format!("{name} ({})", cause.reason())),
             None if !uncounted.soon.is_empty() => soon.push(name),
-            // A disabled limit counts no holders.
+            // A disabled limit counts no holders, and a startup limit no running pods.
             None => {}
         }
     }

@@ -12,6 +12,7 @@ mod deployment;
 mod finding;
 mod holders;
 mod placement;
+mod pod_rules;
 mod preflight;
 mod rbac;
 
@@ -34,7 +35,8 @@ const DEFAULT_NAMESPACE: &str = "sluice-system";
 Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
 Six checks appear only if they find a problem: `holders` (a holder is stuck), `disabled` (a limit has mode Disabled),
 `memory` (a controller was OOM-killed), `backoff` (a workload has not retried pods that the webhook failed), `placement`
-(all controller replicas share a node) and `policies`. Multiple releases are checked in turn and must serve different namespaces.
+(all controller replicas share a node) and `policies`. `rules` appears once for each pod rule.
+Multiple releases are checked in turn and must serve different namespaces.
 
 Examples:
   sluice check --pre      before installing: server version, how pods will be gated, your permissions
@@ -89,6 +91,7 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
                 findings.extend(placement::check(context, release).await);
                 findings.push(release.leader(context).await);
                 findings.push(rbac::check_controller(context, release).await);
+                findings.extend(pod_rules::check(context, release).await);
             }
         }
         Err(finding) => {

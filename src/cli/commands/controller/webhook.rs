@@ -8,7 +8,7 @@ use crate::cli::args::ObjectName;
 use crate::cli::error::CliError;
 use crate::client::{ServerClock, random};
 use crate::controller::RunError;
-use crate::webhook::{Settings, Webhook};
+use crate::webhook::{PodRules, Settings, Webhook};
 
 /// Flags that the chart sets on clusters without mutating admission policies.
 #[derive(Debug, clap::Args)]
@@ -23,6 +23,10 @@ pub(super) struct WebhookArguments {
     /// Host name that API servers use to reach the webhook: SERVICE.NAMESPACE.svc.
     #[arg(long, value_name = "HOST")]
     webhook_host: Option<ObjectName>,
+    /// Entries of the pod rules that the webhook applies, as JSON. The chart derives them from
+    /// admission.podRules.
+    #[arg(long, value_name = "JSON", env = PodRules::VARIABLE)]
+    pod_rules: Option<PodRules>,
 }
 
 impl WebhookArguments {
@@ -47,7 +51,9 @@ impl WebhookArguments {
             host: name.to_string(),
             replica: host.unwrap_or_else(|| format!("{:08x}", random::bits() >> 96)),
         };
-        let started = Webhook::start(settings, client.clone(), clock.clone()).await;
+        let rules = self.pod_rules.unwrap_or_default();
+        let started =
+            Webhook::start_with_rules(settings, rules, client.clone(), clock.clone()).await;
         let bind_error = |source| RunError::Address {
             what: "the admission webhook",
             address,

@@ -89,10 +89,18 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     }
     let counted = |key: &LimitKey| entries.iter().any(|(limit, ..)| limit.key == *key);
     let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
-    let lost: Vec<&LimitKey> = granted
+    let missing = granted
         .map(|lease| &lease.limit)
-        .filter(|key| !counted(key))
-        .collect();
+        .filter(|key| !counted(key));
+    let (started, lost): (Vec<&LimitKey>, Vec<&LimitKey>) = missing.partition(|key| {
+        let spec = snapshot.limits.get(*key).and_then(|it| it.spec.read());
+        spec.is_some_and(|spec| !spec.adopts(view.kind()))
+    });
+    text.extend(
+        started.iter().map(|key| {
+            format!("{key} counts pods only during startup, and does not count this pod")
+        }),
+    );
     for key in &lost {
         text.push(match snapshot.limits.get(*key) {
             _ if !snapshot.has_read(key) => {
@@ -190,7 +198,7 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
         (true, None) => format!(
-            "{bypassed}. There is nothing to count: rate limits and disabled limits do not track holders"
+            "{bypassed}. There is nothing to count: rate limits, startup limits and disabled limits do not track running pods"
         ),
         (false, None) => format!(
             "{bypassed}. It is not counted yet: the controller finds such pods at startup and every ten minutes"

@@ -18,7 +18,7 @@ use super::snapshot::Snapshot;
 use super::{named_slots, rows, suggest};
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::Tone;
-use crate::ledger::{Amount, Ask, LimitKey, LimitKind, Micros, Reason, RequestPhase};
+use crate::ledger::{Amount, Ask, HolderKind, LimitKey, LimitKind, Micros, Reason, RequestPhase};
 use classify::{classify, entries};
 
 /// The state of a pod, claim or Job, and the reason for it.
@@ -49,6 +49,10 @@ pub(in crate::cli) struct Explanation {
     /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) holder: Option<String>,
+    /// Entries that pod rules requested for the pod, as `RULE=ENTRY` pairs. Absent if no rule
+    /// applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pod_rules: Option<String>,
     /// User who owns the hold. Only for a hold.
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
@@ -94,8 +98,13 @@ impl Explanation {
     pub(in crate::cli) fn requester_and_holds(&self, now: Micros) -> Vec<String> {
         let own = self.own_hold.as_ref().map(|it| it.summary(now));
         let own = own.or_else(|| Some(format!("requested by {}", self.holder.as_ref()?)));
+        let rules = self.pod_rules.as_ref().map(|rules| {
+            format!(
+                "requested by pod rules: {rules} (a cluster administrator sets them in the chart value admission.podRules)"
+            )
+        });
         let blocking = holds::lines(&self.holds, now);
-        own.into_iter().chain(blocking).collect()
+        own.into_iter().chain(rules).chain(blocking).collect()
     }
 }
 
@@ -180,6 +189,12 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
     let status = snapshot.ledger.told(&view.uid, |_| true);
     let status = status.filter(|it| is_blocked_by_holders(it.reason()));
     let full = status.and_then(|it| it.limit);
+    if let Some(clause) = full
+        .as_ref()
+        .and_then(|key| own_job_holds(pod, key, snapshot))
+    {
+        message = format!("{message}; {clause}");
+    }
     Explanation {
         kind: request::kind(view.kind()),
         namespace: view.namespace.to_string(),
@@ -192,6 +207,7 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
         message,
         phase: pod.phase.clone(),
         holder: pod.holder.clone(),
+        pod_rules: pod.rules.clone(),
         user,
         until,
         since: format::time(view.arrival),
@@ -201,6 +217,20 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
         own_hold: Hold::of(pod, snapshot.now),
         notes: snapshot.visibility.notes.clone(),
     }
+}
+
+/// Reports a pod that is waiting for a limit that its own Job holds as a whole.
+fn own_job_holds(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Option<String> {
+    let job = pod.workload.as_ref().filter(|it| it.kind == "Job")?;
+    let mut leases = snapshot.limits.get(key)?.status.read()?.entries();
+    leases.find(|it| {
+        it.kind == HolderKind::Job
+            && it.name.as_str() == job.name
+            && it.namespace == pod.view.namespace
+    })?;
+    Some(format!(
+        "the pod's own {job} is a holder until its pods finish, which can deadlock: use separate limits for the Job and its pods"
+    ))
 }
 
 /// Returns the limits and locks that a request needs or holds.

@@ -32,8 +32,11 @@ pub(super) async fn advice(
     else {
         return None;
     };
-    let status = snapshot.limits.get(&full)?.status.read()?;
-    if status.entries().any(|it| it.kind != HolderKind::Pod) {
+    let limit = snapshot.limits.get(&full)?;
+    let status = limit.status.read()?;
+    // Ready pods hold no slots of a startup limit, so every replica gets its turn.
+    let is_startup = limit.spec.read()?.startup_timeout.is_some();
+    if is_startup || status.entries().any(|it| it.kind != HolderKind::Pod) {
         return None;
     }
     let keys = request::keys(status.entries());

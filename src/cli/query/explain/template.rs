@@ -15,6 +15,7 @@ use crate::cli::query::holds::quoted;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::workload::{CRON_JOB, Workload};
 use crate::ledger::HolderKind;
+use crate::webhook::pod_rules::recorded;
 
 /// A waiting request that its workload will not replace.
 #[derive(Debug)]
@@ -132,8 +133,21 @@ fn difference(waiting: &DynamicObject, owner: &Owner, template: &str) -> Option<
             Some(_) => format!("{key}{}", quoted(value)),
             None => format!("no {key}"),
         };
-        (own != current).then(|| format!("{}, but there is {}", describe(own), describe(current)))
+        let differs = without_rules(waiting, key, own) != without_rules(waiting, key, current);
+        differs.then(|| format!("{}, but there is {}", describe(own), describe(current)))
     })
+}
+
+/// Returns the entries of an annotation, except those that pod rules requested for `waiting`.
+fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>) -> Vec<&'a str> {
+    let record = waiting.annotations().get(names::RULES);
+    let record = record.filter(|_| names::ASKING_ANNOTATIONS.contains(&key));
+    let is_added = |entry: &str| record.is_some_and(|it| recorded(it).any(|pair| pair.1 == entry));
+    let entries = value
+        .into_iter()
+        .flat_map(|it| it.split(','))
+        .map(str::trim);
+    entries.filter(|entry| !is_added(entry)).collect()
 }
 
 /// Returns advice if a pod requests nothing because its request is on its workload instead.
@@ -212,6 +226,17 @@ mod tests {
         scaled.object.data["status"]["updateRevision"] = "old".into();
         for owner in [unchanged, scaled] {
             assert!(of_pod(&pod("gpx"), &owner).is_none(), "{}", owner.workload);
+        }
+    }
+
+    #[test]
+    fn entries_of_pod_rules_are_no_difference() {
+        for (slots, is_outdated) in [("gpu, shared/batch", false), ("gpx, shared/batch", true)] {
+            let mut pod = pod(slots);
+            let record = (names::RULES.to_owned(), "tenants=shared/batch".to_owned());
+            pod.annotations_mut().extend([record]);
+            let outdated = of_pod(&pod, &owner("rs/db", json!({})));
+            assert_eq!(outdated.is_some(), is_outdated, "{slots}");
         }
     }
 

@@ -19,6 +19,7 @@ mod priority;
 mod rate;
 mod recount;
 mod release;
+mod startup;
 mod token;
 
 use super::change::Change;
@@ -52,5 +53,6 @@ pub(super) fn all(scope: &Scope) -> Vec<Box<dyn Rule>> {
         Box::new(priority::Priority::default()),
         Box::new(rate::Rate::default()),
         Box::new(names::Names::default()),
+        Box::new(startup::Startup),
     ]
 }

@@ -10,6 +10,7 @@ use crate::change::Change;
 use crate::checker::Report;
 use crate::claim::Claim;
 use crate::cluster_state::ClusterState;
+use crate::evidence::may_have_started;
 use crate::limit::Limit;
 use crate::pod::Pod;
 use crate::request::{Amount, RecordedLease};
@@ -145,6 +146,9 @@ fn running_leases<'a>(
             // count a pod in a terminal phase.
             let terminal = matches!(holder, Candidate::Pod(pod) if pod.last.is_terminal());
             let counts = lease.token != 0 && !terminal || limit.status.entry(uid).is_some();
-            counts.then_some((uid.as_str(), holder, lease))
+            // A startup limit counts only the pods that it granted itself, until they have started.
+            let is_exempt = matches!(holder, Candidate::Pod(pod) if limit.startup_seconds.is_some()
+                && (lease.limit_uid != limit.uid || may_have_started(cluster, object_ref, limit, pod)));
+            (counts && !is_exempt).then_some((uid.as_str(), holder, lease))
         })
 }

@@ -1,4 +1,5 @@
-//! Invariant 4: a live holder retains its lease across all incarnations of its limit.
+//! Invariant 4: a live holder retains its lease across all incarnations of its limit. On a startup
+//! limit, a pod retains it until it is Ready or times out, and only in one incarnation.
 //!
 //! A lease can be lost in three ways: it is removed from a status, it is changed into a different
 //! lease, or a new incarnation completes its recount without it. The rule also reports removing the
@@ -11,7 +12,7 @@ use crate::candidate::Candidate;
 use crate::change::{Change, LimitChange};
 use crate::checker::Report;
 use crate::cluster_state::ClusterState;
-use crate::evidence::{has_ended, was_released};
+use crate::evidence::{has_ended, may_have_started, was_released};
 use crate::limit::{Limit, Mode};
 use crate::request::Entry;
 use crate::scope::Scope;
@@ -56,8 +57,10 @@ impl Release {
                 )
             });
         };
-        if has_ended(holder, new) || entry.rate && !holder.last.gated {
-            // A pod's take from a rate is no longer held once its gate is open.
+        let has_started =
+            entry.kind == "Pod" && may_have_started(cluster, &change.object_ref, new, holder);
+        // A pod's take from a rate is no longer held once its gate is open.
+        if has_ended(holder, new) || has_started || entry.rate && !holder.last.gated {
             None
         } else if !holder.last.gated {
             let attempt = holder.last.attempt;
@@ -160,6 +163,7 @@ fn uncounted_holders(cluster: &ClusterState, change: &LimitChange, limit: &Limit
             .record()
             .and_then(|it| it.lease_on(&change.object_ref));
         holder.may_work(limit)
+            && holder.is_adopted_by(limit)
             && !cluster.exempt_holders.contains(uid)
             && limit.serves(&change.object_ref, holder.namespace())
             && !terminal

@@ -14,6 +14,7 @@ mod priority;
 mod quiescence;
 mod rates;
 mod releases;
+mod startup;
 mod statuses;
 mod tokens;
 mod transcript;

@@ -36,6 +36,8 @@ pub(super) struct Memory {
     lists: BTreeMap<(Kind, Option<Name>), BTreeSet<Address>>,
     /// Limits and locks whose status this controller has written.
     written: BTreeSet<LimitKey>,
+    /// Limits and locks that an earlier controller had counted when this one first observed them.
+    inherited: BTreeSet<Uid>,
     /// The names in the first write of each lease, whether or not that write was applied.
     first_sent_names: BTreeMap<(LimitKey, Uid), LeaseSlotNames>,
 }
@@ -148,11 +150,21 @@ impl Memory {
         }
     }
 
+    /// Returns `true` for a limit or lock that this controller took over from an earlier one.
+    pub(super) fn has_inherited(&self, object: &Object) -> bool {
+        matches!(object, Object::Limit(limit) if self.inherited.contains(&limit.uid))
+    }
+
     /// Records an observed object.
     pub(super) fn observe(&mut self, object: &Object) {
         let Some((at, version, uid)) = identity(object) else {
             return;
         };
+        let is_counted =
+            matches!(object, Object::Limit(it) if it.status.read().is_some_and(|it| it.fenced));
+        if is_counted && !self.first_seen.contains_key(uid) {
+            self.inherited.insert(uid.clone());
+        }
         self.first.entry(at.clone()).or_insert_with(|| uid.clone());
         self.first_seen
             .entry(uid.clone())

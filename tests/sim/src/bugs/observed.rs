@@ -18,6 +18,7 @@ const HOUR: Span = Span::seconds(3_600);
 const PROVEN: Progress = Progress {
     phase: PodPhase::Terminal,
     containers: Containers::AllTerminated,
+    ready: false,
     by_pod_gc: false,
     stall: None,
     stall_from: Micros(0),
@@ -46,6 +47,11 @@ pub(super) const BUGS: &[Bug] = &[
         spec(object, |spec| {
             spec.terminating_timeout = spec.terminating_timeout.map(|_| Span(0));
         });
+    }),
+    object_bug("StartupLostInFailover", |object, memory| {
+        if memory.has_inherited(object) {
+            spec(object, |spec| spec.startup_timeout = None);
+        }
     }),
     object_bug("ConfirmedByTime", |object, _| {
         spec(object, |spec| {
@@ -185,6 +191,12 @@ pub(super) const BUGS: &[Bug] = &[
             if view.progress.phase == PodPhase::Terminal {
                 view.progress = PROVEN;
             }
+        });
+    }),
+    // In the directed run, the containers are ready as soon as they are reported.
+    object_bug("ContainersReadyIsReady", |object, _| {
+        request(object, |view| {
+            view.progress.ready |= view.progress.containers == Containers::SomeNotTerminated;
         });
     }),
     object_bug("LateEditCounts", |object, _| {

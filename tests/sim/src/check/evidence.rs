@@ -22,6 +22,14 @@ impl Checker {
         if self.exempted.contains(uid) || self.released.contains(&(key.clone(), uid.clone())) {
             return None;
         }
+        // The history checker has exact times here, and checks the releases of a startup limit.
+        if limit
+            .spec
+            .read()
+            .is_some_and(|it| it.startup_timeout.is_some())
+        {
+            return None;
+        }
         let timeout = limit.spec.read().and_then(|it| it.terminating_timeout);
         if let Some((timeout, deleted)) = timeout.zip(self.deleted.get(uid))
             && now.saturating_sub(*deleted)

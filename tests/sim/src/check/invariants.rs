@@ -232,6 +232,7 @@ fn rule(invariant: Invariant) -> &'static str {
         Invariant::Isolation => "15: namespace is not served",
         Invariant::Names => "16: a name that is not free, or differs between lease and record",
         Invariant::Priority => "17: a lower priority overtakes",
+        Invariant::Startup => "18: a startup limit adopts a pod",
         _ => "another invariant",
     }
 }

@@ -192,6 +192,18 @@ impl Checker {
                 reach(counts, "limit: dropped the lease of a deleted pod");
                 continue;
             };
+            let is_startup = now
+                .spec
+                .read()
+                .is_some_and(|it| it.startup_timeout.is_some());
+            if is_startup && is_gate_open(seen) && !seen.pod.phase.is_terminal() {
+                let what = match seen.view.progress.ready {
+                    true => "startup: released a Ready pod",
+                    false => "startup: released a pod that is not Ready",
+                };
+                reach(counts, what);
+                continue;
+            }
             let live = seen.pod.is_gated() && !seen.pod.phase.is_terminal();
             let what = if live {
                 "limit: dropped a void lease"

@@ -197,7 +197,9 @@ impl Checker {
             .filter(|seen| !self.exempted.contains(&seen.pod.uid))
             .filter(|seen| {
                 let counted = status.entries().any(|it| it.uid == seen.pod.uid);
-                counted || !self.unlabelled.contains(&seen.pod.uid)
+                let may_lack_lease =
+                    spec.startup_timeout.is_some() || self.unlabelled.contains(&seen.pod.uid);
+                counted || !may_lack_lease
             })
             .filter(|seen| !self.released.contains(&(key.clone(), seen.pod.uid.clone())))
             .filter_map(|seen| lease_of(seen))

@@ -11,6 +11,7 @@ mod clones;
 mod holds;
 mod late;
 mod slot_names;
+mod startup;
 mod terminating;
 
 use sluice::api::names;
@@ -220,6 +221,14 @@ pub const ALL: &[(&str, Run)] = &[
     (
         "a recreated limit counts a terminating pod until its timeout",
         terminating::adopted,
+    ),
+    (
+        "a pod with an unmet readiness gate holds until its startup timeout",
+        startup::gate_unmet,
+    ),
+    (
+        "a new leader does not count a pod that was Ready",
+        startup::not_adopted,
     ),
     (
         "a blocked request is not overtaken by a lower priority",

@@ -30,7 +30,12 @@ fn terminating(sim: &mut Simulation) -> Result<Uid, Violation> {
 }
 
 /// Waits, and checks whether `net` counts the pod.
-fn after(sim: &mut Simulation, seconds: u64, uid: &Uid, holds: bool) -> Result<(), Violation> {
+pub(super) fn after(
+    sim: &mut Simulation,
+    seconds: u64,
+    uid: &Uid,
+    holds: bool,
+) -> Result<(), Violation> {
     wait(sim, seconds)?;
     let mut leases = sim
         .server

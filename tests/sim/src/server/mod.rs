@@ -27,7 +27,7 @@ use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitObject, Micros, Name, Uid};
 
 pub use self::claim::{Claim, ClaimRule, SeenClaim};
-pub use self::pod::{Container, Kubelet, Phase, Pod, PodBehaviour, SeenPod};
+pub use self::pod::{Container, Kubelet, Phase, Pod, PodBehaviour, Readiness, SeenPod};
 pub(crate) use self::requests::limit_kind;
 pub use self::requests::{ATTEMPT, Call, Reply};
 pub use sluice::ledger::testing::rules::{Rule, Rules};

@@ -67,6 +67,17 @@ pub enum PodBehaviour {
     Debugged,
 }
 
+/// Whether a pod is Ready while its main container runs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Readiness {
+    /// It has no probe, or its probe succeeds.
+    Ready,
+    /// Its readiness probe fails.
+    ProbeFails,
+    /// Its containers are ready, but a readiness gate is unmet.
+    GateUnmet,
+}
+
 /// The pod conditions that the kubelet has reported.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Kubelet {
@@ -109,6 +120,8 @@ pub struct Pod {
     pub init: Container,
     /// The conditions that the kubelet has reported.
     pub kubelet: Kubelet,
+    /// Whether it is Ready while its main container runs.
+    pub readiness: Readiness,
     /// How it behaves on its node.
     pub behaviour: PodBehaviour,
     /// Whether the pod garbage collector has failed it.
@@ -153,6 +166,7 @@ impl Pod {
             container: Container::Unreported,
             init: Container::Unreported,
             kubelet: Kubelet::Silent,
+            readiness: Readiness::Ready,
             behaviour: PodBehaviour::Plain,
             collected: false,
             deleting: false,
@@ -323,6 +337,12 @@ impl Pod {
             json!({"type": kind, "status": status, "reason": reason})
         };
         let runs = self.container == Container::Running;
+        let containers_ready = runs && self.readiness != Readiness::ProbeFails;
+        let unready = match self.readiness {
+            _ if !containers_ready => "ContainersNotReady",
+            Readiness::GateUnmet => "ReadinessGatesNotReady",
+            Readiness::Ready | Readiness::ProbeFails => "",
+        };
         let over = match self.phase {
             Phase::Succeeded => "PodCompleted",
             _ => "PodFailed",
@@ -331,7 +351,8 @@ impl Pod {
             Kubelet::Silent => Vec::new(),
             Kubelet::Started => vec![
                 condition("PodReadyToStartContainers", true, ""),
-                condition("Ready", runs, if runs { "" } else { "ContainersNotReady" }),
+                condition("ContainersReady", containers_ready, ""),
+                condition("Ready", unready.is_empty(), unready),
             ],
             Kubelet::Stopped => vec![
                 condition("PodReadyToStartContainers", false, "PodSandboxNotReady"),

@@ -1,4 +1,4 @@
-//! Named slots in the modelled server: the CRD rules about specs, and pruning by an older CRD.
+//! The modelled server's CRD rules about specs, and the pruning of slot names by an older CRD.
 //!
 //! The rules about statuses are in the core's `testing::rules`. The rules here always apply,
 //! because controllers rely on them. The syntax of names is not modelled.
@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use sluice::ledger::{
-    ChildWrite, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Parsed, Uid, Units,
+    ChildWrite, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Parsed, ReleasePolicy, Uid,
+    Units,
 };
 
 use super::{Rejection, Server, Writer};
 
-/// A CRD validation rule about the spec of a named limit.
+/// A CRD validation rule about the spec of a named limit or a startup limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SpecRule {
     /// `slots` or an override exceeds the number of names.
@@ -20,10 +21,23 @@ pub(super) enum SpecRule {
     Incompatible,
     /// The update removes `slotNames`.
     NamesRemoved,
+    /// The limit has `startup`, and `decay`, `perWorker`, names or `releasePolicy: Confirmed`.
+    StartupNotAlone,
+    /// The update removes `startup`.
+    StartupRemoved,
 }
 
 /// Returns the first rule that `new` violates. `old` is `None` for a creation.
 pub(super) fn violated_rule(old: Option<&LimitSpec>, new: &LimitSpec) -> Option<SpecRule> {
+    let is_plain = new.decay.is_none()
+        && new.family.is_none()
+        && new.names.is_none()
+        && new.release != ReleasePolicy::Confirmed;
+    match (old.and_then(|it| it.startup_timeout), new.startup_timeout) {
+        (_, Some(_)) if !is_plain => return Some(SpecRule::StartupNotAlone),
+        (Some(_), None) => return Some(SpecRule::StartupRemoved),
+        _ => {}
+    }
     let Some(names) = &new.names else {
         let had_names = old.is_some_and(|spec| spec.names.is_some());
         return had_names.then_some(SpecRule::NamesRemoved);

@@ -142,6 +142,7 @@ impl Simulation {
             self.server.delete_limit(&key);
         }
         self.name_all_manifests();
+        self.add_startup_to_all_manifests();
         for (key, fresh) in self.manifests() {
             if !self.server.create_limit(&key, fresh.clone()) {
                 self.server.edit_spec(&key, |spec| *spec = fresh);

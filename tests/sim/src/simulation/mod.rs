@@ -35,6 +35,7 @@ mod probes;
 pub mod processes;
 mod replica;
 mod slot_names;
+mod startup;
 mod tenant;
 mod tokens;
 mod users;
@@ -132,6 +133,7 @@ pub struct Simulation {
     /// A separate generator for persistent faults, so that a seed without them is unaffected.
     fault_rng: Rng,
     name_owners: NameOwners,
+    startup_owners: startup::StartupOwners,
     now: u64,
     /// Pending events, ordered by time and then by insertion.
     queue: BTreeMap<(u64, u64), Event>,
@@ -203,6 +205,9 @@ impl Simulation {
         fastrand::seed(sim.plan.seed);
         if sim.plan.has_names {
             sim.name_owners = NameOwners::new(sim.plan.seed);
+        }
+        if sim.plan.has_startup {
+            sim.startup_owners = startup::StartupOwners::new(sim.plan.seed);
         }
         sim.create_initial_objects();
         for replica_id in 0..sim.plan.controllers {

@@ -34,6 +34,8 @@ pub struct Plan {
     pub persistent_faults: Vec<PersistentFault>,
     /// Whether limits have slot names, and users edit them.
     pub has_names: bool,
+    /// Whether some limits are startup limits, and pods become Ready late or never.
+    pub has_startup: bool,
     /// Whether users create holds.
     pub has_holds: bool,
     /// Whether users refrain from quarantines, rollbacks and edits of what only controllers should write.
@@ -79,6 +81,8 @@ impl Plan {
             has_names: seed / 4 % 4 == 1,
             // Coprime with the periods above, so that holds meet all rules, names and persistent faults.
             has_holds: seed % 5 < 2,
+            // A limit cannot have both names and `startup`, so this is another quarter.
+            has_startup: seed / 4 % 4 == 3,
             is_orderly: false,
             ignored: Vec::new(),
             bug: None,
@@ -116,13 +120,14 @@ impl Plan {
         }
     }
 
-    /// The same cluster without faults or slot names.
+    /// The same cluster without faults, slot names or startup limits.
     pub fn calm(seed: u64) -> Self {
         Self {
             faulty_per_mille: 0,
             nemesis_interval_ms: 0,
             persistent_faults: Vec::new(),
             has_names: false,
+            has_startup: false,
             ..Self::of(seed)
         }
     }

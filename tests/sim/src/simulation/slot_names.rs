@@ -39,13 +39,14 @@ impl NameOwners {
 }
 
 impl Simulation {
-    /// Returns the manifests that owners apply, with names where they have added them.
+    /// Returns the manifests that owners apply, with names or `startup` where they have added them.
     pub(super) fn manifests(&self) -> Vec<(LimitKey, LimitSpec)> {
         let mut manifests = default_manifests();
         for (key, spec) in &mut manifests {
             if self.name_owners.named.contains(&key.name) {
                 set_names(spec, NAMES);
             }
+            self.startup_owners.apply(key, spec);
         }
         manifests
     }

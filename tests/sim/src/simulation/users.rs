@@ -107,6 +107,7 @@ impl Simulation {
             _ => self.clean_up(),
         }
         self.name_owners_act();
+        self.startup_owners_act();
         if self.plan.has_holds && self.rng.one_in(8) {
             self.start_hold();
         }
@@ -201,6 +202,7 @@ impl Simulation {
             pod.finalizers.push("example.com/theirs".to_owned());
         }
         pod.behaviour = self.random_behaviour();
+        pod.readiness = self.random_readiness();
         let past = self.rng.one_in(20);
         if past {
             self.reach("users: a pod bypassed admission");

@@ -27,6 +27,7 @@ pub(super) const FIELDS: &Table = &[
     ("ConcurrencyLimit.", "leaseDurationSeconds", Generated(|it| has_limit(it, |limit, set| limit != Limit::Lock && set.has_lease))),
     ("ConcurrencyLimit.", "lockDelaySeconds", Generated(|it| has_limit(it, |limit, _| matches!(limit, Limit::Slots { lock_delay, .. } if !lock_delay.is_zero())))),
     ("ConcurrencyLimit.", "releasePolicy settleSeconds terminatingTimeoutSeconds", ONLY_PODS),
+    ("ConcurrencyLimit.startup.", "until timeoutSeconds", ONLY_PODS),
     ("ConcurrencyLimit.decay.", "slots", Generated(|it| has_edit(it, |_, edit| matches!(edit, Edit::Refill(_))))),
     ("ConcurrencyLimit.decay.", "perSeconds", TAKES),
     ("ConcurrencyLimit.allowedNamespaces.", "from", GUESTS),

@@ -11,7 +11,7 @@ use crate::testing::{limit_spec, lock, named_spec, pod};
 use crate::*;
 
 /// Delivers all messages, and returns a summary of each new entry.
-fn lines(harness: &mut Harness) -> Vec<String> {
+pub(super) fn lines(harness: &mut Harness) -> Vec<String> {
     harness.drain();
     let summary = |entry| match entry {
         HistoryEntry::Lease(it) => {

@@ -21,6 +21,7 @@ mod priority;
 mod reuse;
 mod services;
 mod shares;
+mod startup;
 mod stuck_holders;
 mod terminating;
 mod wait_events;

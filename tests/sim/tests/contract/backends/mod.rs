@@ -73,9 +73,14 @@ fn spec_patch(spec: &LimitSpec) -> Value {
             .map(|(worker, slots)| (worker.as_str(), *slots));
         json!({"overrides": Value::from_iter(overrides)})
     });
+    let is_confirmed = spec.release == sluice::ledger::ReleasePolicy::Confirmed;
+    let startup = spec
+        .startup_timeout
+        .map(|it| json!({"until": "Ready", "timeoutSeconds": it.0 / 1_000}));
     json!({
         "slots": spec.capacity, "mode": format!("{:?}", spec.mode), "slotNames": list,
         "pausedNames": paused, "decay": decay, "perWorker": family,
+        "releasePolicy": if is_confirmed { "Confirmed" } else { "Presumed" }, "startup": startup,
     })
 }
 
