@@ -149,6 +149,7 @@ fn log_transition(transition: &Transition, line: &HistoryLine) {
     let (event, cause) = match transition.kind {
         TransitionKind::Granted => ("granted", None),
         TransitionKind::Adopted => ("adopted", None),
+        TransitionKind::Held => ("held", None),
         TransitionKind::Released(ReleaseCause::Confirmed) => ("released", Some("confirmed")),
         TransitionKind::Released(ReleaseCause::Presumed) => ("released", Some("presumed")),
         TransitionKind::Released(ReleaseCause::Forced) => ("released", Some("forced")),
@@ -180,6 +181,7 @@ fn log_transition(transition: &Transition, line: &HistoryLine) {
         waited_seconds = transition.waited.map(|waited| waited.0 / 1000),
         cause,
         capacity = transition.capacity,
+        paused = Some(transition.paused).filter(|slots| *slots > 0),
         in_use = transition.in_use,
         sequence = line.sequence,
         leader = line.leader.as_str(),

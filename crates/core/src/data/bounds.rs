@@ -19,6 +19,10 @@ pub const HOLDERS_LISTED_MAX: usize = 3;
 pub const DESCRIPTION_BYTES_MAX: usize = 80;
 /// Maximum backoff between events that report changes in the holders that a request is waiting for.
 pub const HOLDER_EVENT_BACKOFF_MAX: Span = Span::seconds(600);
+/// Interval at which the history repeats a lease, so that a rotated log identifies its holder.
+pub const HELD_LINE_EVERY: Span = Span::seconds(1_800);
+/// Maximum rate of the history lines that repeat a lease. It covers 360,000 leases per interval.
+pub const HELD_LINES_PER_SECOND: usize = 200;
 /// Maximum length of an object name that the API server accepts.
 pub const OBJECT_NAME_BYTES_MAX: usize = 253;
 /// Estimated memory use of a request, in kilobytes per limit that it references.

@@ -20,7 +20,7 @@ pub enum HistoryEntry {
     /// A limit was deleted while it had holders. Their releases are not recorded unless it is
     /// re-created.
     Deleted(Micros, LimitKey),
-    /// A lease was granted, adopted or released.
+    /// A lease was granted, adopted or released, or is still held.
     Lease(Box<Transition>),
 }
 
@@ -44,6 +44,8 @@ pub struct Transition {
     pub waited: Option<Span>,
     /// The limit's slots, or 1 for a lock.
     pub capacity: Units,
+    /// The slots that have no holder, but cannot be granted because their names are paused.
+    pub paused: Units,
     /// The slots held after this transition, or the number of holders for a lock.
     pub in_use: Units,
 }
@@ -64,6 +66,8 @@ pub enum TransitionKind {
     Adopted,
     /// The lease is being removed.
     Released(ReleaseCause),
+    /// The lease is unchanged. It is repeated for a new leader, after a resize, and periodically.
+    Held,
 }
 
 /// The justification for a release.

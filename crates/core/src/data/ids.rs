@@ -21,12 +21,16 @@ macro_rules! text {
         // Most comparisons are between clones of one string, so check pointer equality first.
         impl PartialEq for $name {
             fn eq(&self, other: &Self) -> bool {
+                #[cfg(test)]
+                crate::testing::cost::count_comparison();
                 Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
             }
         }
 
         impl Ord for $name {
             fn cmp(&self, other: &Self) -> Ordering {
+                #[cfg(test)]
+                crate::testing::cost::count_comparison();
                 if Arc::ptr_eq(&self.0, &other.0) {
                     return Ordering::Equal;
                 }

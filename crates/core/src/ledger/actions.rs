@@ -358,6 +358,7 @@ impl Ledger {
             let namespace = &request.view().namespace;
             self.memory_quota.update(namespace, request.weight(), 0);
         }
+        self.mark_history_changed(uid);
     }
 
     /// Removes a finished request, which holds no slots and can no longer be granted, from memory

@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
-use crate::data::{LimitKey, Uid};
+use crate::data::{LimitKey, Uid, sum};
 use crate::limit::Violation;
+use crate::request::PhaseKind;
 
 /// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,8 +39,28 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
         }
     }
     audit_indexes(ledger, &mut violations);
+    audit_history(ledger, &mut violations);
     let finding = |(invariant, what)| Finding { invariant, what };
     violations.into_iter().map(finding).collect()
+}
+
+/// Checks the usage that the history reports against the leases.
+fn audit_history(ledger: &Ledger, violations: &mut Vec<Violation>) {
+    let Some(history) = ledger.history.as_ref().filter(|_| ledger.leads()) else {
+        return;
+    };
+    let is_granted = |uid: &Uid| {
+        let request = ledger.requests.get(uid);
+        request.is_some_and(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held)
+    };
+    for (key, limit) in ledger.context.limits.iter() {
+        let granted = limit.retained().filter(|(uid, _)| is_granted(uid));
+        let slots = sum(granted.map(|(_, amount)| amount.slots_held()));
+        if let Some(counted) = history.in_use(key).filter(|counted| *counted != slots) {
+            let what = format!("{key} has {slots} granted slots, but the history counts {counted}");
+            violations.push((0, what));
+        }
+    }
 }
 
 /// Checks that each request indexes exactly its own leases, and that every lease belongs to a

@@ -166,11 +166,12 @@ impl Ledger {
             return;
         };
         let (state, namespace) = (request.queue_state(), &request.view().namespace);
-        let notices = self.context.holders(&cause, namespace).notices();
+        let holders = self.context.holders(&cause, namespace);
+        let notices = holders.notices();
         let reserver = self.reserver(request, &cause);
         let note = self
             .context
-            .explain_among(state, namespace, &cause, true, reserver);
+            .explain_among(state, namespace, &cause, &holders, true, reserver);
         if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), note.text.clone())) {
             self.with_request(uid, |request, context, actions| {
                 request.explain(cause.reason(), &note, context, actions);

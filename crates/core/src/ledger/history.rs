@@ -1,58 +1,133 @@
-//! Records grants, adoptions and releases for the history log. No decision depends on it.
+//! Records grants, adoptions, releases and long-lived holders for the history log. No decision
+//! depends on it.
 //!
 //! The history is disabled by default, and then costs one comparison per transition. Tested in
 //! `ledger/tests/history.rs` and the simulation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
+use super::history_index::{Capacity, GrantedLease, HistoryIndex};
 use crate::data::{
     HistoryEntry, Lease, LimitKey, LimitKind, ReleaseCause, RequestView, Span, Token, Transition,
-    TransitionKind, Uid, Units, sum,
+    TransitionKind, Uid, Units,
 };
 use crate::limit::Limit;
 use crate::request::{PhaseKind, Release, ReleaseReason};
 
+/// The state of an enabled history.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct History {
+    /// The entries that the caller has not taken yet.
+    entries: Vec<HistoryEntry>,
+    /// The requests whose leases may differ from the index.
+    changed: BTreeSet<Uid>,
+    index: HistoryIndex,
+}
+
+impl History {
+    /// Returns the granted slots of a limit, or `None` while changes are outstanding.
+    pub(super) fn in_use(&self, key: &LimitKey) -> Option<Units> {
+        self.changed.is_empty().then(|| self.index.in_use(key))
+    }
+}
+
 impl Ledger {
-    /// Starts recording the history. Call [`take_history`](Self::take_history) whenever
-    /// [`poll_effect`](Self::poll_effect) has returned `None`.
+    /// Starts recording the history. Call it before [`Command::Lead`](crate::Command::Lead), and
+    /// then call [`take_history`](Self::take_history) whenever [`poll_effect`](Self::poll_effect)
+    /// has returned `None`.
     pub fn enable_history(&mut self) {
         self.history.get_or_insert_default();
     }
 
     /// Returns the entries recorded since the last call, in order.
     pub fn take_history(&mut self) -> Vec<HistoryEntry> {
-        let entries = self.history.as_mut().map(std::mem::take);
-        let mut entries = entries.unwrap_or_default();
-        // Count each limit's holders once, and derive the earlier usage from the transitions.
+        self.update_history_index();
+        self.record_due_holders();
+        let Some(history) = &mut self.history else {
+            return Vec::new();
+        };
+        let mut entries = std::mem::take(&mut history.entries);
+        // The index has the final usage, and the transitions give the earlier values.
         let mut usage: BTreeMap<LimitKey, Units> = BTreeMap::new();
         for entry in entries.iter_mut().rev() {
             let HistoryEntry::Lease(transition) = entry else {
                 continue;
             };
             let in_use = usage.entry(transition.limit.clone());
-            let in_use = in_use.or_insert_with_key(|key| self.slots_granted(key));
+            let in_use = in_use.or_insert_with_key(|key| history.index.in_use(key));
             transition.in_use = *in_use;
             *in_use = match transition.kind {
                 TransitionKind::Released(_) => in_use.saturating_add(transition.slots()),
                 TransitionKind::Granted | TransitionKind::Adopted => {
                     in_use.saturating_sub(transition.slots())
                 }
+                TransitionKind::Held => *in_use,
             };
         }
         entries
     }
 
-    /// Returns the slots of a limit's holders, without grants in progress and pending releases.
-    fn slots_granted(&self, key: &LimitKey) -> Units {
-        let is_granted = |uid: &Uid| {
-            let request = self.requests.get(uid);
-            request.is_some_and(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held)
+    /// Records that a request was reconciled or dropped, so its granted leases may have changed.
+    pub(super) fn mark_history_changed(&mut self, uid: &Uid) {
+        let has_leases = || {
+            self.requests
+                .get(uid)
+                .is_some_and(|it| !it.held().is_empty())
         };
-        let limit = self.context.limits.get(key);
-        let leases = limit.into_iter().flat_map(Limit::retained);
-        let granted = leases.filter(|(uid, _)| is_granted(uid));
-        sum(granted.map(|(_, amount)| amount.slots_held()))
+        if let Some(history) = &mut self.history
+            && (has_leases() || history.index.contains(uid))
+        {
+            history.changed.insert(uid.clone());
+        }
+    }
+
+    fn update_history_index(&mut self) {
+        let Some(mut history) = self.history.take() else {
+            return;
+        };
+        let logged = history.entries.iter().filter_map(|entry| match entry {
+            HistoryEntry::Lease(transition) => Some(&transition.lease.uid),
+            HistoryEntry::Started(_)
+            | HistoryEntry::Alive(_)
+            | HistoryEntry::Stopped(_)
+            | HistoryEntry::Deleted(..) => None,
+        });
+        let logged: BTreeSet<&Uid> = logged.collect();
+        while let Some(uid) = history.changed.pop_first() {
+            let (leases, now) = (self.granted_leases(&uid), self.context.now.tick);
+            let is_logged = logged.contains(&uid);
+            history.index.update(&uid, &leases, is_logged, now);
+        }
+        self.history = Some(history);
+    }
+
+    /// Returns a request's leases, without grants in progress, pending releases and takes.
+    fn granted_leases(&self, uid: &Uid) -> Vec<GrantedLease> {
+        let request = self.requests.get(uid);
+        let granted = request.filter(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held);
+        let keys = granted.into_iter().flat_map(|request| request.held());
+        let leases = keys.filter_map(|key| {
+            let limit = self.context.limits.get(key)?;
+            Some(GrantedLease {
+                limit: key.clone(),
+                slots: limit.retained_amount(uid)?.slots_held(),
+                capacity: capacity(key, limit),
+            })
+        });
+        leases.filter(|lease| lease.slots > 0).collect()
+    }
+
+    /// Records the leases of the holders that were inherited or have not been logged for long.
+    fn record_due_holders(&mut self) {
+        let now = self.context.now.tick;
+        while self.leads()
+            && let Some((uid, limits)) = self.history.as_mut().and_then(|it| it.index.pop_due(now))
+        {
+            for key in limits {
+                self.record_transition(TransitionKind::Held, &key, &uid);
+            }
+        }
     }
 
     /// Records the leases of a request whose gate has opened.
@@ -97,7 +172,8 @@ impl Ledger {
         if self.leads()
             && let Some(history) = &mut self.history
         {
-            history.push(HistoryEntry::Deleted(self.context.now.server, key.clone()));
+            let entry = HistoryEntry::Deleted(self.context.now.server, key.clone());
+            history.entries.push(entry);
         }
     }
 
@@ -115,21 +191,32 @@ impl Ledger {
         let view = self.requests.get(uid).map(|request| request.view());
         let claim = view.and_then(|view| view.claim.as_ref());
         let waiter = view.filter(|_| kind != TransitionKind::Adopted);
-        history.push(HistoryEntry::Lease(Box::new(Transition {
-            kind,
-            at: self.context.now.server,
-            limit: key.clone(),
-            lease: lease.clone(),
-            user: claim.and_then(|claim| claim.user.clone()),
-            description: claim.and_then(|claim| claim.description.clone()),
-            waited: waiter.and_then(|view| waited(view, limit, lease)),
-            capacity: match key.kind {
-                LimitKind::Limit => limit.capacity(),
-                LimitKind::Lock => 1,
-            },
-            // `take_history` fills this in.
-            in_use: 0,
-        })));
+        let capacity = capacity(key, limit);
+        history
+            .entries
+            .push(HistoryEntry::Lease(Box::new(Transition {
+                kind,
+                at: self.context.now.server,
+                limit: key.clone(),
+                lease: lease.clone(),
+                user: claim.and_then(|claim| claim.user.clone()),
+                description: claim.and_then(|claim| claim.description.clone()),
+                waited: waiter.and_then(|view| waited(view, limit, lease)),
+                capacity: capacity.slots,
+                paused: capacity.paused,
+                // `take_history` fills this in.
+                in_use: 0,
+            })));
+    }
+}
+
+fn capacity(key: &LimitKey, limit: &Limit) -> Capacity {
+    Capacity {
+        slots: match key.kind {
+            LimitKind::Limit => limit.capacity(),
+            LimitKind::Lock => 1,
+        },
+        paused: limit.paused_slots(),
     }
 }
 

@@ -18,7 +18,7 @@
 //! | `leadership` | tracks whether this process may make decisions |
 //! | `memory_quota` | bounds the memory used by requests |
 //! | `event_recorder` | emits and rate-limits Kubernetes events |
-//! | `history` | records grants, adoptions and releases for the log |
+//! | `history`, `history_index` | record grants, releases and long-lived holders for the log |
 //! | `write_pacing` | bounds the rate of status writes |
 //! | `loop_guard` | suspends an object that is stuck in a reconcile loop |
 //! | `queries`, `audit` | read-only queries and consistency checks |
@@ -29,6 +29,7 @@ mod back_off;
 mod event_recorder;
 mod family;
 mod history;
+mod history_index;
 mod holder_details;
 mod leadership;
 mod limit_updates;
@@ -54,8 +55,7 @@ use std::sync::Arc;
 pub use queries::{BlockedRequests, LimitSummary, RequestState, StuckHolders, Wait, Waiter};
 
 use crate::data::{
-    Command, Effect, HistoryEntry, LedgerBug, LimitKey, Micros, Name, Now, Options, Span, Stats,
-    Tick, Uid,
+    Command, Effect, LedgerBug, LimitKey, Micros, Name, Now, Options, Span, Stats, Tick, Uid,
 };
 use crate::limit::Limits;
 use crate::queue::{
@@ -63,6 +63,7 @@ use crate::queue::{
 };
 use crate::request::{Actions, Request};
 use event_recorder::EventRecorder;
+use history::History;
 use leadership::Leadership;
 use loop_guard::{LoopGuard, ReconcileKey};
 use memory_quota::MemoryQuota;
@@ -103,8 +104,8 @@ pub struct Ledger {
     /// The number of status writes so far.
     writes: u64,
     stats: Stats,
-    /// The entries that the caller has not taken yet, or `None` if the history is disabled.
-    history: Option<Vec<HistoryEntry>>,
+    /// `None` if the history is disabled.
+    history: Option<History>,
     /// Scratch buffer for actions, reused to save allocations.
     actions: Actions,
 }
@@ -277,6 +278,7 @@ impl Ledger {
         self.update_holder_details(uid);
         self.update_pooled(uid);
         self.update_back_off(uid);
+        self.mark_history_changed(uid);
     }
 
     /// Calls `decide` on a request and applies the resulting actions.

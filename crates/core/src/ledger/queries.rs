@@ -281,9 +281,10 @@ impl Ledger {
                 let (state, namespace) = (request.queue_state(), &request.view().namespace);
                 let knows_all = cause.limit().is_none_or(knows_all);
                 let reserver = self.reserver(request, &cause).filter(|_| knows_all);
-                let mut message = self
-                    .context
-                    .explain_among(state, namespace, &cause, knows_all, reserver);
+                let context = &self.context;
+                let holders = context.holders(&cause, namespace);
+                let mut message =
+                    context.explain_among(state, namespace, &cause, &holders, knows_all, reserver);
                 if let Some(overtaking) = self.context.overtaking(state) {
                     message.summary.get_or_insert_with(|| message.text.clone());
                     message.text.push_str(&format!("; {overtaking}"));

@@ -100,7 +100,7 @@ impl Limit {
 
     /// Returns the amount of this holder's durable lease that remains after all queued and
     /// in-flight changes.
-    pub(super) fn retained_amount(&self, uid: &Uid) -> Option<Amount> {
+    pub(crate) fn retained_amount(&self, uid: &Uid) -> Option<Amount> {
         self.retained_of(uid, self.held.get(uid)?)
     }
 

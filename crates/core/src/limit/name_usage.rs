@@ -79,13 +79,21 @@ impl NameUsage {
 
     /// Returns the slots that cannot be granted although the limit's units do not include them.
     pub(super) fn blocked(&self) -> Units {
+        self.paused_idle().saturating_add(self.renamed)
+    }
+
+    fn paused_idle(&self) -> Units {
         let paused = self.capacity.saturating_sub(self.unpaused);
-        let idle = paused.saturating_sub(self.paused_held);
-        idle.saturating_add(self.renamed)
+        paused.saturating_sub(self.paused_held)
     }
 }
 
 impl Limit {
+    /// Returns the slots that have no holder, but whose names are paused.
+    pub(crate) fn paused_slots(&self) -> Units {
+        self.usage.names.as_ref().map_or(0, |it| it.paused_idle())
+    }
+
     /// Counts the names of the durable leases and pending adoptions. Returns `None` for an unnamed
     /// limit.
     pub(super) fn count_names(&self) -> Option<Box<NameUsage>> {

@@ -61,13 +61,19 @@ impl<'a> Holders<'a> {
     ) -> Self {
         let leases = status.entries();
         let leases = leases.filter(|it| it.namespace == *namespace && !it.amount.is_rate());
-        let mut listed: Vec<_> = leases.map(|it| (it, details.get(&it.uid))).collect();
-        listed.sort_by_key(|(_, details)| {
+        let urgency = |(_, details): &(&Lease, Option<&HolderDetails>)| {
             let notice = details.and_then(|details| details.notice);
             (notice.is_none(), notice)
-        });
-        let more = listed.len().saturating_sub(HOLDERS_LISTED_MAX);
-        listed.truncate(HOLDERS_LISTED_MAX);
+        };
+        let (mut listed, mut more) = (Vec::new(), 0_usize);
+        for holder in leases.map(|it| (it, details.get(&it.uid))) {
+            let position = listed.partition_point(|it| urgency(it) <= urgency(&holder));
+            listed.insert(position, holder);
+            if listed.len() > HOLDERS_LISTED_MAX {
+                listed.pop();
+                more = more.saturating_add(1);
+            }
+        }
         Self { listed, more }
     }
 

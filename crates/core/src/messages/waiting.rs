@@ -236,15 +236,15 @@ fn reserved(cause: &Cause, context: &WaitContext<'_>) -> String {
 /// Returns the message for a request that timed out. `why` is the cause of the wait.
 pub(crate) fn timed_out(
     kind: HolderKind,
-    waited: Span,
+    timeout: Span,
     gives_up: bool,
     why: Option<String>,
 ) -> String {
-    let waited = waited.0 / 1000;
+    let seconds = timeout.0 / 1000;
     match kind {
         HolderKind::Claim => {
             let why = why.map_or_else(String::new, |why| format!("; {why}"));
-            format!("not granted within {waited} s (spec.timeoutSeconds){why}")
+            format!("not granted within {seconds} s (spec.timeoutSeconds){why}")
         }
         HolderKind::Pod | HolderKind::Job => {
             let word = if kind == HolderKind::Job {
@@ -254,7 +254,7 @@ pub(crate) fn timed_out(
             };
             let after = if gives_up { "fails" } else { "keeps waiting" };
             let why = why.map_or_else(String::new, |why| format!(": {why}"));
-            format!("no slots within {waited} s (sluice.dev/timeout); the {word} {after}{why}")
+            format!("no slots within {seconds} s (sluice.dev/timeout); the {word} {after}{why}")
         }
     }
 }

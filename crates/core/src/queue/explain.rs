@@ -286,7 +286,8 @@ impl Context {
         namespace: &Name,
         cause: &Cause,
     ) -> WaitMessage {
-        self.explain_among(state, namespace, cause, true, None)
+        let holders = self.holders(cause, namespace);
+        self.explain_among(state, namespace, cause, &holders, true, None)
     }
 
     /// Like [`explain`](Self::explain), but omits the queue position unless `knows_all` is set,
@@ -297,6 +298,7 @@ impl Context {
         state: &QueueState,
         namespace: &Name,
         cause: &Cause,
+        holders: &Holders<'_>,
         knows_all: bool,
         reserver: Option<String>,
     ) -> WaitMessage {
@@ -315,7 +317,7 @@ impl Context {
             };
             return format!("{} ({claim})", cause.sentence()).into();
         }
-        let holders = self.holders(cause, namespace).suffix(cause.limit());
+        let holders = holders.suffix(cause.limit());
         if let Cause::NamespaceFull(_) = cause {
             return WaitMessage {
                 text: format!("{}{holders}", cause.sentence()),

@@ -156,10 +156,11 @@ impl Request {
                 detail.map_or((None, None), |it| (Some(it.text), it.ahead))
             }
         };
+        let timeout = self.parsed().and_then(|parsed| parsed.timeout);
         WaitMessage {
             text: timed_out(
                 self.view.kind(),
-                self.waited(context.now),
+                timeout.unwrap_or_else(|| self.waited(context.now)),
                 is_final_attempt,
                 detail,
             ),

@@ -7,6 +7,8 @@ use super::*;
 
 mod actors;
 pub(crate) mod claim_helpers;
+#[cfg(test)]
+pub(crate) mod cost;
 mod coverage;
 pub mod describe;
 pub(crate) mod harness;

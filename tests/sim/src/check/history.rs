@@ -28,7 +28,9 @@ impl Checker {
             if line.sequence != sequence {
                 violation_of(RULE, format!("line {sequence} is {line:?}"), Vec::new())?;
             }
-            if let HistoryEntry::Lease(it) = &line.entry {
+            if let HistoryEntry::Lease(it) = &line.entry
+                && it.kind != TransitionKind::Held
+            {
                 let (uid, token) = (it.lease.uid.to_string(), number(it.lease.token.0));
                 let key = (object_ref(&it.limit), uid, token);
                 logged.entry(key).or_default().push(it);

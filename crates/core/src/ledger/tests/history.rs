@@ -1,5 +1,6 @@
 //! Tests for the history of grants, adoptions and releases.
 
+use crate::data::bounds::{HELD_LINE_EVERY, HELD_LINES_PER_SECOND};
 use crate::testing::claim_helpers::{claim, release};
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
@@ -7,7 +8,7 @@ use crate::testing::helpers::{
 };
 use crate::testing::rng::Rng;
 use crate::testing::server::limit;
-use crate::testing::{limit_spec, lock, named_spec, pod};
+use crate::testing::{limit_spec, lock, named_spec, pod, set_paused};
 use crate::*;
 
 /// Delivers all messages, and returns a summary of each new entry.
@@ -97,7 +98,13 @@ fn release_after_a_failover_repeats_the_grant() {
         in_use: 0,
         ..*granted
     };
-    let expected = [HistoryEntry::Lease(Box::new(released))];
+    let inherited = Transition {
+        kind: TransitionKind::Held,
+        at: granted.at,
+        in_use: 1,
+        ..released.clone()
+    };
+    let expected = [inherited, released].map(|it| HistoryEntry::Lease(Box::new(it)));
     assert_eq!(harness.controllers[0].history, expected);
 }
 
@@ -109,7 +116,58 @@ fn holder_that_vanished_during_downtime_has_only_its_lease() {
     harness.server.delete_pod(&uid);
     harness.crash(0);
     harness.settle(11);
-    assert_eq!(lines(&mut harness), ["Released(Presumed) a=1 gpu 0/1"]);
+    let expected = ["Held a=1 gpu 1/1", "Released(Presumed) a=1 gpu 0/1"];
+    assert_eq!(lines(&mut harness), expected);
+}
+
+#[test]
+fn long_lived_holder_is_logged_periodically() {
+    let mut harness = harness(&[("gpu", 3)]);
+    create(&mut harness, pod("a", "gpu=2"));
+    assert_eq!(lines(&mut harness).len(), 1);
+    for _ in 0..3 {
+        harness.advance(HELD_LINE_EVERY.0 - 1);
+        assert_eq!(lines(&mut harness), [""; 0]);
+        harness.advance(1);
+        assert_eq!(lines(&mut harness), ["Held a=2 gpu 2/3 waited 0"]);
+    }
+}
+
+#[test]
+fn inherited_holders_are_logged_at_a_bounded_rate() {
+    let count = HELD_LINES_PER_SECOND + 7;
+    let mut harness = harness(&[("gpu", 1_000)]);
+    for index in 0..count {
+        harness.server.put_pod(pod(&format!("p{index}"), "gpu=1"));
+    }
+    harness.settle(2);
+    harness.crash(0);
+    let mut all = lines(&mut harness);
+    assert_eq!(all.len(), HELD_LINES_PER_SECOND);
+    harness.settle(5);
+    all.extend(lines(&mut harness));
+    let usage = format!("gpu {count}/1000");
+    assert!(
+        all.iter()
+            .all(|it| it.starts_with("Held") && it.contains(&usage))
+    );
+    assert_eq!(all.len(), count);
+    assert_eq!(std::collections::BTreeSet::from_iter(all).len(), count);
+}
+
+#[test]
+fn change_of_capacity_is_logged_with_one_holder() {
+    let mut harness = harness_with_specs([("env", named_spec("red,green,blue"))]);
+    create(&mut harness, pod("a", "env=1"));
+    create(&mut harness, pod("b", "env=1"));
+    assert_eq!(lines(&mut harness).len(), 2);
+    edit(&mut harness, "env", |it| set_paused(it, "blue", Some("")));
+    harness.drain();
+    let logged = harness.controllers[0].history.as_slice();
+    assert!(matches!(logged, [HistoryEntry::Lease(it)] if it.paused == 1));
+    assert_eq!(lines(&mut harness), ["Held a=1 env 2/3 waited 1"]);
+    edit(&mut harness, "env", |it| it.capacity = 2);
+    assert_eq!(lines(&mut harness), ["Held a=1 env 2/2 waited 1"]);
 }
 
 #[test]
@@ -223,7 +281,8 @@ fn release_during_a_checkpoint_is_recorded_once() {
             harness.advance(latency_ms);
         }
         let lines = lines(&mut harness);
-        assert_eq!(lines, ["Released(Presumed) a=1 gpu 0/1"], "{latency_ms} ms");
+        let expected = ["Held a=1 gpu 1/1", "Released(Presumed) a=1 gpu 0/1"];
+        assert_eq!(lines, expected, "{latency_ms} ms");
     }
 }
 

@@ -4,6 +4,7 @@ mod bounds;
 mod claim_ends;
 mod claims;
 mod copies;
+mod cost;
 mod downtime;
 mod fair_sharing;
 mod fault_isolation;

@@ -1,0 +1,98 @@
+//! Tests that the cost of a grant does not grow with the number of holders.
+//!
+//! A status lists every lease, so a pass that writes or receives one may visit each of them. Many
+//! grants share such a pass. All other passes occur once or more per grant.
+
+use std::collections::VecDeque;
+
+use crate::data::bounds::LEASES_MAX;
+use crate::testing::cost::measure;
+use crate::testing::harness::Harness;
+use crate::testing::helpers::{harness, is_gate_open, terminate};
+use crate::testing::pod;
+use crate::*;
+
+/// The number of pods that are granted together.
+const GRANTS: usize = 10;
+
+/// The comparisons that the ledger made.
+#[derive(Debug, Default)]
+struct Cost {
+    /// The total in passes without a status.
+    without_status: u64,
+    /// The maximum in a pass with a status.
+    per_status: u64,
+}
+
+/// Delivers the watch events from `position` on, and all responses, one per pass.
+fn deliver(harness: &mut Harness, mut position: usize, cost: &mut Cost) {
+    let start = harness.controllers[0].ledger.context.now.tick;
+    let (end, mut inbox) = (start.after(Span::seconds(1)), VecDeque::new());
+    loop {
+        let events = harness.server.log[position..].iter();
+        inbox.extend(events.filter_map(|entry| entry.change.watch_event()));
+        position = harness.server.log.len();
+        let ledger = &mut harness.controllers[0].ledger;
+        let mut now = ledger.context.now;
+        // Writes of a large status are paced.
+        let paced = ledger.poll_deadline().filter(|at| *at <= end);
+        let command = match (inbox.pop_front(), paced) {
+            (Some(command), _) => command,
+            (None, Some(at)) => {
+                now.tick = at;
+                Command::Tick
+            }
+            (None, None) => return,
+        };
+        let has_status = matches!(
+            command,
+            Command::LimitSeen(_) | Command::StatusWritten { .. }
+        );
+        let (effects, comparisons) = measure(|| {
+            ledger.handle(now, command);
+            let effects: Vec<Effect> = std::iter::from_fn(|| ledger.poll_effect()).collect();
+            ledger.take_history();
+            effects
+        });
+        match has_status
+            || effects
+                .iter()
+                .any(|it| matches!(it, Effect::WriteStatus(_)))
+        {
+            true => cost.per_status = cost.per_status.max(comparisons),
+            false => cost.without_status += comparisons,
+        }
+        inbox.extend(effects.iter().filter_map(|it| harness.server.execute(it)));
+    }
+}
+
+/// Returns the cost of granting and releasing [`GRANTS`] pods, up to a total of `holders`.
+fn cost_with(holders: usize) -> Cost {
+    let mut harness = harness(&[("gpu", 10_000)]);
+    let create = |harness: &mut Harness, prefix: &str, count: usize| -> Vec<Uid> {
+        let pods = (0..count).map(|index| pod(&format!("{prefix}-{index}"), "gpu=1"));
+        pods.map(|view| harness.server.put_pod(view).uid).collect()
+    };
+    create(&mut harness, "old", holders - GRANTS);
+    harness.settle(10);
+    let mut cost = Cost::default();
+    let position = harness.server.log.len();
+    let granted = create(&mut harness, "new", GRANTS);
+    deliver(&mut harness, position, &mut cost);
+    assert!(granted.iter().all(|uid| is_gate_open(&harness, uid)));
+    let position = harness.server.log.len();
+    for uid in &granted {
+        terminate(&mut harness, uid);
+    }
+    deliver(&mut harness, position, &mut cost);
+    cost
+}
+
+#[test]
+fn cost_per_grant_does_not_grow_with_the_holders() {
+    let (few, many) = (cost_with(GRANTS), cost_with(LEASES_MAX));
+    println!("{GRANTS} holders: {few:?}\n{LEASES_MAX} holders: {many:?}");
+    // A lookup among 1,000 entries takes three times the comparisons of one among 10.
+    assert!(many.without_status <= 3 * few.without_status);
+    assert!(many.per_status <= 100 * LEASES_MAX as u64);
+}
