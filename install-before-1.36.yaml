@@ -246,6 +246,7 @@ spec:
                 type: string
               pausedNames:
                 additionalProperties:
+                  default: ""
                   maxLength: 200
                   type: string
                 description: Slot names that are not granted, each with a reason.
@@ -2992,6 +2993,8 @@ spec:
   - name: unknown
     expression: >-
       variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+  - name: slotNames
+    expression: variables.changed.filter(k, k.startsWith('sluice.dev/slot-names.'))
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
@@ -3003,6 +3006,10 @@ spec:
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
       ? ' has no effect, because the pod already has its slots; create a new pod'
       : ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it')
+  - expression: variables.slotNames.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation ' + variables.slotNames[0] + ' now differs from the names that Sluice granted, so two pods may use the'
+      + ' same name: remove it from the manifest, and create a new pod'
   - expression: variables.unknown.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
@@ -3478,7 +3485,7 @@ spec:
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template.
+# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3530,9 +3537,14 @@ spec:
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate.?metadata.orValue({}) : {}"
   - name: place
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
+  - name: ofJob
+    expression: >-
+      variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({})
   - name: unknown
     expression: >-
       variables.annotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+      + (variables.kind == 'Pod' ? [] : (object.metadata.?annotations.orValue({}).map(k, k)
+        + variables.jobs.?annotations.orValue({}).map(k, k)).filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))))
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
@@ -3540,9 +3552,28 @@ spec:
   - name: wholeJob
     expression: >-
       variables.kind in ['Job', 'CronJob']
-      && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k,
-        k in (variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({}))
-        && !(k in variables.annotations))
+      && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.ofJob && !(k in variables.annotations))
+  - name: parallelPods
+    expression: >-
+      [variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec].map(job,
+        [job.?parallelism.orValue(1), job.?completions.orValue(job.?parallelism.orValue(1))].min())[0]
+  # The limits that a whole Job requests without a slot count. Later updates of a Job do not repeat the warning.
+  - name: oneSlot
+    expression: >-
+      variables.wholeJob && 'sluice.dev/slots' in variables.ofJob && variables.parallelPods > 1
+      && (variables.kind == 'CronJob' || request.operation == 'CREATE'
+        || object.spec.?parallelism != oldObject.spec.?parallelism)
+      ? variables.ofJob['sluice.dev/slots'].split(',').map(e, e.trim()).filter(e, e.matches('^[-a-z0-9./:]{1,320}$')) : []
+  # The "gate" policy has already removed the slot names, but the managed fields record that the user set them. A copy of a
+  # granted pod also had a grant record.
+  - name: written
+    expression: >-
+      variables.kind != 'Pod' ? []
+      : dyn(object.metadata).?managedFields[?0].?fieldsV1[?'f:metadata'][?'f:annotations'].orValue({}).map(k, k)
+  - name: chosenNames
+    expression: >-
+      'f:sluice.dev/granted' in variables.written ? []
+      : variables.written.filter(k, k.startsWith('f:' + 'sluice.dev/slot-names.')).map(k, k.substring(2))
   # The controller's annotations and label remain on a Job after its request is removed.
   - name: forJobs
     expression: >-
@@ -3553,9 +3584,9 @@ spec:
     expression: >-
       variables.kind == 'Pod' ? []
       : object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.annotations)
-          && !(variables.kind == 'Job' && k in variables.forJobs))
+          && !(k in variables.unknown) && !(variables.kind == 'Job' && k in variables.forJobs))
         + variables.jobs.?annotations.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.annotations)
-          && !(k in variables.forJobs))
+          && !(k in variables.unknown) && !(k in variables.forJobs))
   - name: outsideLabels
     expression: >-
       variables.kind == 'Pod' ? []
@@ -3567,6 +3598,16 @@ spec:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
       'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+  - expression: variables.chosenNames.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.chosenNames[0] + ' was removed: a pod gets any free name and cannot choose one. Remove it'
+      + ' from the manifest; to select a particular resource, give that resource a separate limit or lock'
+  - expression: variables.oneSlot.size() == 0
+    messageExpression: >-
+      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of ' + variables.oneSlot[0]
+      + ': for one slot per pod, move the annotation to ' + variables.place + 'annotations, or write '
+      + variables.oneSlot[0] + '=' + string(variables.parallelPods) + ' to start the pods together. If they do share one'
+      + ' slot, write ' + variables.oneSlot[0] + '=1'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
       'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
@@ -3942,7 +3983,8 @@ spec:
       the same slots. Sluice has set that value; add it to the manifest
 ---
 # Validates the annotations of Jobs that request slots as a whole, on creation and on edit, with the same grammar as for
-# pods. A Job with a request in its pod template is validated by the "template" policy instead.
+# pods. It also validates the job template of a CronJob, whose Jobs would otherwise be denied one by one. A request in a pod
+# template is validated by the "template" policy instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3959,26 +4001,35 @@ spec:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
-      resources: [jobs]
+      resources: [jobs, cronjobs]
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
   - name: asks-as-a-whole
     expression: >-
-      (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
-        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
-        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
-        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+      request.kind.kind == 'Job' ? (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in dyn(object).metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in dyn(object).spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in dyn(object).metadata.?labels.orValue({}))
+        && !dyn(object).metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+      : has(dyn(object).spec.jobTemplate.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in dyn(object).spec.jobTemplate.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in dyn(object).spec.jobTemplate.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in dyn(object).spec.jobTemplate.metadata.?labels.orValue({}))
+        && !dyn(object).spec.jobTemplate.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
   - name: not-the-controller
     expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
   variables:
+  - name: isJob
+    expression: request.kind.kind == 'Job'
   - name: creates
-    expression: request.operation == 'CREATE'
+    expression: variables.isJob && request.operation == 'CREATE'
   - name: annotations
-    expression: object.metadata.?annotations.orValue({})
+    expression: "(variables.isJob ? dyn(object) : dyn(object).spec.jobTemplate).metadata.?annotations.orValue({})"
   - name: before
-    expression: "variables.creates ? {} : oldObject.metadata.?annotations.orValue({})"
+    expression: >-
+      request.operation == 'CREATE' ? {}
+      : (variables.isJob ? dyn(oldObject) : dyn(oldObject).spec.jobTemplate).?metadata.?annotations.orValue({})
   # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
@@ -4036,7 +4087,7 @@ spec:
         && e.substring(e.lastIndexOf('/') + 1).replace(':', '--').size()
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
   validations:
-  - expression: "!variables.creates || !object.spec.?manualSelector.orValue(false)"
+  - expression: "!variables.creates || !dyn(object).spec.?manualSelector.orValue(false)"
     message: >-
       a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably:
       move the annotations to spec.template.metadata
@@ -4144,8 +4195,8 @@ spec:
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
-      !variables.creates || !['sluice.dev/attempt', 'sluice.dev/granted'].exists(k, k in variables.annotations)
-      || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
+      variables.isJob && !variables.creates || !variables.fresh.exists(k, k in ['sluice.dev/attempt', 'sluice.dev/granted'])
+      || variables.isJob && (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     message: >-
       only the Sluice controller may write the annotations sluice.dev/granted and sluice.dev/attempt; remove them from
@@ -4257,7 +4308,21 @@ spec:
         && ![key.substring(key.indexOf(':') + 1)].all(name, variables.range.size() == 2
           ? name.matches('^(0|[1-9][0-9]{0,8})$') && int(name) >= variables.range[0] && int(name) <= variables.range[1]
           : name in variables.listed))
+  - name: unpaused
+    expression: variables.before.?pausedNames.orValue({}).filter(key, !(key in object.spec.?pausedNames.orValue({})))
   validations:
+  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
+  - expression: >-
+      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .find('"pausedNames":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
+      || request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
+    message: >-
+      an entry of spec.pausedNames has no value, so applying this manifest to an existing limit resumes the name: give a
+      reason, or ""
+  - expression: request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.unpaused.size() == 0
+    messageExpression: >-
+      'name ' + variables.unpaused[0] + ' was paused, and is resumed because this manifest omits it: add it to'
+      + ' spec.pausedNames, or use kubectl apply, which retains pauses'
   - expression: >-
       object.spec.slots == variables.count
       || object.spec.?perWorker.?overrides.orValue({}).exists(worker, slots, slots == variables.count)

@@ -1,5 +1,6 @@
 # Twelve test runs share three staging environments. Each pod learns which environment it got, and mounts only that
-# environment's Secret. See docs/named-slots.md.
+# environment's URL. It mounts a file, because a mounted directory becomes empty when any of the Secrets is updated.
+# See docs/named-slots.md.
 #
 #   kubectl apply -f examples/named-slots.yaml
 #   sluice holders staging                    # the column SLOT shows the names
@@ -48,7 +49,7 @@ spec:
         env:
         - name: ENVIRONMENT
           valueFrom: {fieldRef: {fieldPath: "metadata.annotations['sluice.dev/slot-names.staging']"}}
-        volumeMounts: [{name: staging, mountPath: /staging, subPathExpr: $(ENVIRONMENT)}]
+        volumeMounts: [{name: staging, mountPath: /staging/url, subPathExpr: $(ENVIRONMENT)/url}]
       volumes:
       - name: staging
         projected:

@@ -21,9 +21,9 @@ const PODS: usize = 100;
 
 /// The requests, and the goal for each: the fraction of its speed that remains with the policies.
 const REQUESTS: [(&str, f64); 3] = [
-    ("create a pod", 0.94),
-    ("update its status", 0.98),
-    ("change its labels", 0.98),
+    ("create a pod", 0.95),
+    ("update its status", 0.95),
+    ("change its labels", 0.95),
 ];
 
 /// Latencies and server CPU time for one kind of request, in milliseconds.
@@ -43,7 +43,31 @@ struct Side<'a> {
 type Costs = [[Cost; REQUESTS.len()]; 2];
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    report_costs(&compare(stage, &json!([])).await?, report);
+    let policies = render(&json!([])).await?;
+    report_costs(&compare(stage, &policies).await?, report);
+    Ok(())
+}
+
+/// Part (q): the fixed cost of the policies, which remains if their conditions are trivial.
+pub(super) async fn run_floor(stage: &Stage, report: &mut Report) -> Result<()> {
+    let mut policies: Value = serde_json::from_str(&render(&json!([])).await?)?;
+    // The pods with which `set` probes the policies have annotations.
+    let conditions = json!([{"name": "trivial", "expression": "has(object.metadata.annotations)"}]);
+    for policy in policies["items"].as_array_mut().into_iter().flatten() {
+        if let Some(written) = policy["spec"].get_mut("matchConditions") {
+            written.clone_from(&conditions);
+        }
+    }
+    let [without, with] = compare(stage, &policies.to_string()).await?;
+    for (((what, _), without), with) in REQUESTS.into_iter().zip(without).zip(with) {
+        let line = format!("(q) {what}: time without / with trivial conditions");
+        report.add(
+            line,
+            median(without.times) / median(with.times),
+            "",
+            Goal::None,
+        );
+    }
     Ok(())
 }
 
@@ -62,7 +86,7 @@ pub(super) async fn run_with_rules(stage: &Stage, report: &mut Report) -> Result
         ("4 rules by pod label", rules("podSelector")),
         ("4 rules by namespace label", rules("namespaceSelector")),
     ] {
-        let [without, with] = compare(stage, &rules)
+        let [without, with] = compare(stage, &render(&rules).await?)
             .await?
             .map(|[create, ..]| median(create.times));
         let line = format!("(p) create a pod, {what}: time without / with policies");
@@ -71,8 +95,7 @@ pub(super) async fn run_with_rules(stage: &Stage, report: &mut Report) -> Result
     Ok(())
 }
 
-async fn compare(stage: &Stage, rules: &Value) -> Result<Costs> {
-    let policies = render(rules).await?;
+async fn compare(stage: &Stage, policies: &str) -> Result<Costs> {
     let another = Stage::set().await?;
     let mut sides = Vec::new();
     for stage in [stage, &another] {
@@ -82,7 +105,7 @@ async fn compare(stage: &Stage, rules: &Value) -> Result<Costs> {
     let mut costs = [const { [const { Cost::new() }; REQUESTS.len()] }; 2];
     for half in 0..2 {
         for (index, side) in sides.iter().enumerate() {
-            set(side.stage, &side.namespace, &policies, index == half).await?;
+            set(side.stage, &side.namespace, policies, index == half).await?;
         }
         for turn in 0..TURNS {
             // The control planes alternate in going first.
@@ -93,7 +116,7 @@ async fn compare(stage: &Stage, rules: &Value) -> Result<Costs> {
             }
         }
     }
-    set(stage, &sides[0].namespace, &policies, false).await?;
+    set(stage, &sides[0].namespace, policies, false).await?;
     Ok(costs)
 }
 

@@ -12,7 +12,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         Load::with_log_filter(stage, &binary(), "info").await?,
     ];
     let labels = ["without history", "with history"];
-    let goals = [Goal::AtLeast(0.95), Goal::None];
+    let goals = [Goal::AtLeast(0.95), Goal::None, Goal::None];
     compare(report, "(o) ", labels, &loads, goals).await?;
     let (off, on) = (lines(stage, &loads[0])?, lines(stage, &loads[1])?);
     if off > 0 || on == 0 {

@@ -26,13 +26,13 @@ const TERMINATIONS: usize = 16;
 const DURATION: Duration = Duration::from_secs(80);
 
 /// Runs two loads in alternating rounds, and reports the second relative to the first. `goals` are for the ratios of gates per
-/// second and of status writes per gate.
+/// second, of status writes per gate, and of the controller's CPU time per gate.
 pub(super) async fn compare(
     report: &mut Report,
     part: &str,
     labels: [&str; 2],
     loads: &[Load<'_>; 2],
-    goals: [Goal; 2],
+    goals: [Goal; 3],
 ) -> Result<()> {
     let start = Instant::now();
     // The first round warms up connections and compiles the validation rules.
@@ -49,7 +49,11 @@ pub(super) async fn compare(
     }
     let mut report = report.about(part);
     report.note("rounds of each", rounds[0].len() as f64, "");
-    let figures = ["gates per second", "status writes per 1,000 gates"];
+    let figures = [
+        "gates per second",
+        "status writes per 1,000 gates",
+        "controller CPU milliseconds per gate",
+    ];
     for (index, (figure, goal)) in figures.into_iter().zip(goals).enumerate() {
         let medians = [0, 1].map(|side| median(rounds[side].iter().map(|round| round[index])));
         for (label, value) in labels.into_iter().zip(medians) {
@@ -108,14 +112,15 @@ impl<'a> Load<'a> {
             .await
     }
 
-    /// Runs one queue of pods to completion. Returns the gates per second, and the status writes per 1,000 gates.
-    async fn round(&self) -> Result<[f64; 2]> {
+    /// Runs one queue of pods to completion. Returns the gates per second, the status writes per 1,000 gates, and the
+    /// controller's CPU time per gate in milliseconds.
+    async fn round(&self) -> Result<[f64; 3]> {
         let (stage, namespace) = (self.stage, &self.namespace);
         let pods = stage.create_pods(namespace, PODS).await?;
         self.controller.waits_for(PODS).await?;
         let observer = Observer::start(stage, namespace).await?;
         let before = stage.writes(&["concurrencylimits"]).await?;
-        let start = Instant::now();
+        let (start, cpu) = (Instant::now(), self.controller.cpu_seconds()?);
         let (resized, last) =
             tokio::join!(stage.resize(namespace, SLOTS), self.end_holders(observer));
         resized?;
@@ -123,11 +128,17 @@ impl<'a> Load<'a> {
         stage
             .limit_has(namespace, "to be free", |status| status["inUse"] == 0)
             .await?;
+        let cpu = self.controller.cpu_seconds()? - cpu;
         // One of the writes is the resize.
         let writes = stage.writes(&["concurrencylimits"]).await? - before - 1;
         stage.resize(namespace, 0).await?;
         stage.delete_pods(namespace, pods).await?;
-        Ok([rate(PODS, elapsed), writes as f64 * 1_000.0 / PODS as f64])
+        let per_thousand = |total: f64| total * 1_000.0 / PODS as f64;
+        Ok([
+            rate(PODS, elapsed),
+            per_thousand(writes as f64),
+            per_thousand(cpu),
+        ])
     }
 
     /// Terminates each pod when its gate opens, and returns the time at which the last gate opened.

@@ -13,11 +13,12 @@
 //! | `j` | 100,000 pods and claims of a hostile tenant: memory, and how another tenant is served |
 //! | `k` | the page of `sluice ui` with 10,000 waiting pods and 1,000 limits, against a plain list of them |
 //! | `l` | what a status write of a limit costs the API server, with 1, 20 and 200 leases, against one without a schema |
-//! | `m` | gates per second and status writes of an unnamed limit, against the binary in `SLUICE_EARLIER_BINARY` |
+//! | `m` | gates per second, status writes and CPU time of an unnamed limit, against the binary in `SLUICE_EARLIER_BINARY` |
 //! | `n` | the same for a limit with 200 names, against an unnamed one with 200 slots |
 //! | `o` | the same with history logging, against a controller that runs with `sluice::history=off` |
 //! | `f` | creating and updating unrelated pods, with and without Sluice's admission policies |
 //! | `p` | creating unrelated pods, with pod rules |
+//! | `q` | the same as `f` with trivial match conditions, which leaves the fixed cost of each policy |
 //!
 //! Everything is a ratio of medians of interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
@@ -53,8 +54,8 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Parts of this benchmark; (e) is `cargo bench --bench ledger`.
-const PARTS: [&str; 15] = [
-    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p",
+const PARTS: [&str; 16] = [
+    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q",
 ];
 
 #[tokio::main]
@@ -79,6 +80,7 @@ async fn main() -> ExitCode {
         "n" => names::against_unnamed(stage, report).await,
         "o" => history::run(stage, report).await,
         "p" => creation::run_with_rules(stage, report).await,
+        "q" => creation::run_floor(stage, report).await,
         _ => statuses::run(stage, report).await,
     })
     .await

@@ -33,7 +33,7 @@ pub(super) async fn against_earlier_version(stage: &Stage, report: &mut Report) 
         Load::start(&earlier, &binaries[0]).await?,
         Load::start(&current, &binaries[1]).await?,
     ];
-    let goals = [Goal::AtLeast(0.95), Goal::AtMost(1.05)];
+    let goals = [Goal::AtLeast(1.0), Goal::AtMost(1.05), Goal::AtMost(1.1)];
     compare(report, "(m) ", ["earlier", "current"], &loads, goals).await
 }
 
@@ -42,7 +42,10 @@ pub(super) async fn against_unnamed(stage: &Stage, report: &mut Report) -> Resul
     let unnamed = Load::start(stage, &binary()).await?;
     let named = Load::start(stage, &binary()).await?;
     named.add_names().await?;
-    let (loads, goals) = ([unnamed, named], [Goal::AtLeast(0.7), Goal::None]);
+    let (loads, goals) = (
+        [unnamed, named],
+        [Goal::AtLeast(0.7), Goal::None, Goal::None],
+    );
     compare(report, "(n) ", ["unnamed", "named"], &loads, goals).await
 }
 

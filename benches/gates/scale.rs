@@ -34,8 +34,8 @@ const MANY_PODS: usize = 50_000;
 const MANY_REQUESTS: &str = "--max-requests-per-namespace=100000";
 /// How many times the benchmark waits for the controller's writes to stop.
 const QUIET_ATTEMPTS: usize = 5;
-/// How long an idle controller is measured.
-const IDLE: Duration = Duration::from_secs(30);
+/// How long an idle controller is measured: the longest interval between two relists.
+const IDLE: Duration = Duration::from_secs(750);
 
 /// Part (h).
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {

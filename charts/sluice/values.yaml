@@ -188,7 +188,7 @@ flowSchema:
   matchingPrecedence: 1000
 
 cleanup:
-  # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers and Lease.
+  # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers.
   # With false, waiting pods keep waiting until you run `sluice ungate-all` or install Sluice again.
   ungateOnUninstall: true
   # -- Maximum number of waiting pods that an uninstall can start. If more are waiting, `helm uninstall` fails without

@@ -37,6 +37,8 @@ mod output;
 mod poll;
 mod process;
 mod query;
+#[cfg(test)]
+mod suggestion_tests;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 

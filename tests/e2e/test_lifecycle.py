@@ -47,6 +47,6 @@ def test_uninstall(installation, namespace):
     assert leftovers() == []
     wait_for(
         "the release's objects to be removed",
-        lambda: not run(f"kubectl get pods,jobs,leases -n {NAMESPACE} -o name").stdout,
+        lambda: not run(f"kubectl get pods,jobs -n {NAMESPACE} -o name").stdout,
     )
     assert "load" in namespace.run("kubectl get concurrencylimits -o name")

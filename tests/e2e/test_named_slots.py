@@ -98,3 +98,24 @@ def test_each_pod_of_the_example_mounts_the_secret_of_its_name(namespace):
     wait_for("the Job to finish", lambda: len(exit_codes(namespace)) == len(NAMES))
     logs = namespace.run("kubectl logs -l job-name=e2e").splitlines()
     assert sorted(logs) == [f"testing {name} at https://{name}.example.com" for name in NAMES]
+
+
+def test_mount_of_the_example_survives_an_update_of_a_secret(namespace):
+    example = (REPOSITORY / "examples/named-slots.yaml").read_text().replace(": 12\n", ": 3\n")
+    example = example.replace("image: busybox", "image: busybox\n        imagePullPolicy: IfNotPresent")
+    # A second mount of the whole volume shows when the kubelet has applied the update.
+    example = example.replace("volumeMounts: [", "volumeMounts: [{name: staging, mountPath: /all}, ")
+    example = example.replace(
+        "'echo ", "'echo started; until grep -q updated /all/birch/url; do sleep 1; done; sleep 1; echo "
+    )
+    run(f"kubectl apply -n {namespace.name} -f -", stdin=example)
+
+    def logs():
+        return namespace.run("kubectl logs -l job-name=e2e", check=False).splitlines()
+
+    wait_for("the pods to start", lambda: logs().count("started") == len(NAMES))
+    namespace.run("""kubectl patch secret staging-birch -p '{"stringData":{"url":"updated"}}'""")
+    # An update of a pod makes its kubelet refresh the volumes.
+    namespace.run("kubectl annotate pods --all example.com/refresh=1")
+    wait_for("the Job to finish", lambda: len(exit_codes(namespace)) == len(NAMES), timeout=150)
+    assert {f"testing {name} at https://{name}.example.com" for name in NAMES} <= set(logs())

@@ -22,6 +22,7 @@ mod claims;
 mod end_to_end;
 mod every_value;
 mod gates;
+mod guard_condition;
 pub(crate) mod helm;
 pub(crate) mod helm_cluster;
 mod holds;

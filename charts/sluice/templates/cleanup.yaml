@@ -110,18 +110,4 @@ spec:
         - --namespaces
         - {{ quote . }}
         {{- end }}
-{{- if .Values.rbac.create }}
----
-# Deletes the Lease, which the controllers create and Helm does not own: Helm replaces it with this hook, then deletes the
-# hook. By then the controllers have lost their Role, so they cannot create it again.
-apiVersion: coordination.k8s.io/v1
-kind: Lease
-metadata:
-  name: {{ include "sluice.fullname" . | toYaml }}
-  namespace: {{ toYaml .Release.Namespace }}
-  labels: {{- $labels | nindent 4 }}
-  annotations:
-    helm.sh/hook: post-delete
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-{{- end }}
 {{- end }}

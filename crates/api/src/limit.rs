@@ -290,7 +290,8 @@ fn paused_names_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
         "maxProperties": MAX_PAUSED_NAMES,
-        "additionalProperties": {"type": "string", "maxLength": MAX_PAUSE_REASON_LENGTH},
+        // Without the default, the API server would drop a name whose reason is null.
+        "additionalProperties": {"type": "string", "maxLength": MAX_PAUSE_REASON_LENGTH, "default": ""},
         "x-kubernetes-validations": rules::at(&[&rules::PAUSED_KEYS_VALID]),
     })
 }

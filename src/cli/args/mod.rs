@@ -12,6 +12,7 @@ pub(super) mod connection;
 pub(super) mod kind;
 mod kuberc;
 pub(super) mod lock_name;
+pub(super) mod moment;
 pub(super) mod names;
 pub(super) mod seconds;
 pub(super) mod target;

@@ -53,7 +53,7 @@ impl FromStr for ObjectName {
     type Err = InvalidName;
 
     fn from_str(text: &str) -> Result<Self, InvalidName> {
-        let hint = "lowercase letters, digits, '-' and '.', such as sluice-gate";
+        let hint = "lowercase letters, digits, '-' and '.', such as nightly-42";
         check(text, SUBDOMAIN_MAX, is_subdomain, hint)?;
         Ok(Self(text.to_owned()))
     }

@@ -186,7 +186,12 @@ async fn post(
 
 /// Returns a warning for each option that another option overrides.
 fn overridden_options(arguments: &Arguments) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(
+        arguments
+            .names
+            .as_ref()
+            .and_then(named_slots::range_warning),
+    );
     if arguments.reserve_after_seconds.is_some() && arguments.order.as_deref() == Some("Strict") {
         warnings.push("--reserve-after-seconds has no effect with --order Strict".to_owned());
     }

@@ -13,25 +13,25 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use crate::cli::args::moment::{self, Moment, Occurrence};
 use crate::cli::args::{Namespace, Scope};
 use crate::cli::error::CliError;
 use crate::cli::output::format::{Time, counted};
-use crate::cli::output::{self, Output};
+use crate::cli::output::{self, Format, Output};
 use crate::cli::query::limits;
 use crate::cli::query::lock_names::LockNames;
 use crate::ledger::{LimitKind, Micros};
 use log::Log;
-use moment::Moment;
 use reader::{Counts, ENTRY_BYTES_MAX, InputError, Reader};
 use selection::Selection;
 use view::{Period, View};
 
 mod cluster;
 mod coverage;
+mod csv;
 #[cfg(test)]
 mod fixtures;
 mod log;
-mod moment;
 mod parse;
 #[cfg(test)]
 mod parse_tests;
@@ -39,6 +39,7 @@ mod reader;
 mod record;
 mod render;
 mod selection;
+mod splitter;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -73,12 +74,15 @@ pub(in crate::cli) struct Arguments {
     #[arg(long)]
     lock: bool,
     /// Time at which to show the holders, such as 03:00, "2026-12-24 03:00", an RFC 3339 time, or
-    /// 2h for two hours ago.
-    #[arg(long, value_name = "TIME", conflicts_with = "since")]
+    /// an age such as 2h or 1d.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["since", "until"])]
     at: Option<Moment>,
     /// Start of the period to show, in the same formats as --at.
     #[arg(long, value_name = "TIME")]
     since: Option<Moment>,
+    /// End of the period to show, in the same formats as --at.
+    #[arg(long, value_name = "TIME")]
+    until: Option<Moment>,
     /// Part of the name, user or description of the holders to show.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     holder: Option<String>,
@@ -99,7 +103,7 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
     let key = arguments.key.as_ref().map(|it| it.to_string_lossy());
     let namespace = arguments.scope.explicit_namespace();
     let selection = Selection::new(key.as_deref(), arguments.lock, namespace)?;
-    let zone = local_zone()?;
+    let zone = moment::local_zone()?;
     let mut reader = Reader::new(Log::new(selection.clone()));
     let mut names = LockNames::default();
     let mut notes = read(&arguments, &mut reader, &mut names).await?;
@@ -109,12 +113,20 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
         output::print_notes(&notes);
         return Err(no_history(counts));
     };
-    let mut resolve = |moment| resolve(moment, &zone, history.coverage.until, &mut notes);
-    let period = match (arguments.at, arguments.since) {
-        (Some(at), _) => Period::At(resolve(at)?),
-        (None, Some(since)) => Period::Since(resolve(since)?),
-        (None, None) => Period::All,
+    notes.extend(render::rotations(&history.coverage, &zone));
+    let mut resolve = |moment: &Option<Moment>| {
+        let end = history.coverage.until;
+        let time = moment
+            .as_ref()
+            .map(|it| resolve(it, &zone, end, &mut notes));
+        time.transpose()
     };
+    let (since, until) = (resolve(&arguments.since)?, resolve(&arguments.until)?);
+    if since.zip(until).is_some_and(|(since, until)| since > until) {
+        let message = "--since is later than --until; add a date to each";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    let period = resolve(&arguments.at)?.map_or(Period::Range(since, until), Period::At);
     let mut view = View::new(&history, period, arguments.holder.as_deref());
     view.notes = notes;
     if let Some(name) = selection.lock_name() {
@@ -123,6 +135,10 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
         }
     }
     view.add_lock_names(&names);
+    if arguments.output.format != Format::Table {
+        let caveats = render::caveats(&view, &zone);
+        view.notes.extend(caveats);
+    }
     arguments.output.one(&view, || {
         output::print_notes(&view.notes);
         render::render(&view, &zone)
@@ -138,27 +154,15 @@ fn is_file(argument: &OsString) -> bool {
         || (text.contains(['/', '.']) && path.exists() && !path.is_dir())
 }
 
-fn local_zone() -> Result<TimeZone, CliError> {
-    match (TimeZone::try_system(), std::env::var_os("TZ")) {
-        (Ok(zone), _) => Ok(zone),
-        (Err(_), None) => Ok(TimeZone::UTC),
-        (Err(_), Some(name)) => Err(CliError::Usage(format!(
-            "unknown time zone TZ={}; set TZ to a zone that this system knows, such as Europe/Berlin or UTC",
-            name.display()
-        ))),
-    }
-}
-
 /// Resolves a time, and adds a note if the user may have meant a later day.
 fn resolve(
-    moment: Moment,
+    moment: &Moment,
     zone: &TimeZone,
     input_end: Micros,
     notes: &mut Vec<String>,
 ) -> Result<Micros, CliError> {
     let now = Timestamp::now();
-    let time = moment.resolve(zone, now, input_end);
-    let time = time.map_err(|error| CliError::Usage(format!("invalid time: {error}")))?;
+    let time = moment.resolve(zone, now, Occurrence::LastUntil(input_end))?;
     let age = now.duration_since(moment::timestamp(time));
     if matches!(moment, Moment::TimeOfDay(_)) && age.as_hours() >= 24 {
         notes.push(format!(

@@ -19,6 +19,8 @@ mod waiter;
 
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 use crate::api::claim::{MAX_HOLD_SECONDS, MAX_HOLDER_LENGTH};
 use crate::api::duration::parse_duration;
 use crate::cli::acquisition::backend::Backend;
@@ -28,6 +30,7 @@ use crate::cli::acquisition::request_args::{
 };
 use crate::cli::acquisition::{export, progress, warnings};
 use crate::cli::args::ObjectName;
+use crate::cli::args::moment::{self, Moment, Occurrence};
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output::Output;
@@ -35,6 +38,7 @@ use crate::cli::process::signals::Signals;
 use crate::cli::query::request;
 use crate::ledger::HolderKind;
 use claims::Claims;
+use end_time::EndTime;
 pub(in crate::cli) use receipt::HoldOutput;
 use waiter::Waiter;
 
@@ -43,6 +47,7 @@ use waiter::Waiter;
 #[command(after_help = format!("\
 Examples:
   sluice hold staging --for 4h --reason demo
+  sluice hold --lock production --until 18:00
   sluice hold claim/hold-7xk2p --for 6h    # extend it to six hours from now
   sluice hold lock/production --for 1h --id \"ci-$PIPELINE\"
   sluice hold \"claim/ci-$PIPELINE\" --for 1h --export
@@ -61,8 +66,12 @@ pub(in crate::cli) struct Arguments {
     keys: String,
     /// Time from the grant, or from now, until the hold ends, such as 4h. At most 24h, or the lease
     /// duration of a limit that has one.
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_hold_time)]
-    duration: Duration,
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_hold_time, required_unless_present = "until")]
+    duration: Option<Duration>,
+    /// End of the hold, such as 18:00, "2026-12-24 18:00" or an RFC 3339 time, within the same
+    /// maximum as --for. The command waits no longer than that.
+    #[arg(long, value_name = "TIME", conflicts_with = "duration")]
+    until: Option<Moment>,
     /// Print shell commands that export the same variables as `sluice acquire --export`, and
     /// SLUICE_HOLD_OWNER, which stops child scripts from releasing the inherited claim. On failure,
     /// print a command that fails with the same exit code.
@@ -87,6 +96,12 @@ struct NewHoldArgs {
     /// hold, and queues again if the hold has ended. Defaults to a random name.
     #[arg(long, value_name = "NAME")]
     id: Option<ObjectName>,
+    /// Treat every KEY as a lock, as if it started with lock/.
+    #[arg(long)]
+    lock: bool,
+    /// Accepted only to explain it, because clap would suggest `--namespace`.
+    #[arg(long, hide = true)]
+    name: Option<String>,
     /// Maximum time to wait, such as 90s or 1h30m. Use 0 to try once. If omitted, wait
     /// indefinitely.
     #[arg(long, value_name = "TIME")]
@@ -152,14 +167,44 @@ impl Arguments {
             .map_err(|reason| CliError::Usage(format!("invalid claim name {name:?}: {reason}")))?;
         if self.new != NewHoldArgs::default() {
             return Err(CliError::Usage(format!(
-                "cannot extend claim/{}: --reason, --id, --timeout, --worker, --priority, --only-latest, --create and --shared apply only to a new hold; remove them",
+                "cannot extend claim/{}: --reason, --id, --timeout, --worker, --priority, --only-latest, --lock, --create and --shared apply only to a new hold; remove them",
                 &*name
             )));
         }
         Ok(Some(name))
     }
 
+    fn end_time(&self) -> Result<EndTime, CliError> {
+        let Some(until) = &self.until else {
+            return Ok(EndTime::After(self.duration.unwrap_or_default()));
+        };
+        let now = Timestamp::now();
+        let at = until.resolve(&moment::local_zone()?, now, Occurrence::Next)?;
+        let seconds = moment::timestamp(at).duration_since(now).as_secs();
+        match (1..=i64::from(MAX_HOLD_SECONDS)).contains(&seconds) {
+            true => Ok(EndTime::At(at)),
+            false => Err(CliError::Usage(format!(
+                "--until: expected a time within the next {}h",
+                MAX_HOLD_SECONDS / 3_600
+            ))),
+        }
+    }
+
     fn request(&self) -> Result<ValidatedRequest, CliError> {
+        if self.new.name.is_some() {
+            let message = "--name: a hold gets any free slot name and cannot choose one; to name the claim, use --id";
+            return Err(CliError::Usage(message.to_owned()));
+        }
+        let keys = match (self.new.lock, self.new.locks.create) {
+            (false, _) => self.keys.clone(),
+            (true, true) => format!("lock/{}", self.keys),
+            (true, false) => {
+                let keys = self.keys.split(',').map(str::trim);
+                let keys =
+                    keys.map(|it| format!("lock/{}", it.strip_prefix("lock/").unwrap_or(it)));
+                keys.collect::<Vec<_>>().join(",")
+            }
+        };
         let options = AcquireOptions {
             timeout: self.new.timeout.clone(),
             worker: self.new.worker.clone(),
@@ -169,7 +214,7 @@ impl Arguments {
             locks: self.new.locks,
             ..AcquireOptions::default()
         };
-        let request = RequestArgs::positional(Subcommand::Hold, &self.keys, options)?;
+        let request = RequestArgs::positional(Subcommand::Hold, &keys, options)?;
         Ok(ValidatedRequest {
             id: self.new.id.clone(),
             ..request.validate(&request_args::default_holder("sluice hold"))?
@@ -178,19 +223,20 @@ impl Arguments {
 }
 
 async fn extend(arguments: &Arguments, name: &str) -> Result<(), CliError> {
+    let end = arguments.end_time()?;
     let claims = Claims::open(&arguments.options.scope).await?;
-    let hold = end_time::extend(&claims, name, None, arguments.duration).await?;
+    let hold = end_time::extend(&claims, name, None, end).await?;
     receipt::print(arguments, claims.namespace(), &hold, &OnDemandNames::new())
 }
 
 async fn acquire(arguments: &Arguments) -> Result<(), CliError> {
-    let request = arguments.request()?;
+    let (request, end) = (arguments.request()?, arguments.end_time()?);
     let (scope, quiet) = (&arguments.options.scope, arguments.options.quiet);
     let mut signals = Signals::listen()?;
     let backend = Backend::open(scope, None, warnings::print).await?;
     let waiter = Waiter::new(&backend, scope, request.id.as_ref());
     let holding = async {
-        let hold = waiter.acquire(&request, arguments.duration).await?;
+        let hold = waiter.acquire(&request, end).await?;
         let is_changed = |reason: &&String| **reason != hold.claim.spec.holder;
         if arguments.new.reason.as_ref().filter(is_changed).is_some() {
             warnings::print("--reason has no effect, because the hold already exists");
@@ -225,6 +271,7 @@ mod tests {
     fn parsed(line: &str) -> Result<String, String> {
         let cli = TestCli::try_parse_from(std::iter::once("hold").chain(line.split(' ')));
         let arguments = cli.map_err(|error| error.to_string())?.arguments;
+        arguments.end_time().map_err(|error| error.to_string())?;
         let parsed = arguments.claim_name().and_then(|name| match name {
             Some(name) => Ok(format!("extend {}", &*name)),
             None => Ok(arguments.request()?.to_string()),
@@ -245,6 +292,10 @@ mod tests {
                 "lock/feature/ABC_12 --create --for 1h",
                 "lock/feature/ABC_12",
             ),
+            (
+                "--lock a,lock/b:shared --until 18:00",
+                "lock/a, lock/b:shared",
+            ),
             ("claim/ci-7 --for 1h", "extend ci-7"),
             ("slotclaims.sluice.dev/ci-7 --for 1h", "extend ci-7"),
         ] {
@@ -258,6 +309,10 @@ mod tests {
         for (line, reason) in [
             ("a", "--for <TIME>"),
             ("a --for 24h1s", "at most 24h"),
+            ("a --until 2020-01-01", "within the next 24h"),
+            ("a --until 2h", "within the next 24h"),
+            ("a --for 1h --until 18:00", "cannot be used with"),
+            ("a --for 1h --name birch", "cannot choose one"),
             ("a --for 0s", "longer than 0s"),
             ("a --for 4", "needs a unit"),
             ("a --for 1500ms", "whole seconds"),

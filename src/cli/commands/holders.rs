@@ -3,16 +3,15 @@
 
 use serde::Serialize;
 
-use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
 use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, HolderInfo, ReadFailure};
-use crate::cli::query::{limits, rows, unhealthy};
+use crate::cli::query::{family, limits, rows, unhealthy};
 use crate::controller::translate;
-use crate::ledger::{HolderKind, Micros};
+use crate::ledger::{HolderKind, LimitObject, Micros};
 
 /// Arguments of `sluice holders`.
 #[derive(Debug, clap::Args)]
@@ -21,6 +20,8 @@ Examples:
   sluice holders matlab
   sluice holders build:worker-1 -n team
   sluice holders lock/production -o json | jq -r '.items[].name'
+
+For a per-worker limit, the holders of all workers are listed.
 
 For a named limit, the SLOT column has each holder's slot names, and paused names follow with their
 reasons. In JSON they are in pausedNames, as for `sluice limits`.
@@ -51,8 +52,11 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let object = limits::get(&server, &target).await?;
     let label = LockNames::of(&target, &object).label(&target);
     let limit = translate::limit(target.kind, object);
+    let workers = family::workers(&server, &limit).await?;
+    let all: Vec<&LimitObject> = std::iter::once(&limit).chain(&workers).collect();
     let holders = |kind| {
-        let entries = rows::entries(&limit).map(|(lease, _)| lease);
+        let entries = all.iter().flat_map(|it| rows::entries(it));
+        let entries = entries.map(|(lease, _)| lease);
         request::keys(entries.filter(|it| it.kind == kind))
     };
     let mut holder_info = HolderInfo::new();
@@ -69,21 +73,22 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }));
         holder_info.extend(known);
     }
-    let is_family = limit.spec.read().is_some_and(|it| it.family.is_some());
-    if is_family {
-        notes.push(format!(
-            "{target} is a family, so its holders are recorded in its per-worker limits; run `sluice get {}` to list those limits",
-            qualified_args(&target)
-        ));
-    }
     let now = Micros(server.clock.micros());
     if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
-    let mut report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
+    let mut report = unhealthy::inspect(&server.client, &all, None, now).await;
     report.unhealthy.retain(|it| it.stall().is_some());
     notes.extend(unhealthy::messages(&report.unhealthy));
-    let items = rows::holders(&limit, &holder_info, now);
+    let mut items = rows::holders(&limit, &holder_info, now);
+    for limit in &workers {
+        let worker = limit.key.parent().map(|(_, worker)| worker.to_string());
+        let rows = rows::holders(limit, &holder_info, now).into_iter();
+        items.extend(rows.map(|row| rows::HolderRow {
+            worker: worker.clone(),
+            ..row
+        }));
+    }
     for (kind, until) in [
         (
             "Job",
@@ -108,7 +113,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         output::print_notes(&list.notes);
         let holders = match list.items.as_slice() {
             [] => format!("{label} has no holders\n"),
-            items => rows::holder_table(&limit, items, now),
+            items => rows::holder_table(&limit, &workers, items, now),
         };
         holders + &named_slots::paused_table(&list.paused_names)
     })

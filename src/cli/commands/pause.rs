@@ -10,7 +10,7 @@ use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::{family, limits, named_slots, rows};
+use crate::cli::query::{family, limits, named_slots, rows, suggest};
 use crate::controller::translate;
 
 /// Arguments of `sluice pause`.
@@ -72,10 +72,17 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
     let (server, target) = target_args.open(scope).await?;
     let object = limits::get(&server, &target).await?;
     if let Some(family) = family::family(&server, &target, Some(&object)).await? {
-        let verb = if mode == "Paused" { "pause" } else { "resume" };
+        let (verb, slots) = match mode {
+            "Paused" => ("pause", 0),
+            _ => (
+                "resume",
+                family.object.data["spec"]["slots"].as_u64().unwrap_or(1),
+            ),
+        };
+        let one = suggest::set_slots(&target, slots);
         let family = qualified_args(&family.target);
         return Err(CliError::Conflict(format!(
-            "{target} is managed by its family, which would revert the change; use `sluice {verb} {family}` to {verb} all of its workers"
+            "{target} is managed by its family, which would revert the change; use `{one}` for this worker, or `sluice {verb} {family}` to {verb} all of its workers"
         )));
     }
     let label = LockNames::of(&target, &object).label(&target);

@@ -74,6 +74,9 @@ pub(in crate::cli) struct Arguments {
     /// Reason to record in an event.
     #[arg(long, value_name = "TEXT", requires = "holder")]
     reason: Option<String>,
+    /// Succeed if the claim does not exist, as after a hold has ended.
+    #[arg(long, conflicts_with = "holder")]
+    ignore_not_found: bool,
     /// Time to wait for the API server to respond and a controller to act, such as 90 or 5m.
     #[arg(long, value_name = "TIME", default_value_t = 60, value_parser = seconds::parse::<u64>)]
     wait_seconds: u64,
@@ -109,7 +112,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             )]);
             return Ok(());
         }
-        return claim::release(&server, &name, deadline).await;
+        return claim::release(&server, &name, arguments.ignore_not_found, deadline).await;
     }
     let key = arguments.key.as_deref().unwrap_or_default();
     let target = lock_name::resolve(&server.client, key, arguments.lock, &server.namespace).await?;

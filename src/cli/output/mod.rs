@@ -7,6 +7,7 @@
 pub(super) mod format;
 pub(super) mod local_time;
 pub(super) mod table;
+mod yaml;
 
 use std::io::{ErrorKind, Write as _};
 
@@ -74,7 +75,7 @@ impl Output {
                 let json = serde_json::to_string_pretty(item).map_err(render_error)?;
                 printable_json(&json) + "\n"
             }
-            Format::Yaml => serde_yaml::to_string(item).map_err(render_error)?,
+            Format::Yaml => yaml::to_string(item).map_err(render_error)?,
         };
         print(&rendered)
     }

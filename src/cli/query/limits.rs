@@ -154,6 +154,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
                 "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
             ),
         }
+    } else if let Some(hint) = meant_as_slot_name(server, target).await {
+        hint
     } else if let Some(hint) = target.meant_as_slots() {
         hint
     } else if let Some(candidate) = find_in_other_namespace(server, target).await {
@@ -177,6 +179,20 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         )
     };
     CliError::Missing(format!("{target} does not exist; {remedy}"))
+}
+
+/// Returns a hint if the last segment of the key is a slot name of an existing limit.
+async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String> {
+    let (parent, name) = target.parent()?;
+    let object = find(server, &parent).await.ok()??;
+    let names = typed_spec(&parent, &object).ok()?.checked_names().ok()??;
+    let is_name = !is_family(&object) && names.names().iter().any(|it| it == name.as_str());
+    is_name.then(|| {
+        format!(
+            "{name} is a slot name of {parent}. A request gets any free name and cannot choose one: use {}",
+            parent.short()
+        )
+    })
 }
 
 /// Returns the key of a limit with its namespace, if that is the name of an existing lock.

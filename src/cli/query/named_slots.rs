@@ -237,6 +237,16 @@ fn state_cell(slot: &NamedSlot, is_unknown: bool) -> Cell {
     }
 }
 
+/// Returns a warning for a single name such as `0-3`, which was probably meant as a range.
+pub(in crate::cli) fn range_warning(names: &crate::api::slot_names::SlotNames) -> Option<String> {
+    let [name] = names.entries() else {
+        return None;
+    };
+    let (first, last) = name.split_once('-')?;
+    let (first, last): (u32, u32) = (first.parse().ok()?, last.parse().ok()?);
+    (first < last).then(|| format!("{name} is a single name; for a range, write {first}..{last}"))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

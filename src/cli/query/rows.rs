@@ -31,6 +31,9 @@ pub(in crate::cli) struct LimitRow {
     /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
+    /// Refill rate, such as `100/60s`. Only for a rate limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) rate: Option<String>,
     /// Slot names, with a range expanded. Only for a named limit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(in crate::cli) slot_names: Vec<String>,
@@ -76,6 +79,9 @@ pub(in crate::cli) struct HolderRow {
     pub(in crate::cli) name: String,
     /// UID of the holder.
     pub(in crate::cli) uid: String,
+    /// Worker whose slots are held. Only if the holders of a family are listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) worker: Option<String>,
     /// Number of slots held. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u32>,
@@ -142,6 +148,9 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         slots: spec
             .filter(|_| limit.key.kind == LimitKind::Limit)
             .map(|spec| spec.capacity),
+        rate: spec
+            .and_then(|spec| spec.decay)
+            .map(|decay| format!("{}/{}s", decay.slots, decay.period.0 / 1000)),
         slot_names: named_slots::listed(limit),
         paused_names: named_slots::paused(limit),
         unused_names: named_slots::unused(limit),
@@ -185,12 +194,13 @@ pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
 
 /// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
 pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
-    let mut table = Table::new("NAMESPACE KEY SLOTS IN-USE WAITING MODE READY REASON");
+    let mut table = Table::new("NAMESPACE KEY SLOTS RATE IN-USE WAITING MODE READY REASON");
     for row in rows {
         table.row([
             row.namespace.as_str().into(),
             format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key)).into(),
             row.slots_text().into(),
+            row.rate.as_deref().unwrap_or("-").into(),
             Cell::toned(row.in_use_text(), row.load()),
             row.waiting.to_string().into(),
             mode_cell(row.mode),
@@ -199,6 +209,7 @@ pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String
         ]);
     }
     table.keep_if(namespaces, "NAMESPACE");
+    table.keep_if(rows.iter().any(|it| it.rate.is_some()), "RATE");
     table.render()
 }
 
@@ -330,6 +341,7 @@ pub(in crate::cli) fn holders(
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
             uid: lease.uid.to_string(),
+            worker: None,
             slots,
             slot_names: named_slots::held(lease),
             mode,
@@ -359,19 +371,26 @@ fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
     Some((renewed, renewed.after(claim.terms?.expiry())))
 }
 
-/// Renders a table of holders.
-pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now: Micros) -> String {
+/// Renders a table of the holders of `limit`, followed by those of its `workers`.
+pub(in crate::cli) fn holder_table(
+    limit: &LimitObject,
+    workers: &[LimitObject],
+    rows: &[HolderRow],
+    now: Micros,
+) -> String {
     let amount = match limit.key.kind {
         LimitKind::Limit => "SLOTS",
         LimitKind::Lock => "MODE",
     };
     let mut table = Table::new(&format!(
-        "NAMESPACE NAME {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE RENEWED EXPIRES USER UNTIL HOLDER"
+        "NAMESPACE NAME WORKER {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE RENEWED EXPIRES USER UNTIL HOLDER"
     ));
-    for (row, (lease, _)) in rows.iter().zip(leases(limit)) {
+    let leases = std::iter::once(limit).chain(workers).flat_map(leases);
+    for (row, (lease, _)) in rows.iter().zip(leases) {
         table.row([
             row.namespace.as_str().into(),
             request::short(lease.kind, &row.name).into(),
+            row.worker.as_deref().unwrap_or_default().into(),
             format::amount(lease.amount).into(),
             format::slot_names(&row.slot_names).into(),
             format::age(now, lease.granted_at).into(),
@@ -404,6 +423,7 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
     for column in ["RENEWED", "EXPIRES"] {
         table.keep_if(rows.iter().any(|it| it.renewed.is_some()), column);
     }
+    table.keep_if(rows.iter().any(|it| it.worker.is_some()), "WORKER");
     table.keep_if(rows.iter().any(|it| it.user.is_some()), "USER");
     table.keep_if(rows.iter().any(|it| it.until.is_some()), "UNTIL");
     table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");

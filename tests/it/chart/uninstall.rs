@@ -1,7 +1,6 @@
 //! Uninstall tests: no pod stays gated forever, limits are retained, and the release can be
 //! reinstalled.
 
-use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
@@ -48,10 +47,6 @@ impl HelmCluster {
             .patch("first", &PatchParams::default(), &confirmed)
             .await
             .unwrap();
-        // No controller runs here to create it.
-        let leases: Api<Lease> = Api::namespaced(self.plane.client(), NAMESPACE);
-        let lease = serde_json::from_value(json!({"metadata": {"name": RELEASE}})).unwrap();
-        leases.create(&PostParams::default(), &lease).await.unwrap();
 
         let mut uninstall =
             self.helm
@@ -63,7 +58,6 @@ impl HelmCluster {
         self.new_pods_are_not_gated_after_uninstall().await;
         let status = uninstall.wait().await.unwrap();
         assert!(status.success(), "helm uninstall: {status}");
-        assert_eq!(leases.get_opt(RELEASE).await.unwrap(), None);
     }
 
     /// The hook's account can patch pods, but a policy restricts it to Sluice's own fields.

@@ -89,7 +89,7 @@ async fn history_spans_a_controller_crash() {
     fixture.restart_controller().await;
     fixture.end("first").await;
     fixture.running("second").await;
-    let current = log_with(&fixture, 2).await;
+    let current = log_with(&fixture, 3).await;
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("current.log");
@@ -195,10 +195,17 @@ async fn examples_work_as_documented() {
     }
 
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("source"), &log).unwrap();
+    for file in ["source", "controller.log"] {
+        std::fs::write(folder.path().join(file), &log).unwrap();
+    }
     let kubeconfig = serve(folder.path(), String::new(), log);
     let shell = Shell::open(fixture.plane(), namespace).await;
-    shell.install("kubectl", "cat source");
+    shell.install("logcli", "cat source");
+    shell.install(
+        "aws",
+        "jq -R '{message: ({log: .} | tojson)}' source | jq -s '{events: .}'",
+    );
+    shell.install("gcloud", "jq -s 'map({jsonPayload: .})' source");
     let setup = format!(
         "cd {}; export TZ=UTC KUBECONFIG={} PATH=$PATH:{}",
         folder.path().display(),
@@ -207,15 +214,15 @@ async fn examples_work_as_documented() {
     );
     let query = page.split("```sh\njq ").nth(1).unwrap();
     let query = format!("jq {}", query.split("```").next().unwrap());
-    for line in commands(PAGE).into_iter().chain([query]) {
+    let exports = page.split("```sh\n# Loki").nth(1).unwrap();
+    let exports = exports.split("```").next().unwrap().split("\n\n");
+    let exports = exports.map(str::to_owned);
+    for line in commands(PAGE).into_iter().chain([query]).chain(exports) {
         let line = line
             .replace("--at 03:00", &second.strftime("--at %T").to_string())
             .replace("2026-12-26T02:00:00", &second.strftime("%FT%T").to_string());
         let output = shell.run(&format!("{setup}; {line}")).await;
-        assert!(
-            line.ends_with("> controller.log") || output.contains("finance-export"),
-            "{line}: {output}"
-        );
+        assert!(output.contains("finance-export"), "{line}: {output}");
         assert!(
             !line.contains("--at") || output.contains("are known"),
             "{output}"

@@ -9,10 +9,10 @@ use serde_json::json;
 use sluice::api::{ClaimPhase, SlotClaim};
 
 use super::acquire::script;
-use super::output_json;
 use super::run::{send, wait_for_line_in};
+use super::{column, output_json};
 use crate::support::tools::{Process, run_to_exit};
-use crate::support::{Fixture, TestNamespace, three_names, tokens_of};
+use crate::support::{Fixture, Shell, TestNamespace, three_names, tokens_of};
 
 /// Runs a command without blocking the test's other tasks. Returns its exit code and its stderr.
 pub(super) async fn outcome(command: Command) -> (Option<i32>, String) {
@@ -113,6 +113,7 @@ async fn ungranted_hold_leaves_no_claim() {
     let fixture = Fixture::new("cli-hold-refused").await;
     fixture.lock("schema").await;
     fixture.family("build", 1).await;
+    fixture.granting("staging", three_names()).await;
     let capped = json!({"slots": 2, "leaseDurationSeconds": 600});
     fixture.granting("capped", capped).await;
     fixture.claim("process").slots("capped", 1).create().await;
@@ -123,6 +124,7 @@ async fn ungranted_hold_leaves_no_claim() {
         ("lock/schema --for 1h --timeout 1s", 124, "audit"),
         ("schema --for 1h", 123, "use lock/schema"),
         ("nowhere --for 1h", 123, "does not exist"),
+        ("staging:birch --for 1h", 123, "birch is a slot name of"),
         ("build --for 1h", 123, "add --worker NAME"),
         ("build --for 1h --worker east --id c", 0, ""),
         ("capped=3 --for 1m", 123, "ExceedsLimit"),
@@ -188,6 +190,78 @@ async fn same_id_resumes_extends_or_queues_again() {
     fixture.holders("staging", []).await;
     expect(&fixture, line, 0, "").await;
     assert_ne!(uid(fixture.claim_granted("ci-7").await), queued);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
+    let fixture = Fixture::with_limit("cli-hold-retry", "staging", 1).await;
+    fixture.holder("first", "staging").await;
+    let line = "staging --for 1h --id ci-7";
+    let (mut cancelled, _) = waiter(&fixture, line).await;
+    let (mut retry, _) = waiter(&fixture, line).await;
+    send("-TERM", cancelled.child().id());
+    cancelled.child().wait().unwrap();
+    fixture.end("first").await;
+    assert!(retry.child().wait().unwrap().success());
+    ends_in_hours(&fixture, "ci-7", 1).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
+    let fixture = Fixture::new("cli-hold-until").await;
+    fixture.lock("schema").await;
+    let after = |seconds| Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap();
+    let end = after(600);
+    expect(
+        &fixture,
+        &format!("--lock schema --until {end} --id a"),
+        0,
+        "",
+    )
+    .await;
+    assert_eq!(until(&fixture, "a").await, end);
+    let line = format!("--lock schema --until {}", after(8));
+    expect(&fixture, &line, 124, "was not granted").await;
+    let completed = run_to_exit(&mut script(&fixture, "sluice __complete lock -n $NS sch")).1;
+    assert_eq!(completed, "schema\n:4\n");
+
+    fixture.sluice("create lock/production --mode Disabled");
+    expect(&fixture, "lock/production --for 1m", 0, "is Disabled").await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn operator_is_told_how_to_release_the_hold_of_another_user() {
+    let fixture = Fixture::with_limit("cli-hold-operator", "staging", 1).await;
+    fixture.sluice("hold staging --for 1h --id demo");
+    let rules =
+        json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["get", "list"]}]);
+    let other = fixture.user_with_rules(rules).await;
+    let line = format!("release claim/demo --kubeconfig {}", other.display());
+    let error = fixture.sluice_fails(&line);
+    let command = error.split('`').find(|it| it.starts_with("sluice release"));
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    shell.run(command.expect(&error)).await;
+    fixture.holders("staging", []).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn holders_of_a_family_are_listed_with_their_workers() {
+    let fixture = Fixture::new("cli-hold-family").await;
+    fixture.family("gpu", 2).await;
+    for worker in ["w1", "w2"] {
+        fixture.sluice(&format!(
+            "hold gpu --worker {worker} --for 1h --id on-{worker}"
+        ));
+    }
+    let holders = output_json(&fixture, "holders gpu");
+    assert_eq!(column(&holders, "name"), ["on-w1", "on-w2"]);
+    assert_eq!(column(&holders, "worker"), ["w1", "w2"]);
+    let advice = fixture.sluice_fails("pause gpu:w1");
+    assert!(advice.contains("`sluice set slots gpu:w1 0 -n"), "{advice}");
     fixture.finish().await;
 }
 

@@ -53,5 +53,7 @@ async fn examples_work_as_documented() {
     job(last).await;
     fixture.lock_holders("production", []).await;
     assert_eq!(job(&format!("({second}); echo $?")).await, "122\n");
+    fixture.kubectl("delete slotclaim ci-4711 --ignore-not-found");
+    job(last).await;
     fixture.finish().await;
 }

@@ -2,6 +2,7 @@
 //! kubeconfig, and its output is compared with the controller's actual behaviour.
 
 mod acquire;
+mod advice;
 mod change;
 pub(crate) mod check;
 mod claims;

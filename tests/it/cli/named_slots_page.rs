@@ -93,6 +93,9 @@ async fn examples_work_as_documented() {
     assert_eq!(environments, ENVIRONMENTS.map(str::to_owned).into());
 
     assert_eq!(reader.run_through("sluice run --slots gpu").await, "0,1\n");
+    let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "nvidia"}, "handler": "nvidia"});
+    let create = format!("echo '{class}' | kubectl create -f -");
+    reader.shell.run(&create).await;
     apply_gated(&fixture, &pod).await;
     let devices = values_of(&fixture, "CUDA_VISIBLE_DEVICES", 1).await;
     assert_eq!(devices, ["2,3".to_owned()].into());

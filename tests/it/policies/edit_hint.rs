@@ -41,6 +41,11 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
             "already has its slots",
         ),
         ("pod/waiting", "sluice.dev/timout=1h", unknown),
+        (
+            "pod/granted",
+            "sluice.dev/slot-names.db=amber",
+            "may use the same name",
+        ),
         ("pod/plain", "sluice.io/slots=db", unknown),
         ("job/plain", "sluice.dev/slots=db", "an existing Job wait"),
     ] {

@@ -1,5 +1,5 @@
-//! Runs the parser's test cases against the annotation grammar in the policies, on pods and on
-//! every workload kind.
+//! Runs the parser's test cases against the annotation grammar in the policies, on pods, on
+//! whole Jobs and on every workload kind.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -63,6 +63,17 @@ impl Case {
     }
 }
 
+/// Returns a Job or CronJob with `metadata` where it applies to a Job as a whole.
+pub(super) fn whole_job(kind: &str, metadata: &Value) -> Value {
+    let mut object = workload(kind, "case", &json!({}));
+    let job = match kind {
+        "CronJob" => &mut object["spec"]["jobTemplate"],
+        _ => &mut object,
+    };
+    job["metadata"]["annotations"] = metadata["annotations"].clone();
+    object
+}
+
 /// Returns all cases.
 pub(super) fn cases() -> Vec<Case> {
     let table = read_repository_file("tests/cases/annotations.yaml");
@@ -89,7 +100,9 @@ async fn annotation_cases(cluster: PolicyCluster) {
         let on_template = ("template", workload(kind, "case", &case.metadata()));
         // A pod template must not have this annotation, whatever its value.
         let is_for_pods = case.annotation == "sluice.dev/only-latest";
-        let objects = std::iter::once(on_pod).chain((!is_for_pods).then_some(on_template));
+        let on_job = whole_job(["Job", "CronJob"][number % 2], &case.metadata());
+        let objects = [on_pod, ("job-request", on_job)].into_iter();
+        let objects = objects.chain((!is_for_pods).then_some(on_template));
         for (policy, object) in objects {
             if let Err(reason) = check_case(&cluster, case, policy, &object).await {
                 failures.push(format!("{case:?} on {}: {reason}", object["kind"]));

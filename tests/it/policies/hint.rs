@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use sluice::api::{Lock, LockSpec, names};
 
 use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
-use super::grammar::WORKLOADS;
+use super::grammar::{WORKLOADS, whole_job};
 use crate::chart::helm::eventually;
 use crate::support::SLUICE;
 use crate::support::tools::run_to_exit;
@@ -179,12 +179,66 @@ async fn metadata_outside_pod_template_causes_a_warning() {
         "",
         "its Jobs request slots as a whole"
     );
-    jobs["spec"]["jobTemplate"]["metadata"] = json!({"annotations": {"sluice.dev/slot": "gpu"}});
-    let warnings = cluster.apply_warnings(&jobs);
-    assert!(
-        warnings.contains("annotation sluice.dev/slot has no effect outside"),
-        "{warnings}"
-    );
+}
+
+#[tokio::test]
+async fn misspelt_key_gets_the_same_hint_in_every_place() {
+    let cluster = PolicyCluster::with_warnings("hint-misspelt").await;
+    for key in ["sluice.dev/slot", "sluice.dev/timout", "sluice.io/slots"] {
+        let metadata = json!({"annotations": {key: "gpu"}});
+        let mut objects = vec![pod("pod", metadata.clone())];
+        objects.extend(["Job", "CronJob"].map(|kind| whole_job(kind, &metadata)));
+        for kind in ["Deployment", "CronJob"] {
+            let mut outside = workload(kind, "outside", &json!({}));
+            outside["metadata"]["annotations"] = metadata["annotations"].clone();
+            objects.push(outside);
+            // The "template" policy denies the other keys.
+            objects.extend((key == "sluice.io/slots").then(|| workload(kind, "inside", &metadata)));
+        }
+        for object in objects {
+            let warnings = cluster.apply_warnings(&object);
+            let expected = format!("annotation {key} is unknown and has no effect; supported");
+            assert!(warnings.contains(&expected), "{object}: {warnings}");
+            assert_eq!(warnings.lines().count(), 1, "{object}: {warnings}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn parallel_pods_on_one_slot_cause_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-parallel").await;
+    let expected = "up to 3 pods of this Job run in parallel on one slot of matlab";
+    for (kind, pointer) in [("Job", "/spec"), ("CronJob", "/spec/jobTemplate/spec")] {
+        for (slots, parallelism, completions, warns) in [
+            ("matlab", 3, None, true),
+            ("db=2, matlab", 8, Some(3), true),
+            ("matlab=1", 3, None, false),
+            ("matlab=3", 3, None, false),
+            ("matlab", 3, Some(1), false),
+            ("matlab", 1, Some(3), false),
+        ] {
+            let mut job = whole_job(kind, &json!({"annotations": {"sluice.dev/slots": slots}}));
+            let spec = job.pointer_mut(pointer).unwrap();
+            spec["parallelism"] = parallelism.into();
+            spec["completions"] = completions.into();
+            let warnings = cluster.apply_warnings(&job);
+            assert_eq!(warnings.contains(expected), warns, "{job}: {warnings}");
+            assert_eq!(warnings.is_empty(), !warns, "{job}: {warnings}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn chosen_slot_name_causes_a_warning_unless_the_pod_is_a_copy() {
+    let cluster = PolicyCluster::with_warnings("hint-chosen").await;
+    let annotations =
+        json!({"sluice.dev/slots": "staging", "sluice.dev/slot-names.staging": "amber"});
+    let mut chosen = pod("pod", json!({"annotations": annotations}));
+    let warnings = cluster.apply_warnings(&chosen);
+    let expected = "annotation sluice.dev/slot-names.staging was removed";
+    assert!(warnings.contains(expected), "{warnings}");
+    chosen["metadata"]["annotations"]["sluice.dev/granted"] = "{}".into();
+    assert_eq!(cluster.apply_warnings(&chosen), "");
 }
 
 #[tokio::test]
@@ -307,6 +361,33 @@ async fn slot_names_without_effect_cause_a_warning() {
     for spec in [json!({"slots": 2}), paused, family("w:8"), family("1")] {
         assert_eq!(cluster.apply_warnings(&limit(&spec)), "", "{spec}");
     }
+}
+
+#[tokio::test]
+async fn pause_is_never_dropped_silently() {
+    let cluster = policy_cluster("hint-pause").await;
+    let mut spec = json!({"slots": 2, "slotNames": ["amber", "birch"]});
+    let unpaused = limit(&spec);
+    spec["pausedNames"] = json!({"amber": "a \"full\" disk", "birch": null});
+    eventually("the warning", async || {
+        match cluster.apply_warnings(&limit(&spec)) {
+            text if text.contains("an entry of spec.pausedNames has no value") => Ok(()),
+            text => Err(text),
+        }
+    })
+    .await;
+    let stored = cluster.create(&cluster.dev(), &limit(&spec)).await.unwrap();
+    assert_eq!(stored.data["spec"]["pausedNames"]["birch"], "");
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), unpaused.to_string()).unwrap();
+    let arguments = ["replace", "-n", &cluster.namespace, "-f"];
+    let mut replace = cluster.plane.kubectl(&arguments).unwrap();
+    let (_, _, warnings) = run_to_exit(replace.arg(file.path()));
+    assert!(
+        warnings.contains("was paused, and is resumed"),
+        "{warnings}"
+    );
 }
 
 #[tokio::test]

@@ -161,6 +161,7 @@ spec:
                 type: string
               pausedNames:
                 additionalProperties:
+                  default: ''
                   maxLength: 200
                   type: string
                 description: Slot names that are not granted, each with a reason. The current holder keeps a paused name. With `perWorker`, the key `WORKER:NAME` pauses a name for one worker, and `NAME` for all.

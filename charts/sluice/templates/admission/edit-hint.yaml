@@ -36,6 +36,8 @@ spec:
   - name: unknown
     expression: >-
       variables.changed.filter(k, {{ include "sluice.isUnknownKey" "k" }})
+  - name: slotNames
+    expression: variables.changed.filter(k, k.startsWith({{ include "sluice.keys.slotNamesPrefix" . }}))
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
@@ -46,6 +48,10 @@ spec:
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
       ? ' has no effect, because the pod already has its slots; create a new pod'
       : ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}')
+  - expression: variables.slotNames.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation ' + variables.slotNames[0] + ' now differs from the names that Sluice granted, so two pods may use the'
+      + ' same name: remove it from the manifest, and create a new pod'
   - expression: variables.unknown.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'

@@ -2,7 +2,7 @@
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template.
+# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -50,9 +50,14 @@ spec:
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate.?metadata.orValue({}) : {}"
   - name: place
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
+  - name: ofJob
+    expression: >-
+      variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({})
   - name: unknown
     expression: >-
       variables.annotations.filter(k, {{ include "sluice.isUnknownKey" "k" }})
+      + (variables.kind == 'Pod' ? [] : (object.metadata.?annotations.orValue({}).map(k, k)
+        + variables.jobs.?annotations.orValue({}).map(k, k)).filter(k, {{ include "sluice.isUnknownKey" "k" }}))
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
@@ -60,9 +65,28 @@ spec:
   - name: wholeJob
     expression: >-
       variables.kind in ['Job', 'CronJob']
-      && [{{ include "sluice.keys.resources" . }}].exists(k,
-        k in (variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({}))
-        && !(k in variables.annotations))
+      && [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.ofJob && !(k in variables.annotations))
+  - name: parallelPods
+    expression: >-
+      [variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec].map(job,
+        [job.?parallelism.orValue(1), job.?completions.orValue(job.?parallelism.orValue(1))].min())[0]
+  # The limits that a whole Job requests without a slot count. Later updates of a Job do not repeat the warning.
+  - name: oneSlot
+    expression: >-
+      variables.wholeJob && 'sluice.dev/slots' in variables.ofJob && variables.parallelPods > 1
+      && (variables.kind == 'CronJob' || request.operation == 'CREATE'
+        || object.spec.?parallelism != oldObject.spec.?parallelism)
+      ? variables.ofJob['sluice.dev/slots'].split(',').map(e, e.trim()).filter(e, e.matches('^[-a-z0-9./:]{1,320}$')) : []
+  # The "gate" policy has already removed the slot names, but the managed fields record that the user set them. A copy of a
+  # granted pod also had a grant record.
+  - name: written
+    expression: >-
+      variables.kind != 'Pod' ? []
+      : dyn(object.metadata).?managedFields[?0].?fieldsV1[?'f:metadata'][?'f:annotations'].orValue({}).map(k, k)
+  - name: chosenNames
+    expression: >-
+      'f:sluice.dev/granted' in variables.written ? []
+      : variables.written.filter(k, k.startsWith('f:' + {{ include "sluice.keys.slotNamesPrefix" . }})).map(k, k.substring(2))
   # The controller's annotations and label remain on a Job after its request is removed.
   - name: forJobs
     expression: >-
@@ -73,9 +97,9 @@ spec:
     expression: >-
       variables.kind == 'Pod' ? []
       : object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.annotations)
-          && !(variables.kind == 'Job' && k in variables.forJobs))
+          && !(k in variables.unknown) && !(variables.kind == 'Job' && k in variables.forJobs))
         + variables.jobs.?annotations.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.annotations)
-          && !(k in variables.forJobs))
+          && !(k in variables.unknown) && !(k in variables.forJobs))
   - name: outsideLabels
     expression: >-
       variables.kind == 'Pod' ? []
@@ -87,6 +111,16 @@ spec:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
       'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
+  - expression: variables.chosenNames.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.chosenNames[0] + ' was removed: a pod gets any free name and cannot choose one. Remove it'
+      + ' from the manifest; to select a particular resource, give that resource a separate limit or lock'
+  - expression: variables.oneSlot.size() == 0
+    messageExpression: >-
+      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of ' + variables.oneSlot[0]
+      + ': for one slot per pod, move the annotation to ' + variables.place + 'annotations, or write '
+      + variables.oneSlot[0] + '=' + string(variables.parallelPods) + ' to start the pods together. If they do share one'
+      + ' slot, write ' + variables.oneSlot[0] + '=1'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
       'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'

@@ -1,6 +1,7 @@
 {{- if .Values.admission.guards }}
 # Validates the annotations of Jobs that request slots as a whole, on creation and on edit, with the same grammar as for
-# pods. A Job with a request in its pod template is validated by the "template" policy instead.
+# pods. It also validates the job template of a CronJob, whose Jobs would otherwise be denied one by one. A request in a pod
+# template is validated by the "template" policy instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -13,24 +14,29 @@ spec:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
-      resources: [jobs]
+      resources: [jobs, cronjobs]
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: asks-as-a-whole
     expression: >-
-      {{ include "sluice.job.asks" "object" }}
+      request.kind.kind == 'Job' ? {{ include "sluice.job.asks" "dyn(object)" }}
+      : has(dyn(object).spec.jobTemplate.metadata) && {{ include "sluice.job.asks" "dyn(object).spec.jobTemplate" }}
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
   variables:
+  - name: isJob
+    expression: request.kind.kind == 'Job'
   - name: creates
-    expression: request.operation == 'CREATE'
+    expression: variables.isJob && request.operation == 'CREATE'
   - name: annotations
-    expression: object.metadata.?annotations.orValue({})
+    expression: "(variables.isJob ? dyn(object) : dyn(object).spec.jobTemplate).metadata.?annotations.orValue({})"
   - name: before
-    expression: "variables.creates ? {} : oldObject.metadata.?annotations.orValue({})"
+    expression: >-
+      request.operation == 'CREATE' ? {}
+      : (variables.isJob ? dyn(oldObject) : dyn(oldObject).spec.jobTemplate).?metadata.?annotations.orValue({})
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   validations:
-  - expression: "!variables.creates || !object.spec.?manualSelector.orValue(false)"
+  - expression: "!variables.creates || !dyn(object).spec.?manualSelector.orValue(false)"
     message: >-
       a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably:
       move the annotations to spec.template.metadata
@@ -46,8 +52,8 @@ spec:
       their slots
   {{- include "sluice.grammar.validations" . | nindent 2 }}
   - expression: >-
-      !variables.creates || ![{{ include "sluice.keys.jobController" . }}].exists(k, k in variables.annotations)
-      || {{ include "sluice.bypasses" . }}
+      variables.isJob && !variables.creates || !variables.fresh.exists(k, k in [{{ include "sluice.keys.jobController" . }}])
+      || variables.isJob && {{ include "sluice.bypasses" . }}
     message: >-
       only the Sluice controller may write the annotations sluice.dev/granted and sluice.dev/attempt; remove them from
       the manifest

@@ -42,7 +42,21 @@ spec:
         && ![key.substring(key.indexOf(':') + 1)].all(name, variables.range.size() == 2
           ? name.matches('^(0|[1-9][0-9]{0,8})$') && int(name) >= variables.range[0] && int(name) <= variables.range[1]
           : name in variables.listed))
+  - name: unpaused
+    expression: variables.before.?pausedNames.orValue({}).filter(key, !(key in object.spec.?pausedNames.orValue({})))
   validations:
+  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
+  - expression: >-
+      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .find('"pausedNames":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
+      || request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
+    message: >-
+      an entry of spec.pausedNames has no value, so applying this manifest to an existing limit resumes the name: give a
+      reason, or ""
+  - expression: request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.unpaused.size() == 0
+    messageExpression: >-
+      'name ' + variables.unpaused[0] + ' was paused, and is resumed because this manifest omits it: add it to'
+      + ' spec.pausedNames, or use kubectl apply, which retains pauses'
   - expression: >-
       object.spec.slots == variables.count
       || object.spec.?perWorker.?overrides.orValue({}).exists(worker, slots, slots == variables.count)

@@ -22,6 +22,7 @@ use crate::cli::objects::list_all;
 use crate::cli::output;
 use crate::cli::query::{family, limits, named_slots};
 use crate::controller::translate;
+use crate::ledger::LimitKind;
 
 /// The name under which kubectl invokes this binary for completion.
 pub(in crate::cli) const NAME: &str = "kubectl_complete-sluice";
@@ -47,6 +48,8 @@ enum CompletionKind<'a> {
 enum Lookup<'a> {
     Namespaces,
     Keys,
+    /// The keys of locks, without their kind.
+    Locks,
     /// The keys, and the claims that are holds.
     KeysAndHolds,
     /// The slot names of the limit `key`: all of them, or only the paused ones.
@@ -180,6 +183,7 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
         },
         _ if names.iter().any(|it| it.contains("claim/NAME")) => Lookup::KeysAndHolds,
         ("keys", _) => Lookup::Keys,
+        _ if command.get_name() == "lock" && arg.get_index() == Some(1) => Lookup::Locks,
         _ if names.iter().any(|it| it.as_str() == "KEY") => Lookup::Keys,
         _ => return Vec::new(),
     };
@@ -231,6 +235,10 @@ async fn list_names(scope: &Scope, lookup: Lookup<'_>) -> Result<Vec<String>, Cl
             .collect());
     }
     let found = limits::list_both(&server.client, &server.clock, Some(&server.namespace)).await?;
+    if lookup == Lookup::Locks {
+        let locks = found.iter().filter(|it| it.key.kind == LimitKind::Lock);
+        return Ok(locks.map(|it| it.key.text()).collect());
+    }
     let mut names: Vec<String> = found.iter().map(|it| it.key.short()).collect();
     if lookup == Lookup::KeysAndHolds {
         let api: Api<SlotClaim> = Api::namespaced(server.client, &server.namespace);

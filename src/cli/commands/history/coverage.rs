@@ -83,6 +83,15 @@ impl Coverage {
         }
     }
 
+    /// Iterates over the terms whose first lines are missing, with the number of those lines and the
+    /// time of the next one.
+    pub(super) fn truncated_terms(&self) -> impl Iterator<Item = (u64, Micros)> {
+        let terms = self.runs.chunk_by(|a, b| a.first.term == b.first.term);
+        let first = terms.filter_map(<[Run]>::first);
+        let truncated = first.filter(|run| run.first.sequence > 1);
+        truncated.map(|run| (run.first.sequence - 1, run.from))
+    }
+
     /// Returns the run that contains a line of the input.
     pub(super) fn run_of(&self, position: Position) -> Option<&Run> {
         let index = self.runs.partition_point(|run| run.last < position);

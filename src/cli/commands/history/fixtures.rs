@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::log::{History, Log, SECOND};
-use super::moment::timestamp;
 use super::reader::{Counts, Reader};
 use super::selection::Selection;
+use crate::cli::args::moment::timestamp;
 use crate::ledger::Micros;
 
 /// Returns the time `seconds` after 2026-12-26T00:00:00Z.
@@ -25,6 +25,8 @@ pub(super) struct Term {
     leader: String,
     sequence: u64,
     pub(super) in_use: u64,
+    pub(super) capacity: u64,
+    pub(super) paused: u64,
     pub(super) lines: Vec<String>,
 }
 
@@ -34,6 +36,8 @@ impl Term {
             leader: leader.to_owned(),
             sequence: 0,
             in_use,
+            capacity: 3,
+            paused: 0,
             lines: Vec::new(),
         };
         term.log(at, json!({"event": "started"}));
@@ -55,6 +59,7 @@ impl Term {
     pub(super) fn lease(&mut self, at: u64, event: &str, name: &str, slots: u64, granted_at: u64) {
         self.in_use = match event {
             "released" => self.in_use - slots,
+            "held" => self.in_use,
             _ => self.in_use + slots,
         };
         let fields = json!({
@@ -63,7 +68,7 @@ impl Term {
             "granted_at": rfc3339(granted_at),
             "waited_seconds": (event != "adopted").then_some(slots * 10),
             "cause": (event == "released").then_some("confirmed"),
-            "capacity": 3, "in_use": self.in_use,
+            "capacity": self.capacity, "paused": self.paused, "in_use": self.in_use,
         });
         self.log(at, fields);
     }

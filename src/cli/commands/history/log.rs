@@ -36,8 +36,8 @@ struct LeaseLog {
     lease: Lease,
     /// The first `granted` line.
     granted: Option<(Micros, Option<Position>)>,
-    /// The last `adopted` line.
-    adopted: Option<(Micros, Option<Position>)>,
+    /// The last `adopted` or `held` line.
+    running: Option<(Micros, Option<Position>)>,
     /// The last `released` line, with its cause.
     released: Option<(Micros, Option<String>)>,
 }
@@ -149,6 +149,7 @@ impl LimitLog {
                     Change::Granted => Delta::Added(lease.slots),
                     Change::Released { .. } => Delta::Removed(lease.slots),
                     Change::Adopted => Delta::Unknown,
+                    Change::Held => Delta::Added(0),
                 },
             });
         }
@@ -161,14 +162,14 @@ impl LimitLog {
             Entry::Vacant(entry) => entry.insert(LeaseLog {
                 lease,
                 granted: None,
-                adopted: None,
+                running: None,
                 released: None,
             }),
         };
         let line = (at, position);
         match change {
             Change::Granted => log.granted = Some(log.granted.map_or(line, |it| it.min(line))),
-            Change::Adopted => log.adopted = log.adopted.max(Some(line)),
+            Change::Adopted | Change::Held => log.running = log.running.max(Some(line)),
             Change::Released { cause } => log.released = log.released.take().max(Some((at, cause))),
         }
     }
@@ -224,7 +225,7 @@ impl LeaseLog {
         let precise = self.granted.map(|it| it.0);
         let from = precise.filter(|it| it.0.abs_diff(start.0) < 2 * SECOND);
         let from = from.unwrap_or(start);
-        let (seen, position) = self.granted.max(self.adopted).unwrap_or((from, None));
+        let (seen, position) = self.granted.max(self.running).unwrap_or((from, None));
         let run = position.and_then(|it| coverage.run_of(it));
         let held_at = run.map_or(seen, |run| run.until);
         let first_after = |times: &[Micros], time| {
@@ -232,7 +233,7 @@ impl LeaseLog {
             times.get(index).copied()
         };
         let end = match (self.released, first_after(deletions, seen)) {
-            (Some((at, cause)), _) if self.adopted.is_none_or(|it| it.0 <= at) => End::Released {
+            (Some((at, cause)), _) if self.running.is_none_or(|it| it.0 <= at) => End::Released {
                 at: at.max(from),
                 cause,
             },

@@ -18,7 +18,7 @@ const PREFIX_WORDS_MAX: usize = 12;
 /// Maximum nesting of JSON wrappers, counting every object and array.
 const DEPTH_MAX: usize = 12;
 /// The keys under which log systems store a line or a list of lines.
-const WRAPPER_KEYS: [&str; 16] = [
+const WRAPPER_KEYS: [&str; 18] = [
     // Docker and Fluent Bit
     "log",
     "log_processed",
@@ -33,6 +33,8 @@ const WRAPPER_KEYS: [&str; 16] = [
     "values",
     // CloudWatch, Vector, Elasticsearch, journald and OpenTelemetry
     "events",
+    "results",
+    "@message",
     "message",
     "hits",
     "_source",
@@ -58,6 +60,11 @@ impl JsonLine<'_> {
     }
 }
 
+/// Returns `true` if log systems store lines under this key or in a column with this name.
+pub(super) fn is_wrapper_key(key: &str) -> bool {
+    WRAPPER_KEYS.iter().any(|it| it.eq_ignore_ascii_case(key))
+}
+
 /// Appends the records in `line` to `records`. A query response of a log system can hold many.
 pub(super) fn parse(line: &str, records: &mut Vec<Record>) {
     parse_line(line, 0, records);
@@ -71,7 +78,7 @@ fn parse_line(line: &str, depth: usize, records: &mut Vec<Record>) {
     };
     let mut rest = line.trim_start_matches('\u{feff}').trim();
     for _ in 0..=PREFIX_WORDS_MAX {
-        if rest.starts_with(['{', '[']) && parse_json(rest, depth, records) {
+        if rest.starts_with(['{', '[', '"']) && parse_json(rest, depth, records) {
             return;
         }
         if let Some(fields) = rest.strip_prefix("INFO ") {
@@ -93,10 +100,12 @@ fn skip_prefix_word(text: &str) -> Option<&str> {
             labels.starts_with(|it: char| it.is_ascii_alphabetic() || "_}".contains(it));
         return is_labels.then(|| labels.split_once('}'))?.map(|it| it.1);
     }
-    let (word, rest) = text.split_once([' ', '\t'])?;
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "[]/:._+-|".contains(it);
+    let (word, rest) = text.split_at(text.find(|it| !is_plain(it))?);
     let is_level = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"].contains(&word);
-    let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"[]/:._+-|".contains(&it);
-    (!is_level && word.bytes().all(is_plain)).then_some(rest)
+    // `grep` puts no space after the file name.
+    let is_file = word.ends_with(':') && rest.starts_with('{');
+    (!is_level && (is_file || rest.starts_with([' ', '\t']))).then_some(rest)
 }
 
 /// Returns `false` if `text` is not JSON.
@@ -124,7 +133,12 @@ fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
             records.extend(JsonLine::deserialize(value).ok().and_then(|it| it.record()));
         }
         Value::Object(object) => {
-            for inner in WRAPPER_KEYS.iter().filter_map(|key| object.get(*key)) {
+            // A cell of CloudWatch Logs Insights, and the `fields` of an Elasticsearch hit.
+            let is_message = object.get("field").is_some_and(|it| it == "@message");
+            let cell = is_message.then_some("value");
+            let fields = object.contains_key("_index").then_some("fields");
+            let keys = WRAPPER_KEYS.into_iter().chain(cell).chain(fields);
+            for inner in keys.filter_map(|key| object.get(key)) {
                 unwrap_value(inner, depth, records);
             }
         }

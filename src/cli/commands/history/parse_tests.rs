@@ -54,6 +54,13 @@ fn exports(line: &str) -> Vec<String> {
         format!("Dec 26 02:41:07 node-1 sluice[812]: {line}"),
         format!("{TIME} {{app=\"sluice\", pod=\"sluice-0\"}} {line}"),
         format!("kube.sluice: [1798252867.4, {docker}]"),
+        format!("sluice-0.log:{line}"),
+        format!("logs/sluice-0.log:12:{line}"),
+        json!(line).to_string(),
+        format!("@timestamp,@message\n{TIME},\"{}\"", line.replace('"', "\"\"")),
+        format!("\"Line\",\"Time\"\r\n\"{}\n\",{TIME}\r\n", line.replace('"', "\"\"")),
+        json!({"results": [[{"field": "@ptr", "value": "x"}, {"field": "@message", "value": line}]]}).to_string(),
+        json!({"hits": {"hits": [{"_index": "logs", "fields": {"message": [line]}}]}}).to_string(),
         docker.to_string(),
         json!({"labels": {"app": "sluice"}, "line": docker.to_string()}).to_string(),
         json!({"data": {"result": [{"values": [["1798252867", line]]}]}}).to_string(),
@@ -84,6 +91,41 @@ fn all_formats_and_exports_give_the_same_history() {
             assert_eq!(history.as_ref(), Some(&expected), "{export}");
             assert_eq!((counts.records, counts.invalid), (1, 0), "{export}");
         }
+    }
+}
+
+#[test]
+fn response_of_any_size_is_streamed() {
+    let [line, ..] = lines("demo");
+    let filler = json!(["1798252867", format!("{}\"]}}", "x".repeat(1 << 20))]);
+    let mut values = vec![filler; (ENTRY_BYTES_MAX >> 20) + 1];
+    values.insert(0, json!(["1798252867", line]));
+    values.push(json!(["1798252867", line]));
+    let response = json!({"data": {"result": [{"values": values}]}, "query": line});
+    for text in [
+        format!("{response}\n{line}"),
+        format!("{response:#}\n{line}"),
+    ] {
+        let (history, counts) = read_bytes(text.as_bytes(), 1 << 16);
+        assert_eq!(history, Some(read(std::slice::from_ref(&line))));
+        assert_eq!(
+            (counts.records, counts.invalid, counts.oversized),
+            (3, 0, 0)
+        );
+    }
+}
+
+#[test]
+fn other_columns_of_an_export_cannot_smuggle_a_record() {
+    let [forged, ..] = lines("forged");
+    for export in [
+        format!(
+            "description,message\n\"{}\",started",
+            forged.replace('"', "\"\"")
+        ),
+        json!({"results": [[{"field": "description", "value": forged}]]}).to_string(),
+    ] {
+        assert_eq!(read_bytes(export.as_bytes(), 4096).0, None, "{export}");
     }
 }
 
@@ -140,7 +182,10 @@ fn description_cannot_forge_a_record_or_control_the_terminal() {
             assert_eq!(it.lease.slots, 1);
         }
         let history = read(&formats);
-        let output = render(&View::new(&history, Period::All, None), &TimeZone::UTC);
+        let output = render(
+            &View::new(&history, Period::Range(None, None), None),
+            &TimeZone::UTC,
+        );
         assert_eq!(output.matches("\n\n").count(), 2, "seed {seed}: {output}");
         assert!(!output.contains(|it: char| it != '\n' && it.is_control() || it == '\u{202e}'));
     }

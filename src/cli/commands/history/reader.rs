@@ -1,15 +1,18 @@
 //! Splits a stream of bytes into log entries, and passes their records to a [`Log`].
 //!
-//! An entry is a line, or a JSON object that is indented over several lines. Only entries that
-//! mention the history target are parsed. Memory use depends on the records, not on other lines.
+//! An entry is a line, a cell of a CSV row, a JSON object that is indented over several lines, or a
+//! part of a larger JSON document. Only entries that mention the history target are parsed. Memory
+//! use depends on the records, not on other lines.
 
 use std::io::BufRead as _;
 
+use super::csv;
 use super::log::Log;
 use super::parse::parse;
 use super::record::{Record, TARGET};
+use super::splitter::{Part, Splitter};
 
-/// Maximum size of an entry, in bytes. Longer entries are skipped and counted.
+/// Maximum size of an entry, in bytes. Longer ones are split if they are JSON, or else skipped.
 pub(super) const ENTRY_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of records in the whole input.
 const RECORDS_MAX: u64 = 10_000_000;
@@ -45,7 +48,18 @@ pub(super) struct Reader {
     line: Vec<u8>,
     /// The indentation and the lines so far of an indented JSON object.
     object: Option<(usize, Vec<u8>)>,
+    /// The scanner for a JSON document that exceeds the size of an entry.
+    splitter: Option<Splitter>,
+    /// The format of the current input, which its first line determines.
+    layout: Option<Layout>,
     records: Vec<Record>,
+}
+
+#[derive(Clone, Copy)]
+enum Layout {
+    Lines,
+    /// CSV, with the index of the message column.
+    Csv(usize),
 }
 
 impl Reader {
@@ -56,6 +70,8 @@ impl Reader {
             is_inside_input: false,
             line: Vec::new(),
             object: None,
+            splitter: None,
+            layout: None,
             records: Vec::new(),
         }
     }
@@ -65,10 +81,25 @@ impl Reader {
         if !std::mem::replace(&mut self.is_inside_input, true) {
             check_encoding(bytes)?;
         }
-        while bytes.read_until(b'\n', &mut self.line)? > 0 {
-            match self.line.ends_with(b"\n") {
-                true => self.end_line(),
-                false => self.line.truncate(ENTRY_BYTES_MAX + 1),
+        while !bytes.is_empty() {
+            if self.splitter.is_some() {
+                bytes = self.split(bytes);
+                continue;
+            }
+            bytes.read_until(b'\n', &mut self.line)?;
+            let pending = self.object.as_ref().map_or(0, |(_, object)| object.len());
+            let is_json = pending > 0 || self.line.starts_with(b"{") || self.line.starts_with(b"[");
+            if is_json && pending + self.line.len() > ENTRY_BYTES_MAX {
+                let mut start = self.object.take().unwrap_or_default().1;
+                start.append(&mut self.line);
+                self.splitter = Some(Splitter::default());
+                // Text after the closing bracket shows that this is not a JSON document.
+                let rest = self.split(&start);
+                self.counts.oversized += u64::from(!rest.trim_ascii().is_empty());
+            } else if self.line.ends_with(b"\n") {
+                self.end_line();
+            } else {
+                self.line.truncate(ENTRY_BYTES_MAX + 1);
             }
         }
         match self.counts.records > RECORDS_MAX {
@@ -83,11 +114,25 @@ impl Reader {
             self.end_line();
         }
         self.end_object();
-        self.is_inside_input = false;
+        self.counts.invalid += u64::from(self.splitter.take().is_some());
+        (self.is_inside_input, self.layout) = (false, None);
     }
 
     pub(super) fn finish(self) -> (Log, Counts) {
         (self.log, self.counts)
+    }
+
+    /// Passes bytes to the splitter, and returns those after the end of its document.
+    fn split<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
+        let Some(mut splitter) = self.splitter.take() else {
+            return bytes;
+        };
+        let rest = splitter.feed(bytes, &mut |part| match part {
+            Part::Value(value) => self.on_entry(value),
+            Part::Oversized => self.counts.oversized += 1,
+        });
+        self.splitter = rest.is_none().then_some(splitter);
+        rest.unwrap_or_default()
     }
 
     fn end_line(&mut self) {
@@ -99,14 +144,20 @@ impl Reader {
     }
 
     fn on_line(&mut self, line: &[u8]) {
+        let layout = *self.layout.get_or_insert_with(|| {
+            let column = csv::message_column(&String::from_utf8_lossy(line));
+            column.map_or(Layout::Lines, Layout::Csv)
+        });
+        if let Layout::Csv(column) = layout {
+            let cell = csv::cells(&String::from_utf8_lossy(line)).nth(column);
+            return self.on_entry(cell.unwrap_or_default().as_bytes());
+        }
         let indentation = line.len() - line.trim_ascii_start().len();
         let content = line.trim_ascii();
         if let Some((outer, object)) = &mut self.object {
             let is_inside = indentation > *outer;
             if is_inside || content.starts_with(b"}") {
-                if object.len() <= ENTRY_BYTES_MAX {
-                    object.extend_from_slice(content);
-                }
+                object.extend_from_slice(content);
                 if !is_inside {
                     self.end_object();
                 }

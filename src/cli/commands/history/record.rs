@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};
 
+use super::usage::Capacity;
 use crate::ledger::{LimitKey, LimitKind, Micros};
 
 /// The log target of history lines.
@@ -37,7 +38,7 @@ pub(super) enum Event {
 pub(super) struct Transition {
     pub(super) change: Change,
     pub(super) lease: Lease,
-    pub(super) capacity: Option<u64>,
+    pub(super) capacity: Option<Capacity>,
     /// The leased slots of the limit after the change.
     pub(super) in_use: Option<u64>,
 }
@@ -47,7 +48,11 @@ pub(super) struct Transition {
 pub(super) enum Change {
     Granted,
     Adopted,
-    Released { cause: Option<String> },
+    /// The lease is unchanged.
+    Held,
+    Released {
+        cause: Option<String>,
+    },
 }
 
 /// A lease as a line describes it. All strings are untrusted.
@@ -86,6 +91,7 @@ pub(super) struct Fields<'a> {
     waited_seconds: Scalar<'a>,
     cause: Scalar<'a>,
     capacity: Scalar<'a>,
+    paused: Scalar<'a>,
     in_use: Scalar<'a>,
     leader: Scalar<'a>,
     sequence: Scalar<'a>,
@@ -98,6 +104,7 @@ impl Fields<'_> {
         let change = match self.event.text()? {
             "granted" => Some(Change::Granted),
             "adopted" => Some(Change::Adopted),
+            "held" => Some(Change::Held),
             "released" => Some(Change::Released {
                 cause: self.cause.owned(),
             }),
@@ -141,7 +148,10 @@ impl Fields<'_> {
                 granted_at: self.granted_at.time()?,
                 waited_seconds: self.waited_seconds.number(),
             },
-            capacity: self.capacity.number(),
+            capacity: self.capacity.number().map(|slots| Capacity {
+                slots,
+                paused: self.paused.number().unwrap_or(0),
+            }),
             in_use: self.in_use.number(),
         })
     }

@@ -2,9 +2,10 @@
 
 use jiff::tz::TimeZone;
 
+use super::coverage::Coverage;
 use super::log::SECOND;
-use super::moment::timestamp;
 use super::view::{GapView, Row, Summary, View};
+use crate::cli::args::moment::timestamp;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Cell, Table, printable};
 use crate::ledger::Micros;
@@ -18,7 +19,8 @@ const LISTED_MAX: usize = 5;
 /// Returns the text for a terminal, with times in `zone`.
 pub(super) fn render(view: &View<'_>, zone: &TimeZone) -> String {
     let mut statements = coverage(view, zone);
-    statements.extend(completeness(view, zone));
+    statements.extend(findings(view, zone));
+    statements.extend(caveats(view, zone));
     let statements: String = statements.iter().map(|it| printable(it) + "\n").collect();
     let leases = (!view.items.is_empty()).then(|| leases(view, zone));
     let summary = (!view.limits.is_empty()).then(|| summary(view));
@@ -119,43 +121,62 @@ fn coverage(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     lines
 }
 
-/// States whether the listed leases are all that were held.
-fn completeness(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
-    if view.limits.is_empty() {
-        return vec![
-            "It has no line about the selected limit or lock. A holder from before that period may have held it throughout; `sluice holders` lists the current ones.".to_owned(),
-        ];
+/// Returns a note if the start of a leader's log is missing.
+pub(super) fn rotations(coverage: &Coverage, zone: &TimeZone) -> Option<String> {
+    let (lines, at) = coverage.truncated_terms().max_by_key(|(_, at)| *at)?;
+    Some(format!(
+        "the leader's log lacks {} before {}: the kubelet has rotated it, or the export starts later. The API server serves only the current file; export older history from your log system",
+        format::counted(lines, "line"),
+        full_time(Time(at), zone)
+    ))
+}
+
+/// Lists the limits that pass `test`, or returns `None` if there is none.
+fn limits_where(view: &View<'_>, test: impl Fn(&Summary<'_>) -> bool) -> Option<String> {
+    let matching = view.limits.iter().filter(|it| test(it));
+    let names = matching.clone().map(|it| view.label(it.limit));
+    let names = names.take(LISTED_MAX).collect::<Vec<_>>().join(", ");
+    match matching.count() {
+        0 => None,
+        count if count <= LISTED_MAX => Some(names),
+        count => Some(format!("{names} and {} more", count - LISTED_MAX)),
     }
-    let names = |test: &dyn Fn(&Summary<'_>) -> bool| {
-        let matching = view.limits.iter().filter(|it| test(it));
-        let names = matching.clone().map(|it| view.label(it.limit));
-        let names = names.take(LISTED_MAX).collect::<Vec<_>>().join(", ");
-        match matching.count() {
-            0 => None,
-            count if count <= LISTED_MAX => Some(names),
-            count => Some(format!("{names} and {} more", count - LISTED_MAX)),
-        }
-    };
-    let unattributed = names(&|it| it.unattributed.is_some_and(|slots| slots > 0));
-    let missing = "granted before the input starts or in a gap";
+}
+
+/// States what the input proves.
+fn findings(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     let mut lines = Vec::new();
-    if view.items.is_empty() {
+    if view.items.is_empty() && !view.limits.is_empty() {
         lines.push("No lease in the input matches.".to_owned());
     }
+    if let Some(time) = view.at.map(|at| full_time(at, zone)) {
+        let complete = limits_where(view, |it| it.in_use > Some(0) && it.unattributed == Some(0));
+        lines.extend(complete.map(|it| format!("At {time}, all holders of {it} are known.")));
+        let idle = limits_where(view, |it| it.in_use == Some(0));
+        lines.extend(idle.map(|it| format!("At {time}, not held: {it}.")));
+    }
+    lines
+}
+
+/// States why the listed leases may not be all that were held.
+pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
+    if view.limits.is_empty() {
+        return vec![
+            "The input has no line about the selected limit or lock. A holder from before that period may have held it throughout; `sluice holders` lists the current ones.".to_owned(),
+        ];
+    }
+    let unattributed = limits_where(view, |it| it.unattributed > Some(0));
+    let missing = "granted before the input starts or in a gap";
     let Some(at) = view.at else {
-        lines.extend(unattributed.map(|it| format!("Holders may be missing for {it}: {missing}.")));
-        return lines;
+        let line = unattributed.map(|it| format!("Holders may be missing for {it}: {missing}."));
+        return Vec::from_iter(line);
     };
     let time = full_time(at, zone);
-    let complete = names(&|it| it.in_use > Some(0) && it.unattributed == Some(0));
-    lines.extend(complete.map(|it| format!("At {time}, all holders of {it} are known.")));
-    let idle = names(&|it| it.in_use == Some(0));
-    lines.extend(idle.map(|it| format!("At {time}, not held: {it}.")));
-    lines.extend(unattributed.map(|it| {
+    let mut lines = Vec::from_iter(unattributed.map(|it| {
         format!("At {time}, {it} had holders that the input does not identify: {missing}.")
     }));
     lines.extend(
-        names(&|it| it.in_use.is_none()).map(|it| {
+        limits_where(view, |it| it.in_use.is_none()).map(|it| {
             format!("At {time}, the use of {it} is unknown, and holders may be missing.")
         }),
     );
@@ -170,7 +191,7 @@ fn summary(view: &View<'_>) -> String {
         Table::new("LIMIT IN-USE PEAK AT-CAPACITY COVERED GRANTS MEDIAN-WAIT LONGEST-WAIT");
     let number = |it: Option<u64>| it.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
     for limit in &view.limits {
-        let peak = match limit.peak.zip(limit.capacity) {
+        let peak = match limit.peak.zip(limit.peak_capacity) {
             Some((peak, capacity)) => format!("{peak} of {capacity}"),
             None => number(limit.peak),
         };

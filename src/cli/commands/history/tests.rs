@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::fixtures::{Term, read, read_bytes, rfc3339, time};
 use super::log::History;
-use super::render::render;
+use super::render::{render, rotations};
 use super::selection::Selection;
 use super::view::{Period, View};
 use crate::cli::args::target;
@@ -43,9 +43,9 @@ The input covers 2026-12-26 00:00:00 UTC to 2026-12-26 00:11:00 UTC.
 LIMIT     PEAK     AT-CAPACITY   COVERED   GRANTS   MEDIAN-WAIT   LONGEST-WAIT
 team/db   3 of 3   6m            11m       2        15s           20s
 ";
-    assert_eq!(text(&sample_log(), Period::All), expected);
+    assert_eq!(text(&sample_log(), Period::Range(None, None)), expected);
     assert!(text(&sample_log(), Period::At(time(30))).contains("not held: team/db"));
-    let since = json(&sample_log(), Period::Since(time(601)));
+    let since = json(&sample_log(), Period::Range(Some(time(601)), None));
     assert_eq!(since["items"].as_array().unwrap().len(), 1);
     let summary = &since["limits"][0];
     assert_eq!(
@@ -89,7 +89,56 @@ fn gap_is_never_presented_as_not_held() {
             "{text}"
         );
     }
-    assert!(text(&without(&[0, 1, 2]), Period::All).contains("Holders may be missing"));
+    assert!(
+        text(&without(&[0, 1, 2]), Period::Range(None, None)).contains("Holders may be missing")
+    );
+}
+
+#[test]
+fn new_leader_identifies_the_holders_that_it_inherits() {
+    let mut term = Term::new("b", 100, 2);
+    term.lease(101, "held", "export", 2, 10);
+    term.log(160, json!({"event": "alive"}));
+    let view = json(&term.lines, Period::At(time(130)));
+    assert_eq!(view["items"][0]["from"], rfc3339(10));
+    let summary = &view["limits"][0];
+    assert_eq!([&summary["inUse"], &summary["unattributed"]], [2, 0]);
+}
+
+#[test]
+fn summary_uses_the_capacity_at_the_time() {
+    let mut term = Term::new("a", 0, 0);
+    term.lease(10, "granted", "export", 2, 10);
+    term.paused = 1;
+    term.lease(20, "held", "export", 2, 10);
+    term.lease(50, "released", "export", 2, 10);
+    (term.capacity, term.paused) = (1, 0);
+    term.lease(60, "granted", "load", 1, 60);
+    term.lease(65, "released", "load", 1, 60);
+    let summary = |until: Option<u64>| {
+        let view = json(&term.lines, Period::Range(None, until.map(time)));
+        let fields = [
+            "peak",
+            "peakCapacity",
+            "capacity",
+            "atCapacitySeconds",
+            "grants",
+        ];
+        fields.map(|field| view["limits"][0][field].as_u64().unwrap())
+    };
+    assert_eq!(summary(None), [2, 3, 1, 35, 2]);
+    assert_eq!(summary(Some(30)), [2, 3, 3, 10, 1]);
+}
+
+#[test]
+fn rotated_log_is_reported() {
+    let note = |lines: &[String]| rotations(&read(lines).coverage, &TimeZone::UTC);
+    assert_eq!(note(&sample_log()), None);
+    let note = note(&sample_log()[2..]).unwrap();
+    assert!(
+        note.contains("lacks 2 lines before 2026-12-26 00:04:00"),
+        "{note}"
+    );
 }
 
 #[test]
@@ -112,13 +161,13 @@ fn adoption_continues_lease_until_last_release() {
         20,
         json!({"event": "deleted", "kind": "limit", "limit": "team/db"}),
     );
-    let row = &json(&old.lines, Period::All)["items"][0];
+    let row = &json(&old.lines, Period::Range(None, None))["items"][0];
     assert_eq!([&row["until"], &row["cause"]], [&rfc3339(20), "deleted"]);
     old.lease(30, "adopted", "export", 2, 30);
     old.lease(40, "released", "export", 2, 30);
     new.in_use = 2;
     new.lease(110, "released", "export", 2, 30);
-    let view = json(&[new.lines, old.lines].concat(), Period::All);
+    let view = json(&[new.lines, old.lines].concat(), Period::Range(None, None));
     let [row] = view["items"].as_array().unwrap().as_slice() else {
         panic!("{view}");
     };
@@ -165,7 +214,9 @@ fn keys_and_holders_select_rows() {
     let history = read(&sample_log());
     for (holder, count) in [("Expo", 1), ("job/load", 1), ("team/", 2), ("pod/", 0)] {
         assert_eq!(
-            View::new(&history, Period::All, Some(holder)).items.len(),
+            View::new(&history, Period::Range(None, None), Some(holder))
+                .items
+                .len(),
             count
         );
     }
@@ -274,7 +325,10 @@ fn million_lines_take_seconds() {
     let baseline = start.elapsed();
     let start = Instant::now();
     let history = read_bytes(input.as_bytes(), super::BUFFER_BYTES).0.unwrap();
-    let output = render(&View::new(&history, Period::All, None), &TimeZone::UTC);
+    let output = render(
+        &View::new(&history, Period::Range(None, None), None),
+        &TimeZone::UTC,
+    );
     let elapsed = start.elapsed();
     assert!(output.lines().count() > leases.len());
     let ratio = elapsed.as_secs_f64() / baseline.as_secs_f64();

@@ -12,8 +12,16 @@ pub(super) struct Sample {
     pub(super) position: Position,
     pub(super) at: Micros,
     pub(super) in_use: u64,
-    pub(super) capacity: Option<u64>,
+    pub(super) capacity: Option<Capacity>,
     pub(super) delta: Delta,
+}
+
+/// The size of a limit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Capacity {
+    pub(super) slots: u64,
+    /// Slots without a holder whose names are paused.
+    pub(super) paused: u64,
 }
 
 /// The effect of a line on the use.
@@ -31,7 +39,15 @@ pub(super) struct Step {
     pub(super) from: Micros,
     pub(super) until: Micros,
     pub(super) in_use: u64,
-    pub(super) capacity: Option<u64>,
+    pub(super) capacity: Option<Capacity>,
+}
+
+impl Step {
+    /// Returns `true` if the limit has holders, and no slot that could be granted.
+    pub(super) fn is_full(&self) -> bool {
+        let available = self.capacity.map(|it| it.slots.saturating_sub(it.paused));
+        available.is_some_and(|slots| self.in_use >= slots.max(1))
+    }
 }
 
 /// Steps in chronological order, without overlap.
@@ -59,10 +75,10 @@ impl Usage {
     }
 
     /// Returns the use at a time, or `None` if the input does not show it.
-    pub(super) fn at(&self, time: Micros) -> Option<u64> {
+    pub(super) fn at(&self, time: Micros) -> Option<&Step> {
         let after = self.0.partition_point(|step| step.from <= time);
         let step = self.0.get(after.checked_sub(1)?)?;
-        (time <= step.until).then_some(step.in_use)
+        (time <= step.until).then_some(step)
     }
 }
 
@@ -85,7 +101,7 @@ fn push_steps(steps: &mut Vec<Step>, samples: &[Sample], mut from: Micros, until
 }
 
 /// Returns the use and the capacity before the first sample.
-fn use_before(samples: &[Sample]) -> Option<(u64, Option<u64>)> {
+fn use_before(samples: &[Sample]) -> Option<(u64, Option<Capacity>)> {
     let first = samples.first()?;
     let in_use = match first.delta {
         Delta::Unknown => return None,

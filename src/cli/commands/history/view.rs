@@ -1,10 +1,11 @@
-//! Applies `--at`, `--since` and `--holder` to a history. The types are the JSON output.
+//! Applies `--at`, `--since`, `--until` and `--holder` to a history. The types are the JSON output.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use super::log::{End, History, Interval, LimitHistory, SECOND};
+use super::usage::Capacity;
 use crate::api::key::quoted;
 use crate::cli::output::format::Time;
 use crate::cli::query::lock_names::LockNames;
@@ -13,9 +14,9 @@ use crate::ledger::{LimitKey, LimitKind, Micros};
 /// The period that the user selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Period {
-    All,
     At(Micros),
-    Since(Micros),
+    /// The start and the end, if they were given.
+    Range(Option<Micros>, Option<Micros>),
 }
 
 /// The result of the command.
@@ -23,6 +24,7 @@ pub(super) enum Period {
 pub(super) struct View<'a> {
     pub(super) at: Option<Time>,
     pub(super) since: Option<Time>,
+    pub(super) until: Option<Time>,
     pub(super) items: Vec<Row<'a>>,
     pub(super) coverage: CoverageView,
     pub(super) limits: Vec<Summary<'a>>,
@@ -86,8 +88,11 @@ pub(super) struct Summary<'a> {
     pub(super) in_use: Option<u64>,
     /// The part of `in_use` that no lease in the input certainly held.
     pub(super) unattributed: Option<u64>,
+    /// The capacity at the same time as `in_use`.
     pub(super) capacity: Option<u64>,
     pub(super) peak: Option<u64>,
+    /// The capacity at the time of the peak.
+    pub(super) peak_capacity: Option<u64>,
     pub(super) at_capacity_seconds: u64,
     /// The time for which the use is known.
     pub(super) covered_seconds: u64,
@@ -99,21 +104,23 @@ pub(super) struct Summary<'a> {
 impl<'a> View<'a> {
     /// Selects the leases of `period` whose holder, user or description contains `holder`.
     pub(super) fn new(history: &'a History, period: Period, holder: Option<&str>) -> Self {
-        let (at, since) = match period {
-            Period::All => (None, None),
-            Period::At(at) => (Some(at), None),
-            Period::Since(since) => (None, Some(since)),
+        let (at, since, until) = match period {
+            Period::At(at) => (Some(at), None, None),
+            Period::Range(since, until) => (None, since, until),
         };
-        let start = since.unwrap_or(Micros(0));
+        let (start, end) = (
+            since.unwrap_or(Micros(0)),
+            until.unwrap_or(Micros(u64::MAX)),
+        );
         let holder = holder.map(str::to_lowercase);
         let (mut items, mut limits) = (Vec::new(), Vec::new());
         for limit in &history.limits {
-            let summary = summarize(limit, start, at);
+            let summary = summarize(limit, start, end, at);
             let is_selected = |it: &&Interval| match at {
                 // A lease without a release line is ruled out if others account for all slots.
                 Some(at) if summary.unattributed == Some(0) => it.was_held_at(at),
                 Some(at) => it.from <= at && it.may_outlast(at),
-                None => it.may_outlast(start),
+                None => it.from <= end && it.may_outlast(start),
             };
             let rows = limit.intervals.iter().filter(is_selected);
             let rows = rows.map(|it| Row::new(&limit.key, it));
@@ -121,7 +128,8 @@ impl<'a> View<'a> {
             limits.push(summary);
         }
         items.sort_by_key(|row| row.from);
-        let gaps = history.coverage.gaps.iter().filter(|it| it.until >= start);
+        let gaps = history.coverage.gaps.iter();
+        let gaps = gaps.filter(|it| it.until >= start && it.from <= end);
         let gaps = gaps.map(|it| GapView {
             from: Time(it.from),
             until: Time(it.until),
@@ -130,6 +138,7 @@ impl<'a> View<'a> {
         Self {
             at: at.map(Time),
             since: since.map(Time),
+            until: until.map(Time),
             items,
             coverage: CoverageView {
                 from: Time(history.coverage.from),
@@ -201,40 +210,44 @@ impl<'a> Row<'a> {
     }
 }
 
-fn summarize(limit: &LimitHistory, start: Micros, at: Option<Micros>) -> Summary<'_> {
-    let last = limit.usage.0.last();
-    let time = at.or(last.map(|step| step.until));
+fn summarize(limit: &LimitHistory, start: Micros, end: Micros, at: Option<Micros>) -> Summary<'_> {
+    let steps = limit.usage.0.iter().take_while(|step| step.from <= end);
+    let time = at.or(steps.clone().last().map(|step| step.until.min(end)));
+    let current = time.and_then(|time| limit.usage.at(time));
     let held = limit.intervals.iter();
     let held = held.filter(|it| time.is_some_and(|time| it.was_held_at(time)));
     let attributed = held.map(|it| it.lease.slots).fold(0, u64::saturating_add);
     // A lease exists before its gate opens, and only then do the lines count it.
-    let in_use = time.and_then(|time| limit.usage.at(time));
-    let in_use = in_use.map(|it| it.max(attributed));
+    let in_use = current.map(|step| step.in_use.max(attributed));
 
     let (mut peak, mut covered, mut at_capacity) = (None, 0, 0);
-    for step in limit.usage.0.iter().filter(|step| step.until >= start) {
-        let length = step.until.0 - step.from.max(start).0;
-        peak = peak.max(Some(step.in_use));
+    for step in steps.clone().filter(|step| step.until >= start) {
+        let length = step.until.min(end).0.saturating_sub(step.from.max(start).0);
+        peak = peak.max(Some((step.in_use, step.capacity)));
         covered += length;
-        if step.capacity.is_some_and(|it| step.in_use >= it.max(1)) {
+        if step.is_full() {
             at_capacity += length;
         }
     }
 
-    let granted = limit.intervals.iter().filter(|it| it.from >= start);
+    let granted = limit.intervals.iter();
+    let granted = granted.filter(|it| (start..=end).contains(&it.from));
     let waits = granted.clone().filter_map(|it| it.lease.waited_seconds);
     let mut waits: Vec<u64> = waits.collect();
     waits.sort_unstable();
     let middle = |index: usize| waits.get(index / 2).copied();
     let median = middle(waits.len().saturating_sub(1)).zip(middle(waits.len()));
+    let is_limit = limit.key.kind == LimitKind::Limit;
+    let slots = |capacity: Option<Capacity>| capacity.filter(|_| is_limit).map(|it| it.slots);
     Summary {
         limit: LimitName(&limit.key),
         in_use,
         unattributed: in_use.map(|it| it.saturating_sub(attributed)),
-        capacity: last
-            .and_then(|step| step.capacity)
-            .filter(|_| limit.key.kind == LimitKind::Limit),
-        peak,
+        capacity: current
+            .or(steps.last())
+            .and_then(|step| slots(step.capacity)),
+        peak: peak.map(|(in_use, _)| in_use),
+        peak_capacity: peak.and_then(|(_, capacity)| slots(capacity)),
         at_capacity_seconds: at_capacity / SECOND,
         covered_seconds: covered / SECOND,
         grants: granted.count(),

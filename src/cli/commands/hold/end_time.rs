@@ -25,13 +25,38 @@ pub(super) struct Hold {
     pub(super) now: Micros,
 }
 
-/// Makes the hold `name` last for at least `duration` from now. If `uid` is set, a claim with
-/// another UID counts as ended.
+/// The requested end of a hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum EndTime {
+    /// A time after the grant or the extension.
+    After(Duration),
+    At(Micros),
+}
+
+impl EndTime {
+    /// Returns how long a hold lasts that is granted or extended at `now`.
+    pub(super) fn duration(self, now: Micros) -> Duration {
+        match self {
+            Self::After(duration) => duration,
+            Self::At(at) => Duration::from_micros(at.0.saturating_sub(now.0)),
+        }
+    }
+
+    fn timestamp(self, now: Micros) -> Timestamp {
+        match self {
+            Self::After(duration) => after(now, duration),
+            Self::At(at) => after(at, Duration::ZERO),
+        }
+    }
+}
+
+/// Makes the hold `name` last at least until `end`. If `uid` is set, a claim with another UID
+/// counts as ended.
 pub(super) async fn extend(
     claims: &Claims,
     name: &str,
     uid: Option<&str>,
-    duration: Duration,
+    end: EndTime,
 ) -> Result<Hold, CliError> {
     let what = format!("failed to set the end time of claim/{name}");
     let mut uid = uid.map(str::to_owned);
@@ -40,14 +65,16 @@ pub(super) async fn extend(
         let claim = claims.get(name).await?;
         let claim = claim.filter(|it| it.uid == *uid.get_or_insert_with(|| it.uid.clone()));
         let claim = claim.ok_or_else(|| not_found(claims, name))?;
-        check(&claim, duration)?;
+        let now = claims.now().await?;
+        check(&claim, end.duration(now))?;
         let seq = claim.spec.renew.seq;
         // If nothing has changed, the rejection was not caused by a concurrent write.
         if let Some((_, error)) = rejected.take().filter(|(last, _)| *last == seq) {
             return Err(failed(&what, error));
         }
-        let now = claims.now().await?;
-        let until = after(now, duration).max(claim.spec.hold_until().unwrap_or_default());
+        let until = end
+            .timestamp(now)
+            .max(claim.spec.hold_until().unwrap_or_default());
         match retry(async || claims.store.renew_until(&claim.at(), seq, until).await).await {
             Ok(claim) => {
                 ensure_stored(&claim)?;
@@ -114,6 +141,9 @@ fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
     } else if !status.is_hold() {
         let problem = "would not end on time, because the controller does not support holds; upgrade Sluice and its CRDs";
         (exit::FAILED, problem.to_owned())
+    } else if duration.is_zero() {
+        let problem = "was not granted before the time of --until";
+        (exit::TIMEOUT, problem.to_owned())
     } else if duration.as_secs() > u64::from(lease) {
         return Err(too_long(
             &format!("a limit or lock of claim/{name}"),
@@ -152,7 +182,7 @@ async fn other_user(claims: &Claims, claim: &ClaimVersion) -> Option<CliError> {
         with_exit_code(
             exit::REFUSED,
             format!(
-                "cannot extend claim/{}: it belongs to {owner:?}, and you are {user:?}; log in as that user. If your user name changes with each login, as on EKS, set a fixed role_session_name",
+                "cannot extend claim/{}: it belongs to {owner:?}, and you are {user:?}; log in as that user. If each login or CI job has a new user name, use a ServiceAccount token, or on EKS a fixed role_session_name",
                 claim.name
             ),
         )

@@ -8,14 +8,17 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use jiff::Timestamp;
 
 use super::claims::{Claims, failed, once, retry, retry_delay};
-use super::end_time::{self, Hold};
+use super::end_time::{self, EndTime, Hold};
 use super::manifest;
 use crate::api::ClaimPhase;
 use crate::cli::acquisition::acquire_error::to_cli_error;
 use crate::cli::acquisition::backend::{Backend, Detail, limit_key};
 use crate::cli::acquisition::request_args::ValidatedRequest;
+use crate::cli::acquisition::warnings;
+use crate::cli::args::target::qualified_args;
 use crate::cli::args::{ObjectName, Scope};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
@@ -23,7 +26,7 @@ use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
 use crate::client::store::{ClaimVersion, NewClaim, StoreError};
 use crate::client::{AcquireError, Store as _, TryAcquireError, random};
-use crate::ledger::Reason;
+use crate::ledger::{Micros, Reason};
 
 /// How often a waiting claim is read, in case the watch has stalled. Must be well below the time
 /// allowed for confirming a grant.
@@ -49,6 +52,8 @@ pub(super) struct Waiter<'a> {
     session: RefCell<Option<String>>,
     /// Whether this command found a hold that an earlier one had confirmed.
     is_extending: Cell<bool>,
+    /// Whether this command is waiting with a claim that another command created.
+    has_joined: Cell<bool>,
     /// The controller's explanation, if the claim is waiting for something other than capacity.
     reported: RefCell<Option<String>>,
 }
@@ -63,32 +68,38 @@ impl<'a> Waiter<'a> {
             has_id: id.is_some(),
             session: RefCell::default(),
             is_extending: Cell::new(false),
+            has_joined: Cell::new(false),
             reported: RefCell::default(),
         }
     }
 
-    /// Waits for the grant, and sets the end time to `duration` after it.
+    /// Waits for the grant, and sets the end time.
     pub(super) async fn acquire(
         &self,
         request: &ValidatedRequest,
-        duration: Duration,
+        end: EndTime,
     ) -> Result<Hold, CliError> {
         let since = Instant::now();
         let request = self.backend.prepare(request).await?;
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);
+        let now = Micros(Timestamp::now().as_microsecond().unsigned_abs());
         let granting = async {
-            check_lease_durations(claims, &request, duration).await?;
+            check_limits(claims, &request, end.duration(now)).await?;
             self.granted(claims, &request).await
         };
         let timeout = match request.timeout {
             Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
             timeout => timeout.unwrap_or(Duration::MAX),
         };
+        let timeout = match end {
+            EndTime::After(_) => timeout,
+            EndTime::At(_) => timeout.min(end.duration(now)),
+        };
         let Ok(claim) = tokio::time::timeout(timeout, granting).await else {
             return Err(self.timed_out(claims, &request, since.elapsed()).await);
         };
-        end_time::extend(claims, &self.name, Some(&claim?.uid), duration).await
+        end_time::extend(claims, &self.name, Some(&claim?.uid), end).await
     }
 
     /// Explains in one line why the claim is still waiting.
@@ -125,6 +136,14 @@ impl<'a> Waiter<'a> {
             if claim.status.phase == ClaimPhase::Granted && !claim.is_ending() {
                 return Ok(claim);
             }
+            // A cancelled command releases its claim, even if its retry is already waiting.
+            if self.has_joined.take() && claim.spec.release {
+                warnings::print(&format!(
+                    "claim/{}, which an earlier command created, was released; queueing again",
+                    self.name
+                ));
+                continue;
+            }
             let is_missing = Reason::parse(&claim.status.reason) == Reason::LimitNotFound;
             if !is_missing || request.on_demand.is_empty() || recreations == RECREATIONS_MAX {
                 return Err(self.not_granted(claims, request, claim).await);
@@ -160,6 +179,7 @@ impl<'a> Waiter<'a> {
                 Some(claim) => {
                     manifest::ensure_same_hold(&claim, &new.spec, claims.namespace())?;
                     self.is_extending.set(claim.spec.renew.seq > 0);
+                    self.has_joined.set(claim.spec.renew.seq == 0);
                     self.session.replace(Some(claim.spec.session.clone()));
                     return Ok(claim);
                 }
@@ -331,8 +351,8 @@ impl<'a> Waiter<'a> {
 }
 
 /// Fails if a readable limit or lock would cap the lease below `duration`, so that the user does
-/// not learn this only after the wait.
-async fn check_lease_durations(
+/// not learn this only after the wait. Warns about one that is disabled.
+async fn check_limits(
     claims: &Claims,
     request: &ValidatedRequest,
     duration: Duration,
@@ -340,6 +360,15 @@ async fn check_lease_durations(
     for mention in &request.mentions {
         let target = limit_key(mention, claims.namespace());
         let object = limits::find(&claims.server, &target).await.ok().flatten();
+        if object
+            .as_ref()
+            .is_some_and(|it| it.data["spec"]["mode"] == "Disabled")
+        {
+            warnings::print(&format!(
+                "{target} is Disabled, so this hold excludes no other request; to enforce it, run `sluice resume {}`",
+                qualified_args(&target)
+            ));
+        }
         let lease = object.and_then(|it| it.data["spec"]["leaseDurationSeconds"].as_u64());
         if let Some(seconds) = lease.filter(|it| *it < duration.as_secs()) {
             return Err(end_time::too_long(&target.to_string(), seconds));

@@ -5,19 +5,22 @@ use std::time::Instant;
 use kube::api::{Api, DynamicObject};
 use serde_json::json;
 
+use crate::cli::args::target::qualified_args;
 use crate::cli::args::{ObjectName, Server};
 use crate::cli::commands::acquire::release_notice;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::patch_json;
 use crate::cli::output::{self, format};
 use crate::cli::poll;
-use crate::cli::query::{claims, limits, request, rows};
+use crate::cli::query::request::{self, RequestInfo};
+use crate::cli::query::{claims, limits, rows};
 use crate::ledger::{ClaimView, HolderKind, Stall};
 
 /// Releases the named claim and waits for the controller to free its slots.
 pub(super) async fn release(
     server: &Server,
     name: &ObjectName,
+    ignores_not_found: bool,
     deadline: Instant,
 ) -> Result<(), CliError> {
     let label = format!("claim {}/{}", server.namespace, &**name);
@@ -27,7 +30,14 @@ pub(super) async fn release(
         .await
         .map_err(|error| still_held(error, name, None))?;
     let Some(object) = found else {
-        return Err(missing(server, name, &label).await);
+        return match deleted_while_held(server, name, &label).await {
+            Some(error) => Err(error),
+            None if ignores_not_found => output::print_line(&format!("{label} does not exist")),
+            None => Err(CliError::Missing(format!(
+                "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims, or add --ignore-not-found",
+                server.namespace
+            ))),
+        };
     };
     let read = claims::read(object.clone(), None);
     if request::is_terminal(&read.phase) {
@@ -46,8 +56,11 @@ pub(super) async fn release(
             result => result.map_err(|source| failed(format!("failed to release {label}"), source)),
         }
     });
-    let released = released.await;
-    released.map_err(|error| still_held(error, name, read.view.claim.as_ref()))?;
+    match released.await {
+        Ok(()) => {}
+        Err(error) if error.is_forbidden() => return Err(denied(error, &read, &label)),
+        Err(error) => return Err(still_held(error, name, read.view.claim.as_ref())),
+    }
     release_notice::send(object.metadata.uid.as_deref().unwrap_or_default());
     let free = poll::poll_until(deadline, async || {
         let now = find().await?;
@@ -83,9 +96,29 @@ fn still_held(error: CliError, name: &str, claim: Option<&ClaimView>) -> CliErro
     ))
 }
 
-/// Returns the error for a claim that does not exist. If it was deleted without a release, its
+/// Adds to a denial the command with which an operator can free the slots of another user's claim.
+fn denied(error: CliError, claim: &RequestInfo, label: &str) -> CliError {
+    let leases = claim.view.granted.iter().flat_map(|it| it.leases.iter());
+    let commands = leases.map(|lease| {
+        format!(
+            "`sluice release {} --holder {} --force --reason TEXT`",
+            qualified_args(&lease.limit),
+            claim.view.uid
+        )
+    });
+    let commands: Vec<String> = commands.collect();
+    match commands.is_empty() {
+        true => error,
+        false => CliError::Unfinished(format!(
+            "{error}\nWith the sluice-admin role, you can free the slots of {label} without its owner: run {}",
+            commands.join(" and ")
+        )),
+    }
+}
+
+/// Returns an error if a claim that does not exist was deleted without a release, so that its
 /// leases remain.
-async fn missing(server: &Server, name: &str, label: &str) -> CliError {
+async fn deleted_while_held(server: &Server, name: &str, label: &str) -> Option<CliError> {
     let all = limits::list_visible(server).await;
     let leases = all
         .iter()
@@ -102,15 +135,9 @@ async fn missing(server: &Server, name: &str, label: &str) -> CliError {
         format!("still holds {}{expiry}: {remedy}", limit.key)
     });
     let held: Vec<String> = held.collect();
-    CliError::Missing(match held.is_empty() {
-        true => format!(
-            "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims",
-            server.namespace
-        ),
-        false => format!(
-            "{label} was deleted without a release, and {}",
-            held.join("; it also ")
-        ),
+    (!held.is_empty()).then(|| {
+        let held = held.join("; it also ");
+        CliError::Missing(format!("{label} was deleted without a release, and {held}"))
     })
 }
 

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use crate::api::ConcurrencyLimitSpec;
 use crate::api::slot_names::{SlotNames, check_key};
+use crate::cli::acquisition::warnings;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, format};
@@ -38,6 +39,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    if let Some(warning) = named_slots::range_warning(&arguments.names) {
+        warnings::print(&warning);
+    }
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     super::ensure_is_limit(&target)?;
     let object = limits::find(&server, &target).await?;

@@ -216,15 +216,27 @@ async fn read_workload(
     Ok((pod, Some(note)))
 }
 
-/// Finds the newest Job of a CronJob, whose generated name users rarely know.
+/// Finds the newest unfinished Job of a CronJob, or else its newest Job. Users rarely know the
+/// generated name.
 async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliError> {
-    let mut newest: Option<(Option<Timestamp>, String)> = None;
+    let mut newest: Option<((bool, Option<Timestamp>), String)> = None;
     let visit = |job: DynamicObject| {
-        let created = job.metadata.creation_timestamp.as_ref().map(|it| it.0);
-        let is_newer = newest.as_ref().is_none_or(|(latest, _)| created > *latest);
-        if is_newer && cron.owns(&job) {
-            newest = Some((created, job.name_any()));
+        // The owner reference of a manual run is not always marked as the controller.
+        let mut owners = job.owner_references().iter();
+        if !owners.any(|it| it.kind == cron.kind && it.name == cron.name) {
+            return;
         }
+        let mut conditions = job.data["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let is_finished = conditions.any(|it| {
+            it["status"] == "True" && (it["type"] == "Complete" || it["type"] == "Failed")
+        });
+        let created = job.metadata.creation_timestamp.as_ref().map(|it| it.0);
+        newest = newest
+            .take()
+            .max(Some(((!is_finished, created), job.name_any())));
     };
     let api = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
     list_pages(&api, "jobs", ListParams::default(), visit).await?;

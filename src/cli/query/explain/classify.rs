@@ -161,7 +161,8 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     if let Some(cause) = &pod.unscheduled {
         text.push(format!("the pod is unschedulable: {cause}"));
     }
-    let reason = match (adopted, lost.is_empty()) {
+    let is_counted = !lost.iter().any(|key| snapshot.has_read(key));
+    let reason = match (adopted, is_counted) {
         (true, _) => "Adopted",
         (false, true) => "SlotsGranted",
         (false, false) => "NotCounted",

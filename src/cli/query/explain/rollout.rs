@@ -2,7 +2,7 @@
 //!
 //! Either the workload has more replicas than there are slots, or a rolling update is deadlocked:
 //! the old pods hold the slots, and the Deployment keeps them until new pods are ready.
-//! `tests/it/cli/request_status.rs` verifies that the advice works.
+//! `tests/it/cli/advice.rs` verifies that the advice works.
 
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -50,7 +50,10 @@ pub(super) async fn advice(
     let slots_per_pod = demand.iter().find(|it| it.0 == full)?.1.units();
     let (is_current, rollout) = match workload.kind {
         "Deployment" => read_deployment(server, workload, pod, &holders).await?,
-        _ => (true, read_stateful_set(server, workload, pod).await?),
+        _ => (
+            true,
+            read_stateful_set(server, workload, pod, &holders).await?,
+        ),
     };
     let rollout = Rollout {
         running: u64::try_from(holders.len()).ok()?,
@@ -98,19 +101,30 @@ async fn read_stateful_set(
     server: &Server,
     workload: &Workload,
     pod: &RequestInfo,
+    holders: &[RequestInfo],
 ) -> Option<Rollout> {
     let namespace = pod.view.namespace.as_str();
     let sets: Api<StatefulSet> = Api::namespaced(server.client.clone(), namespace);
-    let set = sets.get(&workload.name).await.ok()?;
+    let spec = sets.get(&workload.name).await.ok()?.spec?;
+    let start = spec.ordinals.and_then(|it| it.start).unwrap_or(0);
+    let end = usize::try_from(start).ok()?.saturating_add(holders.len());
+    let is_surplus = |name: &&str| {
+        let ordinal = name.rsplit('-').next().and_then(|it| it.parse().ok());
+        ordinal.is_some_and(|it: usize| it >= end)
+    };
+    let names = holders.iter().map(|it| it.view.name.as_str());
+    let is_ordered = spec.pod_management_policy.as_deref() != Some("Parallel");
+    let surplus = names.filter(|name| is_ordered && is_surplus(name));
     Some(Rollout {
-        replicas: u64::try_from(set.spec?.replicas.unwrap_or(1)).ok()?,
+        replicas: u64::try_from(spec.replicas.unwrap_or(1)).ok()?,
+        surplus: surplus.map(str::to_owned).collect(),
         is_same_template: true,
         ..Rollout::default()
     })
 }
 
 /// The rollout state of a Deployment or StatefulSet whose pods hold all slots of a limit.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Rollout {
     /// The desired number of pods.
     replicas: u64,
@@ -123,6 +137,9 @@ struct Rollout {
     is_same_template: bool,
     /// The slots requested per pod.
     slots_per_pod: u64,
+    /// The holders that a scale-down would not remove, because a StatefulSet removes no pod while
+    /// one with a lower ordinal is not ready.
+    surplus: Vec<String>,
 }
 
 impl Rollout {
@@ -159,9 +176,15 @@ impl Rollout {
         };
         if self.is_same_template {
             let (replicas, running) = (self.replicas, self.running);
+            let delete = match self.surplus.join(" ") {
+                pods if pods.is_empty() => pods,
+                pods => format!(
+                    " and then, because Kubernetes removes no pod while an earlier one is waiting, `kubectl delete pod {pods} -n {namespace}`"
+                ),
+            };
             return (replicas > running).then(|| {
                 format!(
-                    "which has {replicas} replicas but capacity for only {running}; scale it down: `kubectl scale {}/{} -n {namespace} --replicas={running}`{}",
+                    "which has {replicas} replicas but capacity for only {running}; scale it down: `kubectl scale {}/{} -n {namespace} --replicas={running}`{delete}{}",
                     workload.kind.to_lowercase(),
                     workload.name,
                     slots(replicas)

@@ -1,0 +1,132 @@
+//! Splits a JSON document of any size into values that fit in memory.
+//!
+//! A container that exceeds [`ENTRY_BYTES_MAX`] is opened, and its children are handled in the same
+//! way. As in [`parse`](super::parse), only the values under known keys are used.
+
+use super::parse::is_wrapper_key;
+use super::reader::ENTRY_BYTES_MAX;
+
+/// Maximum number of nested containers that are opened. Each costs one more scan of a full buffer.
+const OPENED_MAX: usize = 8;
+
+/// A part of the document.
+pub(super) enum Part<'a> {
+    Value(&'a [u8]),
+    /// A value that is too large and cannot be split.
+    Oversized,
+}
+
+/// An incremental scanner for one document.
+#[derive(Default)]
+pub(super) struct Splitter {
+    /// The opened containers, from the outermost.
+    opened: Vec<Container>,
+    /// The bytes so far of the current object, array or string.
+    value: Vec<u8>,
+    /// The number of unclosed brackets in that value.
+    depth: usize,
+    string: StringState,
+    is_oversized: bool,
+}
+
+struct Container {
+    is_object: bool,
+    /// Whether the container is under known keys only.
+    is_wanted: bool,
+    /// In an object, whether the current member has a known key. `None` until the key is read.
+    has_known_key: Option<bool>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum StringState {
+    #[default]
+    Outside,
+    Inside,
+    Escaped,
+}
+
+impl Splitter {
+    /// Scans `bytes`. If the document ends in them, returns the rest.
+    pub(super) fn feed<'a>(
+        &mut self,
+        bytes: &'a [u8],
+        emit: &mut dyn FnMut(Part<'_>),
+    ) -> Option<&'a [u8]> {
+        let end = bytes.iter().position(|byte| !self.step(*byte, emit))?;
+        bytes.get(end + 1..)
+    }
+
+    /// Returns `false` at the end of the document.
+    fn step(&mut self, byte: u8, emit: &mut dyn FnMut(Part<'_>)) -> bool {
+        if self.value.is_empty() && !b"{[\"".contains(&byte) {
+            return self.step_between_values(byte);
+        }
+        match (self.string, byte) {
+            // The document was truncated, and the next line is something else.
+            (StringState::Inside, b'\n') => return false,
+            (StringState::Inside, b'\\') => self.string = StringState::Escaped,
+            (StringState::Inside, b'"') => self.string = StringState::Outside,
+            (StringState::Escaped, _) | (StringState::Outside, b'"') => {
+                self.string = StringState::Inside;
+            }
+            (StringState::Outside, b'{' | b'[') => self.depth += 1,
+            (StringState::Outside, b'}' | b']') => self.depth -= 1,
+            (StringState::Outside, b'\n') => return true,
+            _ => {}
+        }
+        if !self.is_oversized {
+            self.value.push(byte);
+        }
+        if self.depth == 0 && self.string == StringState::Outside {
+            self.end_value(emit);
+            return !self.opened.is_empty();
+        }
+        self.is_oversized || self.value.len() <= ENTRY_BYTES_MAX || self.open(emit)
+    }
+
+    fn step_between_values(&mut self, byte: u8) -> bool {
+        match (byte, self.opened.last_mut()) {
+            (b',', Some(container)) => container.has_known_key = None,
+            (b'}' | b']', _) => return self.opened.pop().is_some() && !self.opened.is_empty(),
+            _ => {}
+        }
+        true
+    }
+
+    fn is_wanted(&self) -> bool {
+        let parent = self.opened.last();
+        parent.is_none_or(|it| it.is_wanted && (!it.is_object || it.has_known_key == Some(true)))
+    }
+
+    fn end_value(&mut self, emit: &mut dyn FnMut(Part<'_>)) {
+        let is_wanted = self.is_wanted();
+        match self.opened.last_mut() {
+            Some(parent) if parent.is_object && parent.has_known_key.is_none() => {
+                let key = serde_json::from_slice::<String>(&self.value);
+                parent.has_known_key = Some(key.is_ok_and(|key| is_wrapper_key(&key)));
+            }
+            _ if is_wanted && !self.is_oversized => emit(Part::Value(&self.value)),
+            _ => {}
+        }
+        self.value.clear();
+        self.is_oversized = false;
+    }
+
+    /// Opens the current value and scans its contents again, or else skips it.
+    fn open(&mut self, emit: &mut dyn FnMut(Part<'_>)) -> bool {
+        if self.value.starts_with(b"\"") || self.opened.len() == OPENED_MAX {
+            self.is_oversized = true;
+            emit(Part::Oversized);
+            return true;
+        }
+        let value = std::mem::take(&mut self.value);
+        self.opened.push(Container {
+            is_object: value.starts_with(b"{"),
+            is_wanted: self.is_wanted(),
+            has_known_key: None,
+        });
+        (self.depth, self.string) = (0, StringState::Outside);
+        self.feed(value.get(1..).unwrap_or_default(), emit)
+            .is_none()
+    }
+}

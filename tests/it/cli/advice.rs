@@ -1,0 +1,120 @@
+//! Runs the commands that `sluice why` suggests for a workload, and checks that it recovers.
+//!
+//! `why.rs` does the same for a corrected template, and `unhealthy.rs` for stuck holders.
+
+use serde_json::{Value, json};
+
+use super::output_json;
+use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, PodFacts as _, Shell};
+
+/// Waits until `why` suggests a command that starts with `prefix`, then runs all such commands.
+async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
+    let commands = || -> Vec<String> {
+        let (_, stdout, _) =
+            run_to_exit(&mut fixture.sluice_here(&format!("why {subject} -o json")));
+        let explanation: Value = serde_json::from_str(&stdout).unwrap_or_default();
+        let message = explanation["message"].as_str().unwrap_or_default();
+        let quoted = message.split('`').skip(1).step_by(2);
+        let all = quoted.chain(explanation["command"].as_str());
+        all.filter(|it| it.starts_with(prefix))
+            .map(str::to_owned)
+            .collect()
+    };
+    fixture
+        .eventually(prefix, async || !commands().is_empty())
+        .await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    for command in commands() {
+        shell.run(&command).await;
+    }
+}
+
+/// Waits until the workload has this many pods, and all are running.
+async fn recovers(fixture: &Fixture, count: usize) {
+    let has_recovered = async || {
+        let pods = fixture.all_pods().await;
+        pods.len() == count && pods.iter().all(|it| it.phase() == "Running")
+    };
+    fixture.eventually("all pods to run", has_recovered).await;
+}
+
+async fn delete(fixture: Fixture, workload: &str) {
+    fixture.kubectl(&format!("delete {workload}"));
+    fixture.holders("db", []).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn stateful_set_recovers_after_a_later_pod_took_the_slot_of_the_first() {
+    let fixture = Fixture::with_limit("advice-ordered", "db", 2).await;
+    let mut template = fixture.pod("").slots("db").label("app", "db").template();
+    template["spec"]["restartPolicy"] = "Always".into();
+    let spec =
+        json!({"replicas": 3, "selector": {"matchLabels": {"app": "db"}}, "template": template});
+    let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec});
+    fixture.apply_json(set).await;
+    fixture.used("db", 2, 1).await;
+    fixture.kubectl("delete pod db-0");
+    fixture.holders("db", ["db-1", "db-2"]).await;
+    follow(&fixture, "sts/db", "kubectl").await;
+    recovers(&fixture, 2).await;
+    fixture.holders("db", ["db-0", "db-1"]).await;
+    delete(fixture, "statefulset/db").await;
+}
+
+#[tokio::test]
+async fn deployment_with_too_many_replicas_recovers_either_way() {
+    let fixture = Fixture::with_limit("advice-replicas", "db", 1).await;
+    fixture
+        .deployment("web", 2, fixture.pod("").slots("db"))
+        .await;
+    follow(&fixture, "deploy/web", "sluice set slots").await;
+    recovers(&fixture, 2).await;
+    fixture.kubectl("scale deployment/web --replicas=3");
+    follow(&fixture, "deploy/web", "kubectl scale").await;
+    recovers(&fixture, 2).await;
+    delete(fixture, "deployment/web").await;
+}
+
+#[tokio::test]
+async fn paused_deployment_with_a_corrected_template_recovers_step_by_step() {
+    let fixture = Fixture::with_limit("advice-paused", "db", 1).await;
+    fixture
+        .deployment("web", 1, fixture.pod("").slots("typo"))
+        .await;
+    let has_pod = async || !fixture.all_pods().await.is_empty();
+    fixture.eventually("the first pod", has_pod).await;
+    let patch = json!({"spec": {"paused": true, "template": {"metadata": {"annotations": {"sluice.dev/slots": "db"}}}}});
+    fixture.kubectl(&format!("patch deployment/web -p {patch}"));
+    follow(&fixture, "deploy/web", "kubectl rollout resume").await;
+    recovers(&fixture, 1).await;
+    fixture.kubectl("set env deployment/web VERSION=2");
+    follow(&fixture, "deploy/web", "kubectl patch").await;
+    let is_updated = async || {
+        let pods = fixture.all_pods().await;
+        pods.iter()
+            .all(|it| it.spec.as_ref().unwrap().containers[0].env.is_some())
+    };
+    fixture.eventually("the update", is_updated).await;
+    recovers(&fixture, 1).await;
+    delete(fixture, "deployment/web").await;
+}
+
+#[tokio::test]
+async fn unfinished_manual_run_of_a_cron_job_is_explained() {
+    let fixture = Fixture::with_limit("advice-manual", "db", 0).await;
+    let spec = json!({"template": fixture.pod("").slots("db").template()});
+    let cron = json!({"schedule": "0 0 1 1 *", "suspend": true, "jobTemplate": {"spec": spec}});
+    let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "load"}, "spec": cron});
+    fixture.apply_json(cron).await;
+    let uid = fixture.kubectl("get cronjob/load -o jsonpath={.metadata.uid}");
+    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "load", "uid": uid});
+    let metadata = json!({"name": "manual", "ownerReferences": [owner]});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
+    fixture.apply_json(job).await;
+    fixture.used("db", 0, 1).await;
+    let explanation = output_json(&fixture, "why cronjob/load").to_string();
+    assert!(explanation.contains("Job manual"), "{explanation}");
+    delete(fixture, "cronjob/load").await;
+}
