@@ -273,6 +273,7 @@ impl Ledger {
         if applied == Some(false)
             && let Some(limit) = self.context.limits.get_mut(key)
         {
+            self.work_queue.requests(limit.outdated_releases());
             limit.requeue();
             self.work_queue.limit(key);
         }
@@ -314,6 +315,7 @@ impl Ledger {
             | WriteOutcome::Refused(_)
             | WriteOutcome::Busy => None,
         };
+        self.work_queue.requests(limit.outdated_releases());
         let follow_up = limit.on_write_outcome(batch, outcome, self.context.now.tick);
         if let Some(counter) = counter
             && !matches!(follow_up, WriteFollowUp::Ignore)

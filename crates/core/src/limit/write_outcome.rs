@@ -192,6 +192,17 @@ impl Limit {
         })
     }
 
+    /// Returns the holders whose lease changed while its release was in flight. Unless the write
+    /// was applied, those releases must be decided again.
+    pub(crate) fn outdated_releases(&self) -> Vec<Uid> {
+        let sent = self.in_flight.iter().flat_map(|it| &it.removes);
+        let outdated = sent.filter(|(uid, release)| {
+            let current = self.held.get(*uid);
+            current.is_some_and(|lease| *lease != release.lease)
+        });
+        outdated.map(|(uid, _)| uid.clone()).collect()
+    }
+
     /// Requeues the changes of an in-flight write that is known not to have been applied.
     pub(crate) fn requeue(&mut self) {
         if let Some(in_flight) = self.in_flight.take() {
