@@ -65,9 +65,9 @@ pub use sluice_core as ledger;
 #[cfg(feature = "controller")]
 use sluice_client::{apiserver, backoff, convert};
 
-/// Checks that the code in `docs/sdk.md` compiles.
+/// Checks that the code in `docs/rust.md` compiles.
 #[cfg(all(doctest, feature = "client"))]
-#[doc = include_str!("../docs/sdk.md")]
+#[doc = include_str!("../docs/rust.md")]
 struct SdkDocument;
 
 /// Checks that programs written for earlier versions still compile unchanged. Each file is one

@@ -86,6 +86,14 @@ jobs:
           tools-
     - run: rustup toolchain install
     - run: .ci/engines
+  # The manual as a site, with its links checked.
+  site:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+    - uses: actions/checkout@v4
+    - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
+    - run: release/site
   # The code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
   macos:
     runs-on: macos-15

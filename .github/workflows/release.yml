@@ -76,3 +76,17 @@ jobs:
     - run: release/assemble "$REGISTRY" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
     - run: release/login "$REGISTRY"
     - run: release/publish "$REGISTRY"
+
+  # Requires GitHub Pages with the source "GitHub Actions", and an environment that accepts tags.
+  site:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions: {contents: read, pages: write, id-token: write}
+    environment: github-pages
+    steps:
+    - uses: actions/checkout@v4
+    - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
+    - run: release/site "$GITHUB_REF_NAME"
+    - uses: actions/upload-pages-artifact@v3
+      with: {path: target/site}
+    - uses: actions/deploy-pages@v4

@@ -7,7 +7,7 @@
 //! instead. Finally, checks the full write history in etcd and prints a summary. Exits with an
 //! error if a limit was ever exceeded or a name shared, or if any pod did not succeed in time.
 //!
-//! `record.py` in this directory records a run as `docs/demo.svg`.
+//! `record.py` in this directory records a run as `docs/images/demo.svg`.
 //!
 //! Only the nodes are fake. They start no processes, so an annotation sets how long each pod runs.
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the demo in a pseudo-terminal and records its output as an animated SVG for the README (docs/demo.svg).
+"""Runs the demo in a pseudo-terminal and records its output as an animated SVG for the README (docs/images/demo.svg).
 
   examples/demo/record.py [FILE]
 
@@ -145,7 +145,7 @@ def draw(shown, end):
 
 
 def main():
-    target = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else ROOT / "docs/demo.svg")
+    target = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else ROOT / "docs/images/demo.svg")
     subprocess.run(["cargo", "build", "--example", "demo"], cwd=ROOT, check=True)
     shown, end = record()
     target.write_text(draw(shown, end))

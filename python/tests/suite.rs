@@ -88,11 +88,11 @@ fn types() {
     let bin = environment("requirements.txt");
     let mut mypy = Command::new(bin.join("mypy"));
     run(mypy
-        .args(["sluice", "tests", "--cache-dir"])
+        .args(["sluice", "tests", "../release/site", "--cache-dir"])
         .arg(SITE.with_file_name("mypy"))
         .current_dir(PACKAGE));
     // Type-checks the examples that users copy, unchanged except for defining `MODEL`.
-    let programs = programs_of("docs/rates.md");
+    let programs = programs_of("docs/llm-rate-limits.md");
     let python = || Command::new(bin.join("python"));
     run(python()
         .args(["-m", "mypy", "--check-untyped-defs", "--config-file="])

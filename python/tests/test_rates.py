@@ -1,4 +1,4 @@
-"""Tests usage reported after the fact, embedded per-minute limits, and the examples in `docs/rates.md`."""
+"""Tests usage reported after the fact, embedded per-minute limits, and the examples in `docs/llm-rate-limits.md`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ import sluice
 from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
 from test_forks import run_in_child
 
-PAGE = Path(__file__).parents[2] / "docs/rates.md"
+PAGE = Path(__file__).parents[2] / "docs/llm-rate-limits.md"
 NEVER = {"slots": 1, "perSeconds": 3600}
 """A rate so slow that at most one slot refills during a test."""
 

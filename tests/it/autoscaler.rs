@@ -1,4 +1,4 @@
-//! Tests the manifests in docs/changing-limits.md, which resize a limit with a
+//! Tests the manifests in docs/autoscaling.md, which resize a limit with a
 //! HorizontalPodAutoscaler or a CronJob.
 
 use kube::api::{Api, ApiResource, GroupVersionKind, Patch, PatchParams};
@@ -12,7 +12,7 @@ const METRIC: &str = "warehouse-slots";
 
 /// Returns the manifests in that page, each with its kind.
 fn manifests() -> Vec<(String, Value)> {
-    let page = read_repository_file("docs/changing-limits.md");
+    let page = read_repository_file("docs/autoscaling.md");
     let page = page.replace("warehouse_slots", METRIC);
     let blocks = page.split("```yaml\n").skip(1);
     let blocks = blocks.map(|it| it.split("```").next().unwrap());

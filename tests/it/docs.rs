@@ -110,28 +110,28 @@ fn names_after<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
 
 #[test]
 fn every_reason_and_metric_is_documented() {
-    let explained = read_repository_file("docs/reasons.md");
+    let explained = read_repository_file("docs/troubleshooting.md");
     assert!(Reason::ALL.len() >= 15, "only {:?}", Reason::ALL);
     for reason in Reason::ALL {
         assert!(
             explained.contains(&format!("`{reason}`")),
-            "docs/reasons.md does not explain {reason}"
+            "docs/troubleshooting.md does not explain {reason}"
         );
     }
 
-    let metrics = ("docs/cli.md", "`sluice_");
+    let metrics = ("docs/metrics.md", "`sluice_");
     for (source, mark, least, (document, prefix)) in [
         (
             "crates/core/src/messages/events.rs",
             "=> (",
             10,
-            ("docs/reasons.md", "`"),
+            ("docs/troubleshooting.md", "`"),
         ),
         (
             "src/cli/commands/release/record.rs",
             "\"reason\":",
             1,
-            ("docs/reasons.md", "`"),
+            ("docs/troubleshooting.md", "`"),
         ),
         (
             "src/controller/metrics.rs",
@@ -264,6 +264,18 @@ fn every_link_resolves() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+#[test]
+fn site_lists_every_page() {
+    let (root, mut pages) = (repository().join("docs"), Vec::new());
+    files(&root, "md", &mut pages);
+    let summary = read_repository_file("docs/SUMMARY.md");
+    let paths = pages.iter().map(|it| it.strip_prefix(&root).unwrap());
+    for page in paths.filter(|it| *it != Path::new("SUMMARY.md")) {
+        let link = format!("]({})", page.display());
+        assert!(summary.contains(&link), "docs/SUMMARY.md lacks {link}");
+    }
+}
+
 /// The README repeats a few figures. The benchmarks page has the commands that produce them.
 #[test]
 fn readme_figures_match_benchmarks() {
@@ -284,7 +296,7 @@ fn readme_figures_match_benchmarks() {
 
 #[test]
 fn broken_link_is_detected() {
-    let document = repository().join("docs/reasons.md");
+    let document = repository().join("docs/troubleshooting.md");
     assert!(link_resolves("../CONTRIBUTING.md#add-a-rule", &document));
     assert!(!link_resolves("../CONTRIBUTING.md#add-no-rule", &document));
     assert!(!link_resolves("no-such-page.md", &document));

@@ -111,7 +111,7 @@ const fn other(
 }
 
 /// Names that users and operators set.
-pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
+pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
     annotation(
         names::SLOTS,
         &[Resources, GrantInputs, Request, Template],
@@ -146,7 +146,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
         names::PRIORITY,
         &[Request, Template],
         "integer, -2147483648 to 2147483647",
-        "queue priority, overriding the PriorityClass value; can be lower, or higher up to the maximum that the operator allows",
+        "queue priority, overriding the PriorityClass value; can be lower, or higher up to the chart's `controller.maxPriority`",
     ),
     annotation(
         names::IF_MISSING,
@@ -166,7 +166,6 @@ pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
         "one key segment",
         "selects the worker of a family, unless the limit's `perWorker.podLabel` names another label",
     ),
-    annotation(names::REQUEST_GROUP, &[], "", "reserved, not used yet"),
     other(
         names::RELEASE,
         "annotation on a limit or lock",
@@ -188,7 +187,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const SLUICE_NAMES: [AnnotationDoc; 13] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 16] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -266,6 +265,24 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 13] = [
         "annotation on a lock",
         "1 to 1,024 bytes",
         "the name of a lock that was created on demand as `sha256:HASH`; displayed only if its hash matches",
+    ),
+    other(
+        names::OUTSIDE,
+        "annotation on a limit",
+        "a count and an RFC 3339 time",
+        "the slots used outside Sluice, as last reported by `sluice report`",
+    ),
+    other(
+        names::HOST,
+        "annotation on a claim",
+        "host name",
+        "the client's host, by which `sluice report` recognizes a holder",
+    ),
+    other(
+        names::ADDRESSES,
+        "annotation on a claim",
+        "comma-separated IP addresses",
+        "the addresses of that host",
     ),
 ];
 

@@ -61,7 +61,7 @@ pub fn render_reference() -> Result<String, serde_json::Error> {
     out.push_str(HEADER);
     out.push_str("# API reference\n\n## Keys\n\n");
     out.push_str(&keys());
-    out.push_str("\n## On pods\n\n");
+    out.push_str("\n## Annotations and labels\n\n");
     out.push_str(&annotations());
     let mut printed = Printed::new();
     for crd in all_crds() {
@@ -78,7 +78,8 @@ fn keys() -> String {
          segment matches `{}`. The object's name is the same segments joined by `--` (`gpu--worker-1`) and has at \
          most {} characters. A key with a namespace prefix, such as `licences/matlab`, refers to an object in that \
          namespace; otherwise it refers to the pod's namespace. The last segment of a lock's key cannot be `shared` or \
-         `exclusive`.\n",
+         `exclusive`. The prefixes `lock/` and `climit/`, and in the CLI `slock/`, select a kind, so they shadow namespaces \
+         of those names.\n",
         key::SEGMENT_PATTERN,
         key::MAX_NAME_LENGTH,
     )
@@ -86,7 +87,7 @@ fn keys() -> String {
 
 fn annotations() -> String {
     let mut out = format!(
-        "All names start with `sluice.dev/` and are annotations unless noted otherwise. An annotation has at most {} bytes \
+        "All names start with `sluice.dev/` and are annotations on a pod or whole Job unless noted otherwise. An annotation has at most {} bytes \
          and {} comma-separated entries. Whitespace around entries is ignored.\n",
         request::MAX_ANNOTATION_BYTES,
         request::MAX_ENTRIES,

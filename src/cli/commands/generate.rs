@@ -41,7 +41,15 @@ pub(in crate::cli) fn cli_reference(
     command: Command,
 ) -> Result<(), CliError> {
     let text = manual::render(command).map_err(render_error)?;
-    arguments.write("docs/cli.md", &text)
+    arguments.write("docs/cli.md", &text)?;
+    let manual = arguments
+        .output
+        .as_deref()
+        .unwrap_or(Path::new("docs/cli.md"));
+    write(
+        &manual.with_file_name("metrics.md"),
+        &manual::render_metrics(),
+    )
 }
 
 pub(in crate::cli) fn reference(arguments: &ReferenceArgs) -> Result<(), CliError> {

@@ -1,4 +1,4 @@
-//! Generates the metrics table in `docs/cli.md` from a scrape, so that it is complete and each
+//! Generates the metrics table in `docs/metrics.md` from a scrape, so that it is complete and each
 //! metric is described only once.
 
 use std::fmt::Write as _;

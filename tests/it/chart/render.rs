@@ -300,7 +300,7 @@ async fn prometheus_finds_the_metrics_and_gets_alerts() {
     for object in [monitor, rule] {
         assert_eq!(object["metadata"]["labels"]["release"], "prometheus");
     }
-    let documented = read_repository_file("docs/cli.md");
+    let documented = read_repository_file("docs/metrics.md");
     let rules = rule["spec"]["groups"][0]["rules"].as_array().unwrap();
     for rule in rules {
         let runbook_url = rule["annotations"]["runbook_url"].as_str().unwrap();

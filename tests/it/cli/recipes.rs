@@ -5,6 +5,7 @@ mod deployments;
 mod locks;
 mod pods;
 mod reader;
+mod schedules;
 
 use sluice::api::names;
 
@@ -12,9 +13,14 @@ use self::reader::{PAGE, Reader, Recipe};
 use crate::support::{Fixture, read_repository_file};
 
 /// The headings of the recipes that have a dedicated test.
-const DEDICATED: [&str; 7] = [
+const DEDICATED: [&str; 12] = [
     deployments::CI,
     deployments::FREEZE,
+    schedules::MAXIMUM,
+    schedules::NIGHT,
+    schedules::NOTIFY,
+    schedules::ONE_WAITING,
+    pods::TENANTS,
     locks::BRANCH,
     locks::MIGRATE,
     locks::SKIP,

@@ -207,7 +207,7 @@ async fn licence_examples_work_as_documented() {
     shell.install("lmutil", &format!("cat <<'END'\n{LMSTAT}\nEND"));
     shell.install("psql", "echo '10.0.0.9 12'");
     let mut printed = String::new();
-    for line in commands("docs/outside.md") {
+    for line in commands("docs/external-usage.md") {
         printed.push_str(&shell.run(&line).await);
     }
     for expected in ["/matlab: 7 used outside", "/database: 12 used outside"] {

@@ -8,7 +8,7 @@ use std::fmt;
 /// Defines [`Reason`] so that each variant's name is also its name in the API.
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// Why a request is waiting or was not granted. `docs/reasons.md` explains each reason.
+        /// Why a request is waiting or was not granted. `docs/troubleshooting.md` explains each reason.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[non_exhaustive]
         pub enum Reason {

@@ -3,10 +3,11 @@
 use std::time::Instant;
 
 use super::reader::{Reader, Recipe};
-use crate::support::Fixture;
+use crate::support::{Fixture, PodFacts as _};
 
 pub(super) const PRIORITY: &str = "Run a nightly load ahead of a backfill";
 pub(super) const PACE: &str = "Pace a mass start of pods";
+pub(super) const TENANTS: &str = "Cap each tenant under a global limit";
 
 /// Creates a gated pod with the annotations of the recipe's only manifest.
 async fn create_pod(fixture: &Fixture, recipe: &Recipe, name: &str) {
@@ -78,5 +79,32 @@ async fn pods_start_no_faster_than_burst_and_refill_allow() {
     };
     // No pod terminates, so only the refill can start the last ones.
     fixture.eventually("all pods to start", all_started).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn tenant_gets_its_cap_and_all_share_the_global_limit() {
+    let fixture = Fixture::new("cli-recipe-tenants").await;
+    let reader = Reader::open(&fixture).await;
+    let recipe = Recipe::named(TENANTS);
+    for line in recipe.commands::<2>() {
+        reader.run(&line).await;
+    }
+    let [metadata] = recipe.manifests();
+    let slots = metadata["annotations"]["sluice.dev/slots"]
+        .as_str()
+        .unwrap();
+    for (tenant, held, waiting) in [("a", 2, 1), ("b", 4, 2), ("c", 5, 4)] {
+        for number in 0..3 {
+            let pod = fixture.pod(&format!("{tenant}-{number}"));
+            pod.slots(slots).label("tenant", tenant).create().await;
+        }
+        let has_settled = async || {
+            let pods = fixture.all_pods().await;
+            let gated = pods.iter().filter(|it| it.is_gated()).count();
+            (pods.len() - gated, gated) == (held, waiting)
+        };
+        fixture.eventually(tenant, has_settled).await;
+    }
     fixture.finish().await;
 }
