@@ -116,7 +116,7 @@ pub(super) fn literal_name_warning(name: &str) -> Option<String> {
 fn resembles_list(name: &str) -> bool {
     let is_prose = || {
         let mut later_entries = name.split(',').skip(1);
-        later_entries.all(|it| it.starts_with(' ')) && split_by_kind(name, false).is_err()
+        later_entries.all(|it| it.starts_with(' ')) && split_by_kind(name, false, false).is_err()
     };
     name.contains(',') && !is_prose()
 }
@@ -128,9 +128,11 @@ fn mode_suffix(entry: &str) -> Option<usize> {
 }
 
 /// Splits a positional argument into the entries for limits and those for locks. Each key may have
-/// any form that [`target`] accepts. With `is_on_demand`, everything after `lock/` is one name.
+/// any form that [`target`] accepts. With `is_lock`, the prefix `lock/` is optional. With
+/// `is_on_demand`, everything after that prefix is one name.
 pub(super) fn split_by_kind(
     text: &str,
+    is_lock: bool,
     is_on_demand: bool,
 ) -> Result<(Vec<String>, Vec<String>), CliError> {
     let (mut slots, mut locks) = (Vec::new(), Vec::new());
@@ -138,7 +140,8 @@ pub(super) fn split_by_kind(
     while let Some(text) = rest {
         let prefixed = text.trim_start().split_once('/');
         let lock = prefixed.filter(|(prefix, _)| kind::parse(prefix) == Some(LimitKind::Lock));
-        if let Some((_, name)) = lock.filter(|_| is_on_demand) {
+        let lock = lock.map(|(_, name)| name).or(is_lock.then_some(text));
+        if let Some(name) = lock.filter(|_| is_on_demand) {
             locks.push(name.to_owned());
             break;
         }
@@ -147,7 +150,7 @@ pub(super) fn split_by_kind(
         rest = split.map(|(_, rest)| rest);
         let suffix = entry.find('=').or_else(|| lock.and(mode_suffix(entry)));
         let (key, suffix) = entry.split_at(suffix.unwrap_or(entry.len()));
-        let target = target::parse(key.trim_end(), false, "")?;
+        let target = target::parse(key.trim_end(), is_lock, "")?;
         let entry = match target.namespace.as_str() {
             "" => format!("{}{suffix}", target.text()),
             namespace => format!("{namespace}/{}{suffix}", target.text()),
@@ -236,7 +239,7 @@ mod tests {
             ("lock/ops/a,gpu:shared", false, "gpu:shared", "ops/a"),
             ("gpu,lock/feature/A_1,b", true, "gpu", "feature/A_1,b"),
         ] {
-            let found = split_by_kind(text, is_on_demand).unwrap();
+            let found = split_by_kind(text, false, is_on_demand).unwrap();
             assert_eq!(
                 [found.0.join(" "), found.1.join(" ")],
                 [slots, locks],
@@ -244,7 +247,7 @@ mod tests {
             );
         }
         for text in ["", "gpu,", "GPU", "lock/"] {
-            assert!(split_by_kind(text, false).is_err(), "{text}");
+            assert!(split_by_kind(text, false, false).is_err(), "{text}");
         }
     }
 }

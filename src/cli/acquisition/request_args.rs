@@ -155,13 +155,15 @@ impl RequestArgs {
         }
     }
 
-    /// Creates a request from a positional argument such as `gpu=2,lock/deploy`.
+    /// Creates a request from a positional argument such as `gpu=2,lock/deploy`. With `is_lock`,
+    /// every key is a lock.
     pub(in crate::cli) fn positional(
         subcommand: Subcommand,
         text: &str,
+        is_lock: bool,
         terms: AcquireOptions,
     ) -> Result<Self, CliError> {
-        let (slots, lock) = keys::split_by_kind(text, terms.locks.create)?;
+        let (slots, lock) = keys::split_by_kind(text, is_lock, terms.locks.create)?;
         Ok(Self {
             slots,
             lock,

@@ -195,16 +195,6 @@ impl Arguments {
             let message = "--name: a hold gets any free slot name and cannot choose one; to name the claim, use --id";
             return Err(CliError::Usage(message.to_owned()));
         }
-        let keys = match (self.new.lock, self.new.locks.create) {
-            (false, _) => self.keys.clone(),
-            (true, true) => format!("lock/{}", self.keys),
-            (true, false) => {
-                let keys = self.keys.split(',').map(str::trim);
-                let keys =
-                    keys.map(|it| format!("lock/{}", it.strip_prefix("lock/").unwrap_or(it)));
-                keys.collect::<Vec<_>>().join(",")
-            }
-        };
         let options = AcquireOptions {
             timeout: self.new.timeout.clone(),
             worker: self.new.worker.clone(),
@@ -214,7 +204,8 @@ impl Arguments {
             locks: self.new.locks,
             ..AcquireOptions::default()
         };
-        let request = RequestArgs::positional(Subcommand::Hold, &keys, options)?;
+        let request =
+            RequestArgs::positional(Subcommand::Hold, &self.keys, self.new.lock, options)?;
         Ok(ValidatedRequest {
             id: self.new.id.clone(),
             ..request.validate(&request_args::default_holder("sluice hold"))?
@@ -296,6 +287,15 @@ mod tests {
                 "--lock a,lock/b:shared --until 18:00",
                 "lock/a, lock/b:shared",
             ),
+            ("--lock slock/a,ops/b --for 1h", "lock/a, lock/ops/b"),
+            (
+                "--lock lock/feature/ABC_12 --create --for 1h",
+                "lock/feature/ABC_12",
+            ),
+            (
+                "--lock feature/ABC_12 --create --for 1h",
+                "lock/feature/ABC_12",
+            ),
             ("claim/ci-7 --for 1h", "extend ci-7"),
             ("slotclaims.sluice.dev/ci-7 --for 1h", "extend ci-7"),
         ] {
@@ -321,6 +321,7 @@ mod tests {
             ("a --for 1h --id=", "is a variable unset?"),
             ("a --for 1h --reason=", "1 to 256 characters"),
             (long_reason.as_str(), "1 to 256 characters"),
+            ("--lock climit/a --for 1h", "conflicts with the kind prefix"),
             ("a --for 1h --create", "applies only to locks"),
             ("a --for 1h --export -o json", "cannot be used with"),
             ("claim/ --for 1h", "is a variable unset?"),

@@ -75,7 +75,7 @@ fn validate(arguments: &Arguments) -> Result<ValidatedRequest, CliError> {
         if_missing: arguments.if_missing,
         ..AcquireOptions::default()
     };
-    let request = RequestArgs::positional(Subcommand::RateLimit, &arguments.keys, options)?;
+    let request = RequestArgs::positional(Subcommand::RateLimit, &arguments.keys, false, options)?;
     let mut request = request.validate(&request_args::default_holder("sluice rate-limit"))?;
     request.outage.if_unavailable = arguments.if_unavailable;
     if let Some(lock) = request

@@ -47,7 +47,8 @@ pub(super) async fn ends_in_hours(namespace: &TestNamespace, name: &str, hours: 
     assert!((-1..60).contains(&early), "{name} ends {early} s early");
 }
 
-/// Starts `sluice hold` for a full limit, and waits until it prints why it is waiting.
+/// Starts `sluice hold` for a full limit, and waits until it prints why it is waiting. On a slow
+/// server, the claim may not exist yet.
 pub(super) async fn waiter(fixture: &Fixture, line: &str) -> (Process, String) {
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = fixture.sluice_here(&format!("hold {line}"));
@@ -159,8 +160,9 @@ async fn same_id_resumes_extends_or_queues_again() {
     let fixture = Fixture::with_limit("cli-hold-id", "staging", 1).await;
     fixture.holder("first", "staging").await;
     let line = "staging --for 1h --id ci-7";
-    waiter(&fixture, line).await.0.kill();
+    let (mut killed, _) = waiter(&fixture, line).await;
     let queued = uid(fixture.claim_is("ci-7", ClaimPhase::Pending).await);
+    killed.kill();
     expect(&fixture, "claim/ci-7 --for 1h", 123, "is still waiting").await;
     let (mut resumed, _) = waiter(&fixture, line).await;
     fixture.end("first").await;
@@ -199,9 +201,16 @@ async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
     fixture.holder("first", "staging").await;
     let line = "staging --for 1h --id ci-7";
     let (mut cancelled, _) = waiter(&fixture, line).await;
+    fixture.claim_is("ci-7", ClaimPhase::Pending).await;
     let (mut retry, _) = waiter(&fixture, line).await;
+    // The retry misses the release, and finds the claim deleted.
+    send("-STOP", retry.child().id());
     send("-TERM", cancelled.child().id());
     cancelled.child().wait().unwrap();
+    let is_deleted = async || fixture.all_claims().await.is_empty();
+    fixture.eventually("the claim's deletion", is_deleted).await;
+    send("-CONT", retry.child().id());
+    fixture.claim_is("ci-7", ClaimPhase::Pending).await;
     fixture.end("first").await;
     assert!(retry.child().wait().unwrap().success());
     ends_in_hours(&fixture, "ci-7", 1).await;
@@ -233,7 +242,7 @@ async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
 }
 
 #[tokio::test]
-async fn operator_is_told_how_to_release_the_hold_of_another_user() {
+async fn denied_release_suggests_a_command_for_an_administrator() {
     let fixture = Fixture::with_limit("cli-hold-operator", "staging", 1).await;
     fixture.sluice("hold staging --for 1h --id demo");
     let rules =

@@ -155,12 +155,12 @@ fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
     Err(with_exit_code(code, format!("claim/{name} {problem}")))
 }
 
-/// Returns the error for a `--for` above the lease duration that `limit` allows.
+/// Returns the error for a hold that exceeds the lease duration that `limit` allows.
 pub(super) fn too_long(limit: &str, seconds: u64) -> CliError {
     with_exit_code(
         exit::REFUSED,
         format!(
-            "--for is too long: {limit} allows at most {seconds} s at a time (spec.leaseDurationSeconds); use --for {seconds}s, and extend the hold before it ends"
+            "the hold is too long: {limit} allows at most {seconds} s at a time (spec.leaseDurationSeconds); use --for {seconds}s, and extend the hold before it ends"
         ),
     )
 }

@@ -8,7 +8,6 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
-use jiff::Timestamp;
 
 use super::claims::{Claims, failed, once, retry, retry_delay};
 use super::end_time::{self, EndTime, Hold};
@@ -26,7 +25,7 @@ use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
 use crate::client::store::{ClaimVersion, NewClaim, StoreError};
 use crate::client::{AcquireError, Store as _, TryAcquireError, random};
-use crate::ledger::{Micros, Reason};
+use crate::ledger::Reason;
 
 /// How often a waiting claim is read, in case the watch has stalled. Must be well below the time
 /// allowed for confirming a grant.
@@ -40,6 +39,17 @@ const CONFLICT_DELAY: Duration = Duration::from_millis(300);
 /// How often a lock that is created on demand may be deleted as idle before the claim finds it.
 const RECREATIONS_MAX: usize = 3;
 
+/// How a command got its claim.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The command created the claim, or has none yet.
+    Created,
+    /// Another command with the same `--id` created the claim, and has not confirmed a grant.
+    Joined,
+    /// An earlier command has confirmed the grant.
+    Confirmed,
+}
+
 /// One attempt to acquire a hold.
 pub(super) struct Waiter<'a> {
     backend: &'a Backend,
@@ -50,10 +60,7 @@ pub(super) struct Waiter<'a> {
     has_id: bool,
     /// The session of the claim to cancel on failure, once such a claim may exist.
     session: RefCell<Option<String>>,
-    /// Whether this command found a hold that an earlier one had confirmed.
-    is_extending: Cell<bool>,
-    /// Whether this command is waiting with a claim that another command created.
-    has_joined: Cell<bool>,
+    origin: Cell<Origin>,
     /// The controller's explanation, if the claim is waiting for something other than capacity.
     reported: RefCell<Option<String>>,
 }
@@ -67,8 +74,7 @@ impl<'a> Waiter<'a> {
             name: id.map_or_else(manifest::random_name, |id| str::to_owned(id)),
             has_id: id.is_some(),
             session: RefCell::default(),
-            is_extending: Cell::new(false),
-            has_joined: Cell::new(false),
+            origin: Cell::new(Origin::Created),
             reported: RefCell::default(),
         }
     }
@@ -83,23 +89,69 @@ impl<'a> Waiter<'a> {
         let request = self.backend.prepare(request).await?;
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);
-        let now = Micros(Timestamp::now().as_microsecond().unsigned_abs());
-        let granting = async {
-            check_limits(claims, &request, end.duration(now)).await?;
-            self.granted(claims, &request).await
-        };
         let timeout = match request.timeout {
             Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
             timeout => timeout.unwrap_or(Duration::MAX),
         };
-        let timeout = match end {
-            EndTime::After(_) => timeout,
-            EndTime::At(_) => timeout.min(end.duration(now)),
+        let connected = Instant::now();
+        loop {
+            let remaining = timeout.saturating_sub(connected.elapsed());
+            let granting = self.granted_before(claims, &request, end);
+            let result = match tokio::time::timeout(remaining, granting).await {
+                Ok(Ok(Some(claim))) => {
+                    end_time::extend(claims, &self.name, Some(&claim.uid), end).await
+                }
+                Ok(Err(error)) => Err(error),
+                Ok(Ok(None)) | Err(_) => {
+                    return Err(self.timed_out(claims, &request, since.elapsed()).await);
+                }
+            };
+            // A cancelled command releases its claim, even if its retry is waiting for that claim
+            // or is about to confirm the grant.
+            if result.is_ok() || !self.is_joined_claim_released(claims).await {
+                return result;
+            }
+            self.origin.set(Origin::Created);
+            warnings::print(&format!(
+                "claim/{}, which an earlier command created, was released; queueing again",
+                self.name
+            ));
+        }
+    }
+
+    /// Waits for the grant. Returns `None` once the time of `--until` has passed.
+    async fn granted_before(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+        end: EndTime,
+    ) -> Result<Option<ClaimVersion>, CliError> {
+        let (duration, timeout) = match end {
+            EndTime::After(duration) => (duration, Duration::MAX),
+            EndTime::At(_) => {
+                let remaining = end.duration(claims.now().await?);
+                (remaining, remaining)
+            }
         };
-        let Ok(claim) = tokio::time::timeout(timeout, granting).await else {
-            return Err(self.timed_out(claims, &request, since.elapsed()).await);
+        let granting = async {
+            check_limits(claims, request, duration).await?;
+            self.granted(claims, request).await
         };
-        end_time::extend(claims, &self.name, Some(&claim?.uid), end).await
+        let result = tokio::time::timeout(timeout, granting).await;
+        result.ok().transpose()
+    }
+
+    /// Returns `true` if this command joined a claim that has since been released. The controller
+    /// deletes a released claim immediately, so a missing or replaced claim counts as released.
+    async fn is_joined_claim_released(&self, claims: &Claims) -> bool {
+        if self.origin.get() != Origin::Joined {
+            return false;
+        }
+        let Ok(claim) = claims.get(&self.name).await else {
+            return false;
+        };
+        let joined = claim.filter(|it| self.session.borrow().as_ref() == Some(&it.spec.session));
+        joined.is_none_or(|it| it.spec.release || it.deleting)
     }
 
     /// Explains in one line why the claim is still waiting.
@@ -136,14 +188,6 @@ impl<'a> Waiter<'a> {
             if claim.status.phase == ClaimPhase::Granted && !claim.is_ending() {
                 return Ok(claim);
             }
-            // A cancelled command releases its claim, even if its retry is already waiting.
-            if self.has_joined.take() && claim.spec.release {
-                warnings::print(&format!(
-                    "claim/{}, which an earlier command created, was released; queueing again",
-                    self.name
-                ));
-                continue;
-            }
             let is_missing = Reason::parse(&claim.status.reason) == Reason::LimitNotFound;
             if !is_missing || request.on_demand.is_empty() || recreations == RECREATIONS_MAX {
                 return Err(self.not_granted(claims, request, claim).await);
@@ -178,12 +222,15 @@ impl<'a> Waiter<'a> {
                 }
                 Some(claim) => {
                     manifest::ensure_same_hold(&claim, &new.spec, claims.namespace())?;
-                    self.is_extending.set(claim.spec.renew.seq > 0);
-                    self.has_joined.set(claim.spec.renew.seq == 0);
+                    self.origin.set(match claim.spec.renew.seq {
+                        0 => Origin::Joined,
+                        _ => Origin::Confirmed,
+                    });
                     self.session.replace(Some(claim.spec.session.clone()));
                     return Ok(claim);
                 }
                 None => {
+                    self.origin.set(Origin::Created);
                     self.session.replace(Some(new.spec.session.clone()));
                     match retry(async || claims.store.create(&new).await).await {
                         Ok(claim) => return end_time::ensure_stored(&claim).map(|()| claim),
@@ -307,7 +354,7 @@ impl<'a> Waiter<'a> {
             return error;
         };
         // The hold remains, so only the message of an interruption needs a correction.
-        if self.is_extending.get() && !matches!(error, CliError::Killed { .. }) {
+        if self.origin.get() == Origin::Confirmed && !matches!(error, CliError::Killed { .. }) {
             return error;
         }
         let releasing = tokio::time::timeout(CLEANUP_TIMEOUT, self.release(claims, &session));
