@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::ipc::KeeperMessage;
 use super::parent::{Parent, own_start_time, terminate};
 use super::programs::Programs;
-use super::release_notice::{self, ReleaseNotices, Variables};
+use super::release_notice::{self, Delegation, ReleaseNotices, Variables};
 use super::watcher::{Watcher, WatcherMessage};
 use super::{Acquired, Arguments, OnLoss, default_holder};
 use crate::cli::acquisition::backend::{Backend, Detail};
@@ -100,14 +100,17 @@ async fn hold(
     mut notices: ReleaseNotices,
 ) -> Result<u8, CliError> {
     let mut lost = std::pin::pin!(held.slots.lost());
-    let (mut is_released, mut has_release_failed) = (false, false);
+    let mut delegation = Delegation::default();
     loop {
         tokio::select! {
             biased;
             // Without a watcher, a loss terminates nothing. Renewals continue, in case the signal
             // had another sender.
-            () = notices.released.received() => (watcher, is_released) = (None, true),
-            () = notices.failed.received() => has_release_failed = true,
+            () = notices.released.received() => {
+                watcher = None;
+                delegation.record_released(Instant::now());
+            }
+            () = notices.failed.received() => delegation.record_failed(Instant::now()),
             loss = &mut lost => {
                 let is_released = match loss {
                     Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, notices.released.received()).await.is_ok(),
@@ -124,7 +127,7 @@ async fn hold(
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         programs.poll();
-        if is_released && has_release_failed || programs.have_exited() && !parent.is_running() {
+        if delegation.is_requested() || programs.have_exited() && !parent.is_running() {
             return release(held).await;
         }
         if let Some(it) = &mut watcher {

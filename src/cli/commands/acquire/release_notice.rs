@@ -5,6 +5,8 @@
 //! the slots. If the release never reached the server, the keeper takes it over, so that its
 //! renewals stop. Tested in `tests/it/cli/lost.rs`.
 
+use std::time::{Duration, Instant};
+
 use nix::sys::signal::{Signal, kill};
 use tokio::signal::unix::{self, SignalKind};
 
@@ -23,6 +25,8 @@ const RELEASED: Signal = Signal::SIGURG;
 /// Also ignored by default. A signal does not identify its sender, and batch systems signal every
 /// process of a job, so this one has an effect only together with [`RELEASED`].
 const RELEASE_FAILED: Signal = Signal::SIGWINCH;
+/// Maximum interval between the two signals of [`delegate`], as the keeper receives them.
+const DELEGATION_WINDOW: Duration = Duration::from_secs(2);
 
 /// The variables by which `sluice release` finds a keeper's watcher.
 pub(super) type Variables = [(&'static str, String); 3];
@@ -88,5 +92,48 @@ impl ReleaseNotice {
             return;
         }
         std::future::pending().await
+    }
+}
+
+/// Detects the pair of notices that [`delegate`] sends, in either order.
+#[derive(Default)]
+pub(super) struct Delegation {
+    released_at: Option<Instant>,
+    failed_at: Option<Instant>,
+}
+
+impl Delegation {
+    pub(super) fn record_released(&mut self, now: Instant) {
+        self.released_at = Some(now);
+    }
+
+    pub(super) fn record_failed(&mut self, now: Instant) {
+        self.failed_at = Some(now);
+    }
+
+    /// Returns `true` if both notices arrived within [`DELEGATION_WINDOW`].
+    pub(super) fn is_requested(&self) -> bool {
+        let both = self.released_at.zip(self.failed_at);
+        both.is_some_and(|(a, b)| a.max(b) - a.min(b) <= DELEGATION_WINDOW)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_two_close_signals_delegate_a_release() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut delegation = Delegation::default();
+        delegation.record_failed(at(0));
+        assert!(!delegation.is_requested());
+        delegation.record_released(at(60));
+        assert!(!delegation.is_requested());
+        delegation.record_failed(at(120));
+        assert!(!delegation.is_requested());
+        delegation.record_released(at(121));
+        assert!(delegation.is_requested());
     }
 }
