@@ -65,6 +65,9 @@ impl HistoryIndex {
         is_logged: bool,
         now: Tick,
     ) {
+        if self.is_current(uid, leases) {
+            return;
+        }
         let mut is_resized = false;
         for lease in leases {
             let entry = self.limits.entry(lease.limit.clone());
@@ -84,6 +87,16 @@ impl HistoryIndex {
             self.holders.insert(uid.clone(), Holder { leases, due });
             self.schedule.insert((due, uid.clone()));
         }
+    }
+
+    /// Returns `true` if the index has exactly these leases for the holder, with their capacities.
+    fn is_current(&self, uid: &Uid, leases: &[GrantedLease]) -> bool {
+        let indexed = self.holders.get(uid).map_or(&[][..], |it| &it.leases);
+        let is_same = |((key, slots), lease): (&(LimitKey, Units), &GrantedLease)| {
+            let capacity = self.limits.get(key).map(|(_, capacity)| *capacity);
+            *key == lease.limit && *slots == lease.slots && capacity == Some(lease.capacity)
+        };
+        indexed.len() == leases.len() && indexed.iter().zip(leases).all(is_same)
     }
 
     /// Removes a holder, and returns when it was due.
