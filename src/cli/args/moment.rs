@@ -8,6 +8,7 @@ use jiff::{Timestamp, ToSpan as _};
 
 use crate::api::duration::parse_duration;
 use crate::cli::error::CliError;
+use crate::cli::output::format::timestamp;
 use crate::ledger::Micros;
 
 /// A time as the user wrote it.
@@ -169,12 +170,6 @@ pub(in crate::cli) fn local_zone() -> Result<TimeZone, CliError> {
             name.display()
         ))),
     }
-}
-
-/// Converts a time of the ledger.
-pub(in crate::cli) fn timestamp(time: Micros) -> Timestamp {
-    let micros = i64::try_from(time.0).unwrap_or(i64::MAX);
-    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use jiff::tz::TimeZone;
 use crate::cli::args::moment::{self, Moment, Occurrence};
 use crate::cli::args::{Namespace, Scope};
 use crate::cli::error::CliError;
-use crate::cli::output::format::{Time, counted};
+use crate::cli::output::format::{Time, counted, timestamp};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::limits;
 use crate::cli::query::lock_names::LockNames;
@@ -163,7 +163,7 @@ fn resolve(
 ) -> Result<Micros, CliError> {
     let now = Timestamp::now();
     let time = moment.resolve(zone, now, Occurrence::LastUntil(input_end))?;
-    let age = now.duration_since(moment::timestamp(time));
+    let age = now.duration_since(timestamp(time));
     if matches!(moment, Moment::TimeOfDay(_)) && age.as_hours() >= 24 {
         notes.push(format!(
             "using {}, the last such time before the input ends; add a date to select another day",

@@ -34,6 +34,7 @@ use crate::cli::args::moment::{self, Moment, Occurrence};
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output::Output;
+use crate::cli::output::format::timestamp;
 use crate::cli::process::signals::Signals;
 use crate::cli::query::request;
 use crate::ledger::HolderKind;
@@ -109,7 +110,7 @@ struct NewHoldArgs {
     /// Worker whose slots to use, for limits with perWorker.
     #[arg(long, value_name = "NAME")]
     worker: Option<String>,
-    /// Queue priority; higher values go first. Values above 0 must be allowed by the operator.
+    /// Queue priority; higher values go first. Values above 0 must be allowed by an administrator.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
     /// Name of a group in which only the newest request waits. An older command that is still
@@ -180,7 +181,7 @@ impl Arguments {
         };
         let now = Timestamp::now();
         let at = until.resolve(&moment::local_zone()?, now, Occurrence::Next)?;
-        let seconds = moment::timestamp(at).duration_since(now).as_secs();
+        let seconds = timestamp(at).duration_since(now).as_secs();
         match (1..=i64::from(MAX_HOLD_SECONDS)).contains(&seconds) {
             true => Ok(EndTime::At(at)),
             false => Err(CliError::Usage(format!(

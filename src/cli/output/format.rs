@@ -21,9 +21,13 @@ pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
 
 /// Formats a time as RFC 3339 with one-second precision, as the API does.
 pub(in crate::cli) fn time(at: Micros) -> String {
-    let micros = i64::try_from(at.0).unwrap_or(i64::MAX);
-    let time = Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX);
-    format!("{time:.0}")
+    format!("{:.0}", timestamp(at))
+}
+
+/// Converts a time of the ledger.
+pub(in crate::cli) fn timestamp(time: Micros) -> Timestamp {
+    let micros = i64::try_from(time.0).unwrap_or(i64::MAX);
+    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
 }
 
 /// Formats a time for use in a message.

@@ -1,8 +1,9 @@
 //! Formats times in the user's time zone (`TZ`, or that of the system).
 
+use jiff::Zoned;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
 
+use super::format::timestamp;
 use crate::ledger::{Micros, Span};
 
 /// The distance from now within which a time is displayed with seconds.
@@ -29,9 +30,7 @@ fn format_in(zone: &TimeZone, at: Micros, now: Micros) -> String {
 }
 
 fn zoned(zone: &TimeZone, at: Micros) -> Zoned {
-    let micros = i64::try_from(at.0).unwrap_or(i64::MAX);
-    let time = Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX);
-    time.to_zoned(zone.clone())
+    timestamp(at).to_zoned(zone.clone())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::log::{History, Log, SECOND};
 use super::reader::{Counts, Reader};
 use super::selection::Selection;
-use crate::cli::args::moment::timestamp;
+use crate::cli::output::format::timestamp;
 use crate::ledger::Micros;
 
 /// Returns the time `seconds` after 2026-12-26T00:00:00Z.

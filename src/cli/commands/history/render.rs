@@ -5,8 +5,7 @@ use jiff::tz::TimeZone;
 use super::coverage::Coverage;
 use super::log::SECOND;
 use super::view::{GapView, Row, Summary, View};
-use crate::cli::args::moment::timestamp;
-use crate::cli::output::format::{self, Time};
+use crate::cli::output::format::{self, Time, timestamp};
 use crate::cli::output::table::{Cell, Table, printable};
 use crate::ledger::Micros;
 

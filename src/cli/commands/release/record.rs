@@ -10,6 +10,7 @@ use crate::api::names;
 use crate::cli::args::Server;
 use crate::cli::args::kind;
 use crate::cli::error::{CliError, failed, render_error};
+use crate::cli::output::format;
 use crate::client::random;
 use crate::ledger::{LimitKey, Micros};
 
@@ -54,8 +55,7 @@ async fn user(server: &Server) -> String {
 }
 
 fn event(target: &LimitKey, object: &DynamicObject, note: &str, now: Micros) -> Value {
-    let time = jiff::Timestamp::from_microsecond(i64::try_from(now.0).unwrap_or(0))
-        .unwrap_or(jiff::Timestamp::UNIX_EPOCH);
+    let time = format::timestamp(now);
     let (name, namespace) = (target.name.as_str(), target.namespace.as_str());
     json!({
         "apiVersion": "events.k8s.io/v1",
