@@ -4,6 +4,7 @@
 //! | part | measures |
 //! |---|---|
 //! | `r` | acquire and release by clients that acquire often; how long a pod waits when it competes with them |
+//! | `c` | one such client with 64 tasks on 16 slots |
 //! | `b` | the same clients while the leader is killed, when the limit is paused, and where they share it |
 //! | `t` | acquisitions from a rate limit by twenty clients |
 //! | `a` | acquire and release with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the baseline at equal concurrency |
@@ -44,12 +45,13 @@ use tokio::task::JoinSet;
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-const PARTS: [&str; 6] = ["r", "b", "t", "a", "w", "h"];
+const PARTS: [&str; 7] = ["r", "c", "b", "t", "a", "w", "h"];
 
 #[tokio::main]
 async fn main() -> ExitCode {
     parts::run("cycles", &PARTS, async |part, stage, report| match part {
         "r" => pooled::run(stage, report).await,
+        "c" => pooled::run_contended(stage, report).await,
         "b" => busy::run(stage, report).await,
         "t" => taking::run(stage, report).await,
         "a" => sdk::run(stage, report).await,

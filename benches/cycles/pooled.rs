@@ -18,6 +18,8 @@ use super::writes::RESOURCES;
 
 /// Number of clients, tasks per client, and the goal for total cycles per second.
 const SIZES: [(usize, usize, f64); 3] = [(1, 1, 50_000.0), (1, 64, 100_000.0), (64, 1, 100_000.0)];
+/// Tasks of one client, and the slots that they compete for.
+const CONTENDED: (usize, usize) = (64, 16);
 /// Slots of the limit for which pods wait while a client uses all of them.
 const SLOTS: usize = 64;
 /// Pods that are created while that client runs.
@@ -37,7 +39,7 @@ const RUN: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (clients, tasks, goal) in SIZES {
-        let (cycles, writes) = continuously(stage, clients, tasks).await?;
+        let (cycles, writes) = continuously(stage, clients, tasks, clients * tasks).await?;
         let what = format!("(r) {clients} clients with {tasks} tasks");
         report.add(format!("{what}: cycles"), cycles, "/s", Goal::AtLeast(goal));
         let what = format!("{what}: API writes per 1,000 cycles");
@@ -83,9 +85,24 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
+/// Part (c): one client with more tasks than slots.
+pub(super) async fn run_contended(stage: &Stage, report: &mut Report) -> Result<()> {
+    let (tasks, slots) = CONTENDED;
+    let (cycles, writes) = continuously(stage, 1, tasks, slots).await?;
+    let mut report = report.about(format!("(c) {tasks} tasks on {slots} slots: "));
+    report.note("cycles", cycles, "/s");
+    report.note("API writes per 1,000 cycles", writes * 1_000.0, "");
+    Ok(())
+}
+
 /// Returns total cycles per second, and API writes per cycle.
-async fn continuously(stage: &Stage, count: usize, tasks: usize) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "often", count * tasks).await?;
+async fn continuously(
+    stage: &Stage,
+    count: usize,
+    tasks: usize,
+    slots: usize,
+) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(stage, "often", slots).await?;
     let mut clients = Vec::new();
     for _ in 0..count {
         clients.push(builder(stage, &namespace).connect().await?);

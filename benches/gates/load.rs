@@ -22,8 +22,8 @@ const SLOTS: usize = 200;
 const PODS: usize = 600;
 /// Maximum number of terminations in flight.
 const TERMINATIONS: usize = 16;
-/// No further pair of rounds starts after this time.
-const DURATION: Duration = Duration::from_secs(80);
+/// No further pair of rounds starts after this time. Single rounds differ by a third on a shared machine.
+const DURATION: Duration = Duration::from_secs(180);
 
 /// Runs two loads in alternating rounds, and reports the second relative to the first. `goals` are for the ratios of gates per
 /// second, of status writes per gate, and of the controller's CPU time per gate.
@@ -59,8 +59,11 @@ pub(super) async fn compare(
         for (label, value) in labels.into_iter().zip(medians) {
             report.note(&format!("{figure}, {label}"), value, "");
         }
-        let ratio = format!("{figure}, {} / {}", labels[1], labels[0]);
-        report.add(&ratio, medians[1] / medians[0], "", goal);
+        // Each ratio compares adjacent rounds, because the speed of a shared machine drifts.
+        let pairs = rounds[0].iter().zip(&rounds[1]);
+        let ratio = median(pairs.map(|(first, second)| second[index] / first[index]));
+        let label = format!("{figure}, {} / {}", labels[1], labels[0]);
+        report.add(&label, ratio, "", goal);
     }
     Ok(())
 }

@@ -20,7 +20,7 @@
 //! | `p` | creating unrelated pods, with pod rules |
 //! | `q` | the same as `f` with trivial match conditions, which leaves the fixed cost of each policy |
 //!
-//! Everything is a ratio of medians of interleaved runs, so that a busy machine affects both sides. The scheduler and the
+//! Everything is a ratio between interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
 //! not the benchmark's own is the controller's.
 

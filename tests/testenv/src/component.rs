@@ -141,7 +141,6 @@ impl Layout {
             "--authorization-mode=Node,RBAC".into(),
             "--allow-privileged=true".into(),
             "--endpoint-reconciler-type=none".into(),
-            "--profiling=false".into(),
         ];
         flags.extend(self.emulation());
         flags.extend(extra.iter().cloned());
