@@ -195,16 +195,16 @@ async fn overview_reports_a_deleted_hold_that_blocks_a_queue() {
 
 /// Sets up a queue of Jobs, a paused limit, and pods that cannot start.
 async fn busy_cluster() -> Fixture {
-    let fixture = Fixture::new("render").await;
-    for (name, slots) in [("gpu", 4), ("matlab", 5), ("arnold", 12), ("nuke", 2)] {
+    let fixture = Fixture::builder("render").without_suffix().start().await;
+    for (name, slots) in [("houdini", 4), ("matlab", 5), ("arnold", 12), ("nuke", 2)] {
         fixture.limit(name, slots).await;
     }
     fixture.lock("deploy").await;
     fixture.edit_limit("nuke", json!({"mode": "Paused"})).await;
     for (job, pods, slots) in [
-        ("frames-0411", 3, "gpu"),
-        ("preview", 1, "gpu"),
-        ("frames-0412", 6, "gpu, arnold"),
+        ("frames-0411", 3, "houdini"),
+        ("preview", 1, "houdini"),
+        ("frames-0412", 6, "houdini, arnold"),
         ("simulate", 2, "matlab=2"),
         ("composite", 2, "nuke"),
         ("load-orders", 2, "db-writes"),
@@ -212,10 +212,10 @@ async fn busy_cluster() -> Fixture {
         let pod = fixture.pod(job).slots(slots);
         fixture.job(job, pods, pod).await;
     }
-    fixture.pod("train-xl").slots("gpu=8").create().await;
+    fixture.pod("flood-sim").slots("houdini=8").create().await;
     fixture.pod("release").locks("deploy").create().await;
     fixture.granted("release").await;
-    fixture.waiting("gpu", 7).await;
+    fixture.waiting("houdini", 7).await;
     fixture.waiting("nuke", 2).await;
     fixture
 }
@@ -227,8 +227,13 @@ async fn page_is_accessible_on_small_and_large_screens() {
     let page = serve(&fixture);
     let browser = Browser::open();
     browser.navigate(&page.link);
-    let limit = format!("#/limit/{}/gpu", fixture.namespace());
-    let pod = format!("#/pod/{}/train-xl", fixture.namespace());
+    let limit = format!("#/limit/{}/houdini", fixture.namespace());
+    let pod = format!("#/pod/{}/flood-sim", fixture.namespace());
+    if screenshots.is_some() {
+        // The usage chart needs a second sample.
+        browser.run(&format!("location.hash = {limit:?}"));
+        wait_for_text(&fixture, &browser, "figcaption", "of the time").await;
+    }
     for (name, hash, selector, text) in [
         ("limits", "#/", ".trouble", "db-writes does not exist"),
         ("limit", &limit, ".queue", "Job frames-0412"),

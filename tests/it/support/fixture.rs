@@ -42,6 +42,7 @@ pub(crate) struct Fixture {
 /// A builder for a [`Fixture`].
 pub(crate) struct FixtureBuilder {
     prefix: String,
+    has_suffix: bool,
     namespaces: usize,
     run: ControllerOptions,
     everywhere: bool,
@@ -53,6 +54,12 @@ impl FixtureBuilder {
     /// Sets the number of namespaces.
     pub(crate) fn namespaces(mut self, count: usize) -> Self {
         self.namespaces = count;
+        self
+    }
+
+    /// Uses the prefix as the name of the only namespace. No other test may use that name.
+    pub(crate) fn without_suffix(mut self) -> Self {
+        self.has_suffix = false;
         self
     }
 
@@ -128,7 +135,11 @@ impl FixtureBuilder {
         };
         let mut namespaces = Vec::new();
         for _ in 0..self.namespaces {
-            namespaces.push(cluster.plane().namespace(&self.prefix).await.unwrap());
+            let created = match self.has_suffix {
+                true => cluster.plane().namespace(&self.prefix).await,
+                false => cluster.plane().namespace_named(&self.prefix).await,
+            };
+            namespaces.push(created.unwrap());
         }
         let mut run = self.run;
         if !self.everywhere {
@@ -178,6 +189,7 @@ impl Fixture {
     pub(crate) fn builder(prefix: &str) -> FixtureBuilder {
         FixtureBuilder {
             prefix: prefix.to_owned(),
+            has_suffix: true,
             namespaces: 1,
             run: ControllerOptions::default(),
             everywhere: false,

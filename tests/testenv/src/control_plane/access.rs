@@ -170,17 +170,35 @@ impl ControlPlane {
     /// # Errors
     /// When the prefix is invalid, or the namespace's default ServiceAccount does not appear.
     pub async fn namespace(&self, prefix: &str) -> Result<String> {
+        let metadata = ObjectMeta {
+            generate_name: Some(format!("{prefix}-")),
+            ..ObjectMeta::default()
+        };
+        self.create_namespace(metadata, &format!("{prefix}-*"))
+            .await
+    }
+
+    /// Like [`Self::namespace`], but with exactly this name.
+    ///
+    /// # Errors
+    /// When the name is invalid or taken, or the namespace's default ServiceAccount does not appear.
+    pub async fn namespace_named(&self, name: &str) -> Result<String> {
+        let metadata = ObjectMeta {
+            name: Some(name.to_owned()),
+            ..ObjectMeta::default()
+        };
+        self.create_namespace(metadata, name).await
+    }
+
+    async fn create_namespace(&self, metadata: ObjectMeta, label: &str) -> Result<String> {
         let namespace = Namespace {
-            metadata: ObjectMeta {
-                generate_name: Some(format!("{prefix}-")),
-                ..ObjectMeta::default()
-            },
+            metadata,
             ..Namespace::default()
         };
         let created = Api::<Namespace>::all(self.client())
             .create(&PostParams::default(), &namespace)
             .await
-            .map_err(Error::request(format!("create namespace {prefix}-*")))?;
+            .map_err(Error::request(format!("create namespace {label}")))?;
         let name = created.name_any();
         self.default_service_account(&name).await?;
         Ok(name)
