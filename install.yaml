@@ -305,7 +305,7 @@ spec:
                 description: Policy for a pod whose termination cannot be confirmed
                   because it was force-deleted or its node is lost. `Presumed` (default)
                   releases its slots after `settleSeconds`. `Confirmed` retains them
-                  until termination is confirmed or an operator releases them.
+                  until termination is confirmed or an administrator releases them.
                 enum:
                 - Presumed
                 - Confirmed
@@ -1112,7 +1112,7 @@ spec:
                 description: Policy for a pod whose termination cannot be confirmed
                   because it was force-deleted or its node is lost. `Presumed` (default)
                   releases the lock after `settleSeconds`. `Confirmed` retains it
-                  until termination is confirmed or an operator releases it.
+                  until termination is confirmed or an administrator releases it.
                 enum:
                 - Presumed
                 - Confirmed
@@ -1660,7 +1660,7 @@ spec:
                 type: object
               priority:
                 description: Queue priority; higher values go first. As for pods,
-                  values above 0 are capped at the maximum that the operator allows.
+                  values above 0 are capped at the maximum that an administrator allows.
                 format: int32
                 maximum: 1000000000
                 minimum: -1000000000
@@ -3034,7 +3034,7 @@ spec:
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     messageExpression: >-
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
-      + ', and no other user may change or delete it. If its holder is gone, an operator can release its slots with the'
+      + ', and no other user may change or delete it. If its holder is gone, an administrator can release its slots with the'
       + ' annotation sluice.dev/release: ' + oldObject.metadata.uid
       + ' on the limit. Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
@@ -3360,7 +3360,7 @@ spec:
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
   # The baseline for the grammar checks. Only the controller can change sluice.dev annotations in a status write.
   - name: before
-    expression: "variables.guarded && !variables.isStatus ? variables.oldAnnotations : variables.annotations"
+    expression: "variables.isStatus ? variables.annotations : variables.oldAnnotations"
   # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
@@ -3417,10 +3417,11 @@ spec:
         && !e.matches('(^|[/:])(shared|exclusive):(shared|exclusive)$')
         && e.substring(e.lastIndexOf('/') + 1).replace(':', '--').size()
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
+  # The API server evaluates every message, even for a valid request, so the messages skip the controller too.
   validations:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'annotation ' + variables.deniedAnnotations[0]
+      !variables.guarded ? '' : 'annotation ' + variables.deniedAnnotations[0]
       + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
         ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
         : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
@@ -3437,7 +3438,7 @@ spec:
     reason: Forbidden
   - expression: '!variables.guarded || variables.deniedLabels.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'label ' + variables.deniedLabels[0]
+      !variables.guarded ? '' : 'label ' + variables.deniedLabels[0]
       + (variables.deniedLabels[0] in variables.labels && variables.deniedLabels[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
         ? ' has no effect: use annotations to request slots and locks'
         : (variables.deniedLabels[0] == 'sluice.dev/worker'
@@ -3482,18 +3483,22 @@ spec:
       delete the Node or annotate the limit with sluice.dev/release). Removing it manually requires the "bypass" verb on
       concurrencylimits.sluice.dev
     reason: Forbidden
-  - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
-  - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+  - expression: >-
+      !variables.guarded || variables.tooLong.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/'
+      !variables.guarded ? '' : 'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
+  - expression: >-
+      !variables.guarded || variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+    messageExpression: >-
+      !variables.guarded ? '' : 'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
       + string(variables.slots.size() > 64 ? variables.slots.size()
         : variables.locks.size() > 64 ? variables.locks.size() : variables.rates.size())
       + ' entries; at most 64 are allowed'
-  - expression: variables.badSlots.size() == 0
+  - expression: >-
+      !variables.guarded || variables.badSlots.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      !variables.guarded ? '' : 'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
       + (variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badSlots[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
         ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
@@ -3505,9 +3510,10 @@ spec:
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.badRates.size() == 0
+  - expression: >-
+      !variables.guarded || variables.badRates.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      !variables.guarded ? '' : 'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
       + (variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badRates[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
         ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
@@ -3519,13 +3525,15 @@ spec:
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.bothWays.size() == 0
+  - expression: >-
+      !variables.guarded || variables.bothWays.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      !variables.guarded ? '' : 'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
-  - expression: variables.badLocks.size() == 0
+  - expression: >-
+      !variables.guarded || variables.badLocks.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      !variables.guarded ? '' : 'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
       + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
         : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
@@ -3537,42 +3545,42 @@ spec:
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
-      !('sluice.dev/timeout' in variables.judged)
+      !variables.guarded || !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
           && duration(variables.annotations['sluice.dev/timeout']) > duration('0s')
           && duration(variables.annotations['sluice.dev/timeout']) <= duration('8760h'))
     messageExpression: >-
-      'annotation sluice.dev/timeout: '
+      !variables.guarded ? '' : 'annotation sluice.dev/timeout: '
       + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
   - expression: >-
-      !('sluice.dev/on-timeout' in variables.judged)
+      !variables.guarded || !('sluice.dev/on-timeout' in variables.judged)
       || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
     messageExpression: >-
-      'annotation sluice.dev/on-timeout: '
+      !variables.guarded ? '' : 'annotation sluice.dev/on-timeout: '
       + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)') + ' is neither Wait nor Fail'
   - expression: >-
-      !('sluice.dev/if-missing' in variables.judged)
+      !variables.guarded || !('sluice.dev/if-missing' in variables.judged)
       || variables.annotations['sluice.dev/if-missing'] in ['Wait', 'Ignore']
     messageExpression: >-
-      'annotation sluice.dev/if-missing: '
+      !variables.guarded ? '' : 'annotation sluice.dev/if-missing: '
       + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is neither Wait nor Ignore'
   - expression: >-
-      !('sluice.dev/only-latest' in variables.judged)
+      !variables.guarded || !('sluice.dev/only-latest' in variables.judged)
       || (variables.annotations['sluice.dev/only-latest'].matches('^[a-z0-9]+([-.][a-z0-9]+)*$')
           && variables.annotations['sluice.dev/only-latest'].size() <= 63)
     messageExpression: >-
-      'annotation sluice.dev/only-latest: '
+      !variables.guarded ? '' : 'annotation sluice.dev/only-latest: '
       + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
   - expression: >-
-      !('sluice.dev/priority' in variables.judged)
+      !variables.guarded || !('sluice.dev/priority' in variables.judged)
       || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')
           && int(variables.annotations['sluice.dev/priority']) >= -2147483648
           && int(variables.annotations['sluice.dev/priority']) <= 2147483647)
     messageExpression: >-
-      'annotation sluice.dev/priority: '
+      !variables.guarded ? '' : 'annotation sluice.dev/priority: '
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
@@ -3590,13 +3598,14 @@ spec:
       sluice.dev/slots. Other policies may add or change annotations in its requests, but not remove any
     reason: Forbidden
   - expression: >-
-      !variables.caged
+      !variables.caged || variables.labels == variables.oldLabels
       || variables.labels.all(k, k == 'sluice.dev/managed'
            || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
                : !k.startsWith('sluice.dev/') && (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/')))))
         && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
     messageExpression: >-
-      "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
+      variables.labels == variables.oldLabels ? ''
+      : "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
       + (variables.labels.filter(k, k in variables.oldLabels && variables.labels[k] != variables.oldLabels[k])
          + variables.oldLabels.filter(k, !(k in variables.labels))).filter(k, k != 'sluice.dev/managed').join(', ')
       + '. Another admission policy or webhook mutated this request; configure it to skip requests from ' + request.userInfo.username
@@ -4314,16 +4323,20 @@ spec:
       Argo CD treats a Job that was suspended as finished: it would continue before this hook has run, and may delete it
       while it is running. Move the sluice.dev annotations to spec.template.metadata, so that the Job's pods wait for
       their slots
-  - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
-  - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+  - expression: >-
+      variables.tooLong.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
+  - expression: >-
+      variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
       + string(variables.slots.size() > 64 ? variables.slots.size()
         : variables.locks.size() > 64 ? variables.locks.size() : variables.rates.size())
       + ' entries; at most 64 are allowed'
-  - expression: variables.badSlots.size() == 0
+  - expression: >-
+      variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
@@ -4337,7 +4350,8 @@ spec:
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.badRates.size() == 0
+  - expression: >-
+      variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
@@ -4351,11 +4365,13 @@ spec:
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.bothWays.size() == 0
+  - expression: >-
+      variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
-  - expression: variables.badLocks.size() == 0
+  - expression: >-
+      variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
@@ -4701,16 +4717,20 @@ spec:
           + strings.quote(variables.annotations['sluice.dev/rules'].size() > 64 ? variables.annotations['sluice.dev/rules'].substring(0, 64) + '...' : variables.annotations['sluice.dev/rules']) + (variables.annotations['sluice.dev/rules'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
           + ' (chart value admission.podRules, field nodeNamePolicy)'
         : 'remove the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits')
-  - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
-  - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+  - expression: >-
+      variables.tooLong.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
+  - expression: >-
+      variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
       + string(variables.slots.size() > 64 ? variables.slots.size()
         : variables.locks.size() > 64 ? variables.locks.size() : variables.rates.size())
       + ' entries; at most 64 are allowed'
-  - expression: variables.badSlots.size() == 0
+  - expression: >-
+      variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
@@ -4724,7 +4744,8 @@ spec:
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.badRates.size() == 0
+  - expression: >-
+      variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
@@ -4738,11 +4759,13 @@ spec:
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.bothWays.size() == 0
+  - expression: >-
+      variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
-  - expression: variables.badLocks.size() == 0
+  - expression: >-
+      variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
@@ -4966,16 +4989,20 @@ spec:
     expression: >-
       variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing']))
   validations:
-  - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
-  - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+  - expression: >-
+      variables.tooLong.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
+  - expression: >-
+      variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
       + string(variables.slots.size() > 64 ? variables.slots.size()
         : variables.locks.size() > 64 ? variables.locks.size() : variables.rates.size())
       + ' entries; at most 64 are allowed'
-  - expression: variables.badSlots.size() == 0
+  - expression: >-
+      variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
@@ -4989,7 +5016,8 @@ spec:
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.badRates.size() == 0
+  - expression: >-
+      variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
@@ -5003,11 +5031,13 @@ spec:
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
-  - expression: variables.bothWays.size() == 0
+  - expression: >-
+      variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
-  - expression: variables.badLocks.size() == 0
+  - expression: >-
+      variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '

@@ -62,13 +62,14 @@ sluice.dev annotations only on gated pods, and can never add a gate. */}}
     sluice.dev/slots. Other policies may add or change annotations in its requests, but not remove any
   reason: Forbidden
 - expression: >-
-    !variables.caged
+    !variables.caged || variables.labels == variables.oldLabels
     || variables.labels.all(k, k == 'sluice.dev/managed'
          || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
              : !k.startsWith('sluice.dev/') && {{ include "sluice.cage.uses" . }}))
       && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
   messageExpression: >-
-    "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
+    variables.labels == variables.oldLabels ? ''
+    : "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
     + (variables.labels.filter(k, k in variables.oldLabels && variables.labels[k] != variables.oldLabels[k])
        + variables.oldLabels.filter(k, !(k in variables.labels))).filter(k, k != 'sluice.dev/managed').join(', ')
     + {{ include "sluice.cage.others" . }}

@@ -149,75 +149,86 @@ crates/api/src/request/unknown.rs. Argument: a CEL expression for the key. */}}
 ({{ . }}.startsWith('sluice.dev/') ? !({{ . }} in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']) && !{{ include "sluice.isControllerKey" . }} : {{ . }}.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
 {{- end -}}
 
+{{/* The validations. If .Exempt is set, it is a CEL condition under which they all pass. It also skips the messages,
+which the API server evaluates even for a valid request. */}}
 {{- define "sluice.grammar.validations" -}}
-- expression: variables.tooLong.size() == 0
-  messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
-- expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+{{- $orPass := empty .Exempt | ternary "" (printf "%s || " .Exempt) -}}
+{{- $orNoMessage := empty .Exempt | ternary "" (printf "%s ? '' : " .Exempt) -}}
+- expression: >-
+    {{ $orPass }}variables.tooLong.size() == 0
   messageExpression: >-
-    'annotation sluice.dev/'
+    {{ $orNoMessage }}'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
+- expression: >-
+    {{ $orPass }}variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+  messageExpression: >-
+    {{ $orNoMessage }}'annotation sluice.dev/'
     + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
     + string(variables.slots.size() > 64 ? variables.slots.size()
       : variables.locks.size() > 64 ? variables.locks.size() : variables.rates.size())
     + ' entries; at most 64 are allowed'
-- expression: variables.badSlots.size() == 0
+- expression: >-
+    {{ $orPass }}variables.badSlots.size() == 0
   messageExpression: >-
-    'annotation sluice.dev/slots: entry ' + {{ include "sluice.grammar.quoted" "variables.badSlots[0]" }}
+    {{ $orNoMessage }}'annotation sluice.dev/slots: entry ' + {{ include "sluice.grammar.quoted" "variables.badSlots[0]" }}
     + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
     + {{ include "sluice.grammar.limitCause" "variables.badSlots[0]" }}
-- expression: variables.badRates.size() == 0
+- expression: >-
+    {{ $orPass }}variables.badRates.size() == 0
   messageExpression: >-
-    'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.badRates[0]" }}
+    {{ $orNoMessage }}'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.badRates[0]" }}
     + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
     + {{ include "sluice.grammar.limitCause" "variables.badRates[0]" }}
-- expression: variables.bothWays.size() == 0
+- expression: >-
+    {{ $orPass }}variables.bothWays.size() == 0
   messageExpression: >-
-    'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.bothWays[0]" }}
+    {{ $orNoMessage }}'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.bothWays[0]" }}
     + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
-- expression: variables.badLocks.size() == 0
+- expression: >-
+    {{ $orPass }}variables.badLocks.size() == 0
   messageExpression: >-
-    'annotation sluice.dev/locks: entry ' + {{ include "sluice.grammar.quoted" "variables.badLocks[0]" }}
+    {{ $orNoMessage }}'annotation sluice.dev/locks: entry ' + {{ include "sluice.grammar.quoted" "variables.badLocks[0]" }}
     + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
     + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
       : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
       ? 'the last segment of a lock cannot be shared or exclusive: these are modes'
       : {{ include "sluice.grammar.keyCause" "variables.badLocks[0]" }})
 - expression: >-
-    !('sluice.dev/timeout' in variables.judged)
+    {{ $orPass }}!('sluice.dev/timeout' in variables.judged)
     || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
         && duration(variables.annotations['sluice.dev/timeout']) > duration('0s')
         && duration(variables.annotations['sluice.dev/timeout']) <= duration('8760h'))
   messageExpression: >-
-    'annotation sluice.dev/timeout: '
+    {{ $orNoMessage }}'annotation sluice.dev/timeout: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/timeout']" }}
     + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
 - expression: >-
-    !('sluice.dev/on-timeout' in variables.judged)
+    {{ $orPass }}!('sluice.dev/on-timeout' in variables.judged)
     || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
   messageExpression: >-
-    'annotation sluice.dev/on-timeout: '
+    {{ $orNoMessage }}'annotation sluice.dev/on-timeout: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/on-timeout']" }} + ' is neither Wait nor Fail'
 - expression: >-
-    !('sluice.dev/if-missing' in variables.judged)
+    {{ $orPass }}!('sluice.dev/if-missing' in variables.judged)
     || variables.annotations['sluice.dev/if-missing'] in ['Wait', 'Ignore']
   messageExpression: >-
-    'annotation sluice.dev/if-missing: '
+    {{ $orNoMessage }}'annotation sluice.dev/if-missing: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/if-missing']" }}
     + ' is neither Wait nor Ignore'
 - expression: >-
-    !('sluice.dev/only-latest' in variables.judged)
+    {{ $orPass }}!('sluice.dev/only-latest' in variables.judged)
     || (variables.annotations['sluice.dev/only-latest'].matches('^{{ include "sluice.grammar.segment" . }}$')
         && variables.annotations['sluice.dev/only-latest'].size() <= 63)
   messageExpression: >-
-    'annotation sluice.dev/only-latest: '
+    {{ $orNoMessage }}'annotation sluice.dev/only-latest: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/only-latest']" }}
     + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
 - expression: >-
-    !('sluice.dev/priority' in variables.judged)
+    {{ $orPass }}!('sluice.dev/priority' in variables.judged)
     || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')
         && int(variables.annotations['sluice.dev/priority']) >= -2147483648
         && int(variables.annotations['sluice.dev/priority']) <= 2147483647)
   messageExpression: >-
-    'annotation sluice.dev/priority: '
+    {{ $orNoMessage }}'annotation sluice.dev/priority: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/priority']" }}
     + ' is not a whole number from -2147483648 to 2147483647'
 {{- end -}}

@@ -114,12 +114,13 @@ spec:
       {{ include "sluice.bypasses" . }}
   # The baseline for the grammar checks. Only the controller can change sluice.dev annotations in a status write.
   - name: before
-    expression: "variables.guarded && !variables.isStatus ? variables.oldAnnotations : variables.annotations"
+    expression: "variables.isStatus ? variables.annotations : variables.oldAnnotations"
   {{- include "sluice.grammar.variables" . | nindent 2 }}
+  # The API server evaluates every message, even for a valid request, so the messages skip the controller too.
   validations:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'annotation ' + variables.deniedAnnotations[0]
+      !variables.guarded ? '' : 'annotation ' + variables.deniedAnnotations[0]
       + (variables.deniedAnnotations[0] in variables.annotations && {{ include "sluice.isUnknownKey" "variables.deniedAnnotations[0]" }}
         ? ' is unknown; {{ include "sluice.grammar.supported" . }}'
         : variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
@@ -136,7 +137,7 @@ spec:
     reason: Forbidden
   - expression: '!variables.guarded || variables.deniedLabels.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'label ' + variables.deniedLabels[0]
+      !variables.guarded ? '' : 'label ' + variables.deniedLabels[0]
       + (variables.deniedLabels[0] in variables.labels && variables.deniedLabels[0] in [{{ include "sluice.keys.request" . }}]
         ? ' has no effect: use annotations to request slots and locks'
         : (variables.deniedLabels[0] == 'sluice.dev/worker'
@@ -182,7 +183,7 @@ spec:
       delete the Node or annotate the limit with sluice.dev/release). Removing it manually requires the "bypass" verb on
       concurrencylimits.sluice.dev
     reason: Forbidden
-  {{- include "sluice.grammar.validations" . | nindent 2 }}
+  {{- include "sluice.grammar.validations" (dict "Exempt" "!variables.guarded") | nindent 2 }}
   {{- include "sluice.cage.validations" . | nindent 2 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
