@@ -207,7 +207,7 @@ spec:
                 type: object
               releasePolicy:
                 default: Presumed
-                description: Policy for a pod whose termination cannot be confirmed because it was force-deleted or its node is lost. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed` retains them until termination is confirmed or an operator releases them.
+                description: Policy for a pod whose termination cannot be confirmed because it was force-deleted or its node is lost. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed` retains them until termination is confirmed or an administrator releases them.
                 enum:
                 - Presumed
                 - Confirmed

@@ -123,7 +123,7 @@ spec:
                 type: string
               releasePolicy:
                 default: Presumed
-                description: Policy for a pod whose termination cannot be confirmed because it was force-deleted or its node is lost. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed` retains it until termination is confirmed or an operator releases it.
+                description: Policy for a pod whose termination cannot be confirmed because it was force-deleted or its node is lost. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed` retains it until termination is confirmed or an administrator releases it.
                 enum:
                 - Presumed
                 - Confirmed

@@ -383,7 +383,7 @@ impl MetricsState {
         );
         registry.register(
             "releases",
-            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), expired (a hold or claim ended without a release), forced (by an operator), ready and timeout (startup limits), void (cancelled grant)",
+            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), expired (a hold or claim ended without a release), forced (by an administrator), ready and timeout (startup limits), void (cancelled grant)",
             self.releases.clone(),
         );
         self.register_failures();

@@ -55,7 +55,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, namespace: data, reason: LimitNotFound}
       exp_annotations:
-        summary: "Pods or clients in data are blocked and need user or operator action: LimitNotFound (4)."
+        summary: "Pods or clients in data are blocked and need user or administrator action: LimitNotFound (4)."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepodscannotstart
 - name: the blocked pods alert keeps firing after the leader is lost
   interval: 1m
@@ -68,7 +68,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, namespace: data, reason: LimitNotFound}
       exp_annotations:
-        summary: "Pods or clients in data are blocked and need user or operator action: LimitNotFound (4)."
+        summary: "Pods or clients in data are blocked and need user or administrator action: LimitNotFound (4)."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepodscannotstart
   - eval_time: 38m
     alertname: SluiceNoLeader

@@ -243,7 +243,7 @@
    spec: {startup: {until: Ready}, decay: {slots: 1}}}
 - {story: a startup limit per worker, rule: startup-alone, kinds: [limit], verdict: refused,
    spec: {startup: {until: Ready}, perWorker: {}}}
-- {story: a startup limit without an end, kinds: [limit], verdict: refused, message: spec.startup.until, spec: {startup: {}}}
+- {story: a startup limit without until, kinds: [limit], verdict: refused, message: spec.startup.until, spec: {startup: {}}}
 - {story: a startup timeout of zero, kinds: [limit], verdict: refused, message: spec.startup.timeoutSeconds,
    spec: {startup: {until: Ready, timeoutSeconds: 0}}}
 - {story: startup added and edited, rule: startup-stays, kinds: [limit], verdict: accepted,

@@ -117,7 +117,7 @@ pub struct SlotClaimSpec {
     /// `BackOff` suspends such limits for as long as the claim is granted.
     pub kind: ClaimKind,
     /// Queue priority; higher values go first. As for pods, values above 0 are capped at the
-    /// maximum that the operator allows.
+    /// maximum that an administrator allows.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = -MAX_PRIORITY, max = MAX_PRIORITY))]
     pub priority: Option<i32>,

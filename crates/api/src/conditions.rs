@@ -103,7 +103,7 @@ reasons! {
         WithinCapacity: "usage is within capacity",
     }
     Quarantined, true: {
-        SetAside: "an operator quarantined the object or its family with `sluice.dev/quarantine`; the message gives the reason and how to lift it",
+        SetAside: "an administrator quarantined the object or its family with `sluice.dev/quarantine`; the message gives the reason and how to lift it",
         NotUnderstood: "the spec or status is invalid, or the status has a newer schema version than the controller supports; see the message",
         WritesRefused: "the API server rejects the controller's writes; see the message for the cause",
     }

@@ -133,7 +133,7 @@ pub struct ConcurrencyLimitSpec {
     pub allowed_namespaces: AllowedNamespaces,
     /// Policy for a pod whose termination cannot be confirmed because it was force-deleted or its
     /// node is lost. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed`
-    /// retains them until termination is confirmed or an operator releases them.
+    /// retains them until termination is confirmed or an administrator releases them.
     #[serde(default)]
     pub release_policy: ReleasePolicy,
     /// Seconds to wait before releasing the slots of a pod whose termination is unconfirmed.

@@ -51,7 +51,7 @@ pub struct LockSpec {
     pub allowed_namespaces: AllowedNamespaces,
     /// Policy for a pod whose termination cannot be confirmed because it was force-deleted or its
     /// node is lost. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed`
-    /// retains it until termination is confirmed or an operator releases it.
+    /// retains it until termination is confirmed or an administrator releases it.
     pub release_policy: ReleasePolicy,
     /// Seconds to wait before releasing the lock of a pod whose termination is unconfirmed. Applies
     /// only to `releasePolicy: Presumed`.

@@ -168,7 +168,7 @@ impl RateLimit {
     }
 
     /// Sets the queue priority. Higher priorities are served first, within the range that the
-    /// operator allows.
+    /// administrator allows.
     pub fn priority(self, priority: i32) -> Self {
         Self(self.0.priority(priority))
     }

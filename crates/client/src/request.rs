@@ -265,7 +265,7 @@ impl Request {
     }
 
     /// Sets the queue priority. Higher priorities are served first, within the range that the
-    /// operator allows.
+    /// administrator allows.
     pub fn priority(mut self, priority: i32) -> Self {
         self.draft.priority = Some(priority);
         self

@@ -73,7 +73,7 @@ pub(in crate::cli) struct AcquireOptions {
     /// Worker whose slots to use, for limits with perWorker.
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) worker: Option<String>,
-    /// Queue priority; higher values go first. Values above 0 must be allowed by the operator.
+    /// Queue priority; higher values go first. Values above 0 must be allowed by an administrator.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(in crate::cli) priority: Option<i32>,
     /// Description of the holder, displayed by `sluice holders`. Defaults to the host and program

@@ -58,17 +58,20 @@ A background process renews the slots until you run `sluice release`, which free
 even if programs are still running.
 
 If PID exits or is killed without releasing, the slots stay held until the programs it started after
-`sluice acquire` have also exited (Linux only). Programs in a separate session (`setsid`) do not
-count. A program started in the last half second before PID exits may be missed, or count for only
-one lease; use --export to prevent this. An EXIT trap is not needed. If you use one, call `wait`
-before `sluice release`, because the trap also runs when the script is killed while a program is
-still running.
+`sluice acquire` have also exited (Linux only):
+  - You do not need an EXIT trap. If you use one, call `wait` before `sluice release`, because the
+    trap also runs when the script is killed while a program is still running.
+  - Programs in a separate session (`setsid`) do not count.
+  - A program started in the last half second before PID exits may be missed, or count for only one
+    lease. Use --export to prevent this.
 
-If the slots are lost or the background process is killed, PID and its programs receive SIGTERM. In
-an interactive shell and on macOS, only programs started after `sluice acquire` receive it; on
-macOS, their parent must still be running. PID 1 of a container receives it only if it traps the
-signal. Programs that ignore SIGTERM or run in a separate session keep running without the slots;
-use `sluice run` to stop those too. Programs running as another user (`sudo`) cannot be stopped.
+If the slots are lost or the background process is killed, PID and its programs receive SIGTERM:
+  - In an interactive shell and on macOS, only programs started after `sluice acquire` receive it.
+    On macOS, their parent must still be running.
+  - PID 1 of a container receives it only if it traps the signal.
+  - Programs that ignore SIGTERM or run in a separate session keep running without the slots. Use
+    `sluice run` to stop those too.
+  - Programs running as another user (`sudo`) cannot be stopped.
 
 Child scripts inherit SLUICE_CLAIM, but `sluice release --claim \"$SLUICE_CLAIM\"` has no effect in
 them. To release the claim from a child script, pass the name to it as an argument, or use

@@ -187,7 +187,7 @@ fn text(details: &Details) -> String {
     }
     if !details.released.is_empty() {
         line(format!(
-            "released by an operator and no longer counted: {}",
+            "released by an administrator and no longer counted: {}",
             details.released.join(", ")
         ));
     }

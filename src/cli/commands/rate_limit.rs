@@ -38,7 +38,7 @@ pub(in crate::cli) struct Arguments {
     /// Worker whose slots to use, for limits with perWorker.
     #[arg(long, value_name = "NAME")]
     worker: Option<String>,
-    /// Queue priority; higher values go first. Values above 0 must be allowed by the operator.
+    /// Queue priority; higher values go first. Values above 0 must be allowed by an administrator.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
     /// Action to take if the limit does not exist.

@@ -45,7 +45,8 @@ pub(in crate::cli) struct Unhealthy {
     pub(in crate::cli) problem: Problem,
     /// The limit's `terminatingTimeoutSeconds`, if it applies to this problem.
     timeout: Option<Span>,
-    /// Whether the slots stay held until there is proof of termination or an operator releases them.
+    /// Whether the slots stay held until there is proof of termination or an administrator releases
+    /// them.
     pub(in crate::cli) needs_proof: bool,
 }
 

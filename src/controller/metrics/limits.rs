@@ -218,7 +218,7 @@ impl Scrape<'_, '_> {
         });
         self.series(
             "stuck_requests",
-            "Pods and claims that cannot start without action by a user or operator. Absent if there are none. Namespaces beyond the top 50 are summed as _others",
+            "Pods and claims that cannot start without action by a user or administrator. Absent if there are none. Namespaces beyond the top 50 are summed as _others",
             stuck,
         )?;
         let held = snapshot.held.iter().flat_map(|(key, namespaces)| {

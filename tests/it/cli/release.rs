@@ -46,7 +46,7 @@ async fn running_holder_is_released_and_not_counted_again() {
         why["message"]
             .as_str()
             .unwrap()
-            .contains("an operator released its slots"),
+            .contains("an administrator released its slots"),
         "{why}"
     );
 

@@ -326,7 +326,7 @@ async fn lost_lease_stops_the_command() {
     let (status, _, stderr) = running.wait();
     assert_eq!(status.code(), Some(122), "{stderr}");
     assert!(
-        stderr.contains("ReleasedByOperator") || stderr.contains("operator"),
+        stderr.contains("ReleasedByOperator") || stderr.contains("administrator"),
         "{stderr}"
     );
     assert!(!is_alive(&pid), "{stderr}");

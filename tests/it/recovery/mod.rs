@@ -1,5 +1,5 @@
 //! Disaster recovery tests: one for each section of `docs/runbook.md`, checking the condition,
-//! event and metric that the section names. Lease deletion is tested in `election`.
+//! event and metric that report the failure. Lease deletion is tested in `election`.
 
 mod crds;
 mod limits;

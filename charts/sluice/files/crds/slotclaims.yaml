@@ -148,7 +148,7 @@ spec:
                 - uid
                 type: object
               priority:
-                description: Queue priority; higher values go first. As for pods, values above 0 are capped at the maximum that the operator allows.
+                description: Queue priority; higher values go first. As for pods, values above 0 are capped at the maximum that an administrator allows.
                 format: int32
                 maximum: 1000000000.0
                 minimum: -1000000000.0

@@ -67,7 +67,7 @@ impl Quarantine {
     pub(crate) fn message(&self) -> Cow<'_, str> {
         match self {
             Self::Manual(reason, key) => format!(
-                "quarantined by an operator ({reason}). To end the quarantine, run `sluice quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; running pods are counted first",
+                "quarantined by an administrator ({reason}). To end the quarantine, run `sluice quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; running pods are counted first",
                 key.short(),
                 key.namespace
             )

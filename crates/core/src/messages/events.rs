@@ -138,7 +138,7 @@ impl EventMessage {
                 duration(timeout)
             ),
             Self::FreedByOperator(holder) => format!(
-                "released the slots of {holder} at an operator's request (annotation sluice.dev/release)"
+                "released the slots of {holder} at an administrator's request (annotation sluice.dev/release)"
             ),
             Self::ImplausibleToken(key, token) => format!(
                 "a running pod has token {} for {key}, which is implausibly high; the pod is counted, but its token is ignored",

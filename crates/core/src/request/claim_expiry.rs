@@ -109,7 +109,7 @@ impl Request {
         if let Some(key) = keys.find(is_released) {
             return Some(Revocation {
                 reason: RevokeReason::ReleasedByOperator,
-                message: format!("an operator released its slots in {key}"),
+                message: format!("an administrator released its slots in {key}"),
             });
         }
         if let Some(end) = self.claim.pod_end {

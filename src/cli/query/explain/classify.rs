@@ -110,7 +110,7 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
                 "{key} no longer exists; if it is recreated, this holder will be counted"
             ),
             Some(limit) if limit.released.contains(&pod.view.uid) => {
-                format!("an operator released its slots of {key} (sluice.dev/release)")
+                format!("an administrator released its slots of {key} (sluice.dev/release)")
             }
             Some(limit) if is_disabled(limit) => format!("{key} is disabled and counts no holders"),
             Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(

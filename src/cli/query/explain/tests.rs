@@ -202,7 +202,11 @@ fn running_pod_shows_held_slots() {
     released.metadata.annotations =
         Some([("sluice.dev/release".to_owned(), "uid-a".to_owned())].into());
     let explanation = explain_first(&[released], &[running("a", annotations.clone())]);
-    explanation.assert_status(State::Held, "NotCounted", "an operator released its slots");
+    explanation.assert_status(
+        State::Held,
+        "NotCounted",
+        "an administrator released its slots",
+    );
 
     let explanation = explain_first(&[], &[running("a", annotations)]);
     explanation.assert_status(State::Held, "NotCounted", "no longer exists");
