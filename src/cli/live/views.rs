@@ -66,7 +66,8 @@ pub(in crate::cli) enum View {
 /// An overview of all limits and locks, starting with those that have a queue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct All {
-    /// The number of requests blocked by any of these limits.
+    /// The number of waiting requests, including those that are in no queue, for example because
+    /// their limit does not exist.
     pub(in crate::cli) waiting: usize,
     /// The time at which the oldest of these requests started waiting.
     pub(in crate::cli) since: Option<Time>,
@@ -153,21 +154,26 @@ fn gone(object: &str) -> View {
 }
 
 fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
-    let mut limits = limit_rows(snapshot, |key| {
-        namespace.is_none_or(|it| it == key.namespace.as_str())
-    });
+    let is_selected = |other: &Name| namespace.is_none_or(|it| it == other.as_str());
+    let mut limits = limit_rows(snapshot, |key| is_selected(&key.namespace));
     // Limits without a queue come last, sorted by name.
     limits.sort_by_cached_key(|it| {
         let name = (it.namespace.clone(), it.displayed_key().to_owned());
         (it.since.is_none(), it.since, name)
     });
     let more = limits.len().saturating_sub(ROWS_MAX);
-    let waiting = limits.iter().map(|it| it.blocked).sum();
-    let since = limits.first().and_then(|it| it.since);
     limits.truncate(ROWS_MAX);
+    let requests = snapshot.cluster.ledger.waiting_requests();
+    let arrivals: Vec<_> = requests
+        .filter(|(request, limit)| {
+            is_selected(&request.namespace)
+                || limit.as_ref().is_some_and(|it| is_selected(&it.namespace))
+        })
+        .map(|(request, _)| request.arrival)
+        .collect();
     All {
-        waiting,
-        since,
+        waiting: arrivals.len(),
+        since: arrivals.into_iter().min().map(Time),
         trouble: problems(snapshot, namespace),
         limits,
         more,

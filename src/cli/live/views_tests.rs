@@ -85,6 +85,20 @@ fn limit_counts_only_requests_it_blocks() {
 }
 
 #[test]
+fn total_includes_requests_that_are_in_no_queue() {
+    let limits = [limit("full", json!({"slots": 1}), &[("holder", 1)])];
+    let pods = [
+        waiting("missing-limit", 1, slots("db")),
+        waiting("too-large", 2, slots("full=8")),
+        waiting("invalid", 3, slots("GPU!")),
+        waiting("queued", 4, slots("full")),
+    ];
+    let all = all(&live_snapshot(&limits, &pods));
+    assert_eq!(all.waiting, 4);
+    assert_eq!(all.since, Some(all.trouble[0].first.since));
+}
+
+#[test]
 fn stuck_request_is_listed_with_suggested_command() {
     let limits = [
         limit("gpu", json!({"slots": 2}), &[]),

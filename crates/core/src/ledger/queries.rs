@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use crate::data::{
-    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch, Uid,
-    Units,
+    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch,
+    RequestView, Uid, Units,
 };
 use crate::messages::{Cause, Overtaking, Reason, RequestPhase, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
@@ -70,6 +70,13 @@ impl Ledger {
             };
             Some((&**request, cause))
         })
+    }
+
+    /// Returns every waiting request, whether or not it is queued, with the limit or lock that its
+    /// cause refers to. That limit may not exist.
+    pub fn waiting_requests(&self) -> impl Iterator<Item = (&RequestView, Option<LimitKey>)> {
+        self.causes()
+            .map(|(request, cause)| (request.view(), cause.limit().cloned()))
     }
 
     /// Returns the number of waiting requests per [`Cause::reason`].
