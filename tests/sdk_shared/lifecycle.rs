@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use sluice::client::{AcquireError, Event, EventKind, LeaseState, Loss, ReleaseError, RunError};
+use sluice::client::{AcquireError, EventKind, LeaseState, Loss, ReleaseError, RunError};
 
 use super::{Backend, EventLog, TIMEOUT};
 
@@ -35,8 +35,8 @@ pub(crate) async fn slots_are_lost_after_max_hold(backend: &impl Backend) {
     let next = client.concurrency("gpu").timeout(TIMEOUT).acquire().await;
     next.unwrap().release().await.unwrap();
     backend.empty("gpu").await;
-    let lost = |it: &Event| matches!(it.kind, EventKind::Lost { follows: 1, .. });
-    assert!(event_log.all().iter().any(lost), "{:?}", event_log.all());
+    let is_loss = |it: &EventKind| matches!(it, EventKind::Lost { follows: 1, .. });
+    event_log.wait_for(is_loss).await;
 }
 
 pub(crate) async fn detached_slots_are_resumed_only_once(backend: &impl Backend) {

@@ -10,10 +10,10 @@ mod names;
 mod rates;
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use sluice::api::ConcurrencyLimitSpec;
-use sluice::client::{Client, ClientBuilder, Event};
+use sluice::client::{Client, ClientBuilder, Event, EventKind};
 
 pub(crate) use acquiring::*;
 pub(crate) use advice::*;
@@ -37,9 +37,20 @@ impl EventLog {
         move |event| all.lock().unwrap().push(event.clone())
     }
 
-    /// Returns all events so far.
-    pub(crate) fn all(&self) -> Vec<Event> {
-        self.0.lock().unwrap().clone()
+    /// Waits until an event matches, and returns all events so far.
+    ///
+    /// The listener runs on a separate thread, so an event can arrive after the call that caused it
+    /// has returned.
+    pub(crate) async fn wait_for(&self, matches: impl Fn(&EventKind) -> bool) -> Vec<Event> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let events = self.0.lock().unwrap().clone();
+            if events.iter().any(|event| matches(&event.kind)) {
+                return events;
+            }
+            assert!(Instant::now() < deadline, "no matching event: {events:?}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 }
 

@@ -49,10 +49,9 @@ async fn client_holds_its_slots_until_it_releases_them() {
     empty(&fixture, "gpu").await;
     empty(&fixture, "db").await;
     fixture.claim_gone(&name).await;
-    fixture
-        .eventually("two events", async || event_log.all().len() == 2)
-        .await;
-    let events = event_log.all();
+    let is_release = |it: &EventKind| matches!(it, EventKind::Released { .. });
+    let events = event_log.wait_for(is_release).await;
+    assert_eq!(events.len(), 2, "{events:?}");
     assert!(matches!(events[0].kind, EventKind::Acquired { .. }));
     assert_eq!(events[0].request, "db=1, gpu=2, lock deploy");
     match events[1].kind {
