@@ -1,6 +1,5 @@
 //! Helpers that read cluster state and wait for conditions on it.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::batch::v1::Job;
@@ -192,21 +191,12 @@ impl TestNamespace {
     }
 
     /// Waits until every pod has Succeeded.
-    ///
-    /// The timeout applies to each further pod, because the time for a whole queue depends on its
-    /// length and on the machine's load.
     pub(crate) async fn all_succeeded(&self) {
-        let (succeeded, is_done) = (Cell::new(0), Cell::new(false));
-        while !is_done.get() {
-            self.eventually("another pod to succeed", async || {
-                let pods = self.all_pods().await;
-                let count = pods.iter().filter(|pod| pod.phase() == "Succeeded").count();
-                is_done.set(count > 0 && count == pods.len());
-                let previous = succeeded.replace(count.max(succeeded.get()));
-                is_done.get() || count > previous
-            })
-            .await;
-        }
+        self.eventually("every pod to succeed", async || {
+            let pods = self.all_pods().await;
+            !pods.is_empty() && pods.iter().all(|pod| pod.phase() == "Succeeded")
+        })
+        .await;
     }
 
     /// Waits until there is no pod of that name.
