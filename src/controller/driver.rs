@@ -87,12 +87,18 @@ impl Driver {
             for message in batch.drain(..) {
                 self.on_message(now, message);
             }
+            // Read before the epoch, so that a new mandate is never used with the previous term.
+            let had_mandate = self.has_mandate();
             self.update_leadership(now);
-            while let Some(effect) = self.ledger.poll_effect() {
-                self.executor.start(effect, &self.ledger);
+            // Between terms, a write would wait for the next mandate. A lease that expired during
+            // an outage would then be revoked before its holder could renew it.
+            if had_mandate || self.ledger.epoch().is_none() {
+                while let Some(effect) = self.ledger.poll_effect() {
+                    self.executor.start(effect, &self.ledger);
+                }
+                passes = passes.wrapping_add(1);
+                self.audit(passes);
             }
-            passes = passes.wrapping_add(1);
-            self.audit(passes);
             self.metrics.record_stats(&mut self.ledger);
             let has_mandate = self.has_mandate();
             self.metrics

@@ -1,10 +1,11 @@
-//! Tests API server outages and latency: grants resume within seconds of recovery, and slow
-//! responses do not cause a leader change.
+//! Tests API server outages and latency: grants resume within seconds of recovery, holders have time
+//! to renew, and slow responses do not cause a leader change.
 
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
+use sluice::api::ClaimPhase;
 
 use crate::support::{Fixture, FixtureBuilder, Link, PodFacts as _, Proxy};
 
@@ -91,6 +92,29 @@ async fn grants_resume_within_seconds_of_recovery() {
             BRIEF
         ),
     );
+}
+
+#[tokio::test]
+async fn reelected_leader_leaves_holders_time_to_renew() {
+    let builder = Fixture::builder("away-renews").leader_election();
+    let fixture = builder.controllers(0).start().await;
+    let proxy = Proxy::to_server(&fixture);
+    start_behind(&proxy, &fixture, 1).await;
+    fixture.limit("db", 2).await;
+    for name in ["alive", "dead"] {
+        let claim = fixture.claim(name).slots("db", 1).short_lease();
+        claim.create().await;
+        fixture.claim_granted(name).await;
+    }
+    proxy.set(Link::Reset);
+    fixture.end("a").await;
+    // Both leases of 15 s elapse during the outage, so this sleep waits for no condition.
+    tokio::time::sleep(Duration::from_secs(OUTAGE_SECONDS)).await;
+    proxy.set(Link::Healthy);
+    fixture.granted("b").await;
+    assert!(fixture.renew_claim("alive", 1).await, "it was revoked");
+    fixture.claim_is("dead", ClaimPhase::Revoked).await;
+    fixture.finish().await;
 }
 
 #[tokio::test]

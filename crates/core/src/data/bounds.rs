@@ -175,6 +175,10 @@ pub const HOLD_CHECK_EVERY: Span = Span::seconds(60);
 /// Time after which an unrenewed grant lapses, if the claim waited for more than half its lease
 /// duration.
 pub const CLAIM_LAPSE_AFTER: Span = Span::seconds(15);
+/// Time from the start of a leadership term in which no lease expires, unless the lease is shorter.
+/// The outage that ended the previous term may also have blocked the holders' renewals. Restarting
+/// long leases instead would let repeated outages preserve a dead holder's slots indefinitely.
+pub const CLAIM_RENEWAL_GRACE: Span = Span::seconds(30);
 /// Grace period after a claim's timeout, while its grant is in progress or its cause is transient.
 pub const CLAIM_TIMEOUT_GRACE: Span = Span::seconds(5);
 /// Interval at which a claim is reconciled during [`CLAIM_TIMEOUT_GRACE`].

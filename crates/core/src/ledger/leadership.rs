@@ -71,10 +71,11 @@ impl Ledger {
         }
         // Another controller may have been the leader in the meantime.
         self.recounts.invalidate_list();
-        let is_new_term = self.leadership.epoch.is_none();
+        self.context.term_start = self.context.now.tick;
+        let was_follower = self.leadership.epoch.is_none();
         self.leadership.epoch = Some(epoch);
         self.recheck_epochs();
-        if !is_new_term {
+        if !was_follower {
             return;
         }
         self.context

@@ -118,6 +118,7 @@ impl Ledger {
             context: Context {
                 now: Now::default(),
                 latest: Micros::default(),
+                term_start: Tick::default(),
                 limits: Limits::default(),
                 queues: Queues::default(),
                 pooled: PooledClaims::default(),

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::data::{ClaimOptions, LedgerBug, LimitKey, Micros, Name, NamespaceLabels, Now, Uid};
+use crate::data::{
+    ClaimOptions, LedgerBug, LimitKey, Micros, Name, NamespaceLabels, Now, Tick, Uid,
+};
 use crate::limit::{Limit, Limits};
 use crate::messages::HolderDetails;
 
@@ -16,6 +18,8 @@ pub(crate) struct Context {
     /// The latest time ever observed on the API server's clock. Tokens are based on it, so they
     /// never decrease.
     pub(crate) latest: Micros,
+    /// The start of the current leadership term.
+    pub(crate) term_start: Tick,
     pub(crate) limits: Limits,
     pub(crate) queues: Queues,
     /// Claims that clients have pooled for reuse.

@@ -8,7 +8,9 @@
 //! an operator can free them anyway. See `claim.rs` for the tests.
 
 use super::{Action, Actions, Request};
-use crate::data::bounds::{CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, REVOKES_REFUSED_MAX};
+use crate::data::bounds::{
+    CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, CLAIM_RENEWAL_GRACE, REVOKES_REFUSED_MAX,
+};
 use crate::data::{
     ClaimAction, Effect, End, Found, LimitKey, PatchOutcome, RequestAction, RevokeReason, Tick,
 };
@@ -137,7 +139,7 @@ impl Request {
                 message: format!("it reached maxHoldSeconds ({} s)", max_hold.0 / 1000),
             });
         }
-        let (at, lapses) = self.lease_deadline()?;
+        let (at, lapses) = self.lease_deadline(context)?;
         (at <= now).then(|| {
             let message = if lapses {
                 "its holder did not confirm the grant"
@@ -153,7 +155,7 @@ impl Request {
 
     /// Returns when a granted claim's lease expires, and whether that is the shorter deadline for
     /// confirming a grant.
-    fn lease_deadline(&self) -> Option<(Tick, bool)> {
+    fn lease_deadline(&self, context: &Context) -> Option<(Tick, bool)> {
         let claim = self.view.claim.as_ref()?;
         let (seq, observed) = self.claim.renewed?;
         if claim.pod.is_some() {
@@ -162,7 +164,8 @@ impl Request {
         let expiry = self.terms().expiry();
         let lapses = self.claim.lapse_seq == Some(seq) && CLAIM_LAPSE_AFTER < expiry;
         let timeout = if lapses { CLAIM_LAPSE_AFTER } else { expiry };
-        Some((observed.after(timeout), lapses))
+        let earliest = context.term_start.after(timeout.min(CLAIM_RENEWAL_GRACE));
+        Some((observed.after(timeout).max(earliest), lapses))
     }
 
     fn schedule_expiry_check(&mut self, context: &Context, actions: &mut Actions) {
@@ -172,7 +175,7 @@ impl Request {
             .and_then(|claim| claim.hold_max)
             .zip(self.held_since)
             .map(|(max_hold, since)| since.after(max_hold));
-        let deadline = self.lease_deadline().map(|(at, _)| at);
+        let deadline = self.lease_deadline(context).map(|(at, _)| at);
         let deadlines = [max_hold, deadline, self.hold_ends_at(context.now)];
         if let Some(first) = deadlines.into_iter().flatten().min() {
             actions.push(Action::WakeAt(self.next_check(first, context.now.tick)));

@@ -2,6 +2,7 @@
 //! lease expiry.
 
 use crate::testing::claim_helpers::{claim, phase, release, renew};
+use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
 use crate::testing::helpers::{harness, holders, operator_release, terminate};
 use crate::testing::pod;
@@ -130,6 +131,52 @@ fn failover_restarts_leases_and_revokes_no_claim_early() {
     harness.settle(20);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     harness.settle(3);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
+}
+
+/// Starts the next term of the same controller, as a re-election does.
+fn reelect(harness: &mut Harness) {
+    let ledger = &mut harness.controllers[0].ledger;
+    let epoch = Epoch(ledger.epoch().unwrap().0 + 1);
+    ledger.handle(ledger.context.now, Command::Lead { epoch });
+}
+
+#[test]
+fn reelection_leaves_holders_time_to_renew() {
+    let mut harness = harness(&[("gpu", 3)]);
+    let alive = create(&mut harness, claim("alive", "gpu=1", 60));
+    create(&mut harness, claim("dead", "gpu=1", 60));
+    create(&mut harness, claim("short", "gpu=1", 20));
+    harness.settle(1);
+    // The ledger is not polled during an outage.
+    harness.tick += 120_000;
+    let ledger = &mut harness.controllers[0].ledger;
+    let now = Now {
+        tick: Tick(harness.tick),
+        ..ledger.context.now
+    };
+    ledger.handle(now, Command::Tick);
+    reelect(&mut harness);
+    harness.settle(20);
+    assert_eq!(holders(&harness, "gpu"), ["alive", "dead", "short"]);
+    harness.settle(9);
+    assert_eq!(holders(&harness, "gpu"), ["alive", "dead"]);
+    renew(&mut harness, &alive);
+    harness.settle(2);
+    assert_eq!(holders(&harness, "gpu"), ["alive"]);
+}
+
+#[test]
+fn repeated_reelections_do_not_restart_a_long_lease() {
+    let mut harness = harness(&[("gpu", 1)]);
+    let one = create(&mut harness, claim("one", "gpu=1", 200));
+    for _ in 0..4 {
+        harness.settle(50);
+        reelect(&mut harness);
+    }
+    harness.settle(29);
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
+    harness.settle(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
 }
 
