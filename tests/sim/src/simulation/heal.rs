@@ -13,7 +13,6 @@ use sluice::ledger::{
     ReleasePolicy, Span, Uid,
 };
 
-use super::replica::Replica;
 use super::{SECOND, Simulation, nodes};
 use crate::check::Violation;
 
@@ -102,8 +101,8 @@ impl Simulation {
 
     /// Reschedules to now the events that are waiting for the end of a freeze or partition.
     fn end_interruptions(&mut self) {
-        let ends = |replica: &Replica| [replica.frozen_until, replica.cut_until];
-        let ends: BTreeSet<u64> = self.replicas.iter().flat_map(ends).collect();
+        let ends = self.replicas.iter().flat_map(|it| &it.interruption_ends);
+        let ends: BTreeSet<u64> = ends.copied().collect();
         let now = self.now;
         let queue = std::mem::take(&mut self.queue).into_iter();
         let queue = queue.map(|((at, order), what)| {

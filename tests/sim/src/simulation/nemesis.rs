@@ -73,6 +73,7 @@ impl Simulation {
         let until = self.now.saturating_add(lasts);
         let replica = &mut self.replicas[replica_id];
         replica.frozen_until = replica.frozen_until.max(until);
+        replica.interruption_ends.push(until);
         self.fault("freeze", || {
             format!("controller {replica_id} for {lasts} us")
         });
@@ -83,6 +84,7 @@ impl Simulation {
         let until = self.now.saturating_add(lasts);
         let replica = &mut self.replicas[replica_id];
         replica.cut_until = replica.cut_until.max(until);
+        replica.interruption_ends.push(until);
         self.fault("partition", || {
             format!("controller {replica_id} for {lasts} us")
         });
@@ -101,6 +103,7 @@ impl Simulation {
             .suspend_token_check(until.saturating_add(TIME_AGREED));
         let replica = &mut self.replicas[replica_id];
         replica.frozen_until = replica.frozen_until.max(until);
+        replica.interruption_ends.push(until);
         replica.suspended_us = replica.suspended_us.saturating_add(lasts);
         self.fault("clock: stopped during suspension", || {
             format!("controller {replica_id} for {lasts} us")

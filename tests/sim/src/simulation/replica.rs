@@ -38,6 +38,9 @@ pub(super) struct Replica {
     pub(super) frozen_until: u64,
     /// The network between it and the server is down until then.
     pub(super) cut_until: u64,
+    /// When each freeze and partition ends. An event that was deferred before a freeze was extended
+    /// waits for the earlier end.
+    pub(super) interruption_ends: Vec<u64>,
     pub(super) watches: Vec<Watch>,
 }
 
@@ -53,6 +56,7 @@ impl Default for Replica {
             origin: Instant::now(),
             frozen_until: 0,
             cut_until: 0,
+            interruption_ends: Vec::new(),
             watches: Vec::new(),
         }
     }
@@ -116,7 +120,9 @@ impl Simulation {
 
     /// A controller is stopped for a while.
     pub(crate) fn freeze(&mut self, replica_id: usize, lasts: u64) {
-        self.replicas[replica_id].frozen_until = self.now.saturating_add(lasts);
+        let replica = &mut self.replicas[replica_id];
+        replica.frozen_until = self.now.saturating_add(lasts);
+        replica.interruption_ends.push(replica.frozen_until);
     }
 
     /// Kills a process. Requests that it has sent still arrive.
