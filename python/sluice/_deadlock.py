@@ -26,14 +26,14 @@ RawEntries: TypeAlias = list[dict[str, Any]]
 Limits: TypeAlias = tuple[Limit | None, ...]
 
 
-def _is_only_thread() -> bool:
+def is_only_thread() -> bool:
     """Returns whether no other thread could release this thread's slots. Ignores daemon threads, as in notebooks."""
     others = [thread for thread in threading.enumerate() if thread is not threading.current_thread()]
     has_greenlets = "gevent.monkey" in sys.modules
     return not has_greenlets and all(it.daemon and not isinstance(it, threading._DummyThread) for it in others)
 
 
-def _check(entries: list[HeldEntry], limits: Limits) -> None:
+def _check(entries: list[HeldEntry], limits: Limits, only_thread: bool = False) -> None:
     sizes = {limit.key: limit.slots for limit in limits if limit}
     for entry in entries:
         slots = 1 if entry.is_lock else sizes.get(entry.key)
@@ -44,7 +44,7 @@ def _check(entries: list[HeldEntry], limits: Limits) -> None:
         if entry.is_enclosing:
             alternative = "" if entry.is_lock else "request all slots together, or "
             why = f"an enclosing block holds {amount}; {alternative}exit the outer block first"
-        elif _is_only_thread():
+        elif only_thread:
             why = f"this thread already holds {amount}; call release() first"
         else:
             continue
@@ -55,10 +55,10 @@ def _limits(entries: list[HeldEntry]) -> list[str]:
     return [entry.key for entry in entries if not entry.is_lock]
 
 
-def warn_if_deadlock(request: Request, entries: RawEntries) -> None:
-    """Warns if a waiting thread is blocked by slots that it holds."""
+def warn_if_deadlock(request: Request, entries: RawEntries, only_thread: bool) -> None:
+    """Warns if a waiting thread is blocked by slots that it holds. `only_thread` must be read before `entries`."""
     found = [HeldEntry(**entry) for entry in entries]
-    _check(found, request._client._look(_limits(found), False).wait())
+    _check(found, request._client._look(_limits(found), False).wait(), only_thread)
 
 
 async def awarn_and_wait(request: Request, entries: RawEntries, pending: Pending[Slots]) -> Slots:

@@ -115,10 +115,12 @@ impl Request {
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
             Poll::Pending => {
-                let overlaps = this.held_by_caller(py, by_this_thread(py)?);
-                if !overlaps.is_empty() {
+                if !this.held_by_caller(py, by_this_thread(py)?).is_empty() {
                     let deadlock = py.import("sluice._deadlock")?;
-                    deadlock.call_method1("warn_if_deadlock", (slf, overlaps))?;
+                    let is_only_thread = deadlock.call_method0("is_only_thread")?;
+                    // Read again: another thread may have released the slots and exited meanwhile.
+                    let overlaps = this.held_by_caller(py, by_this_thread(py)?);
+                    deadlock.call_method1("warn_if_deadlock", (slf, overlaps, is_only_thread))?;
                 }
                 wait(py, acquiring)?
             }

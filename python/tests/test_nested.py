@@ -92,3 +92,18 @@ def test_no_warning_if_another_thread_may_release() -> None:
         with warnings.catch_warnings():
             warnings.simplefilter("error")
             sluice.concurrency("gpu", timeout=TIMEOUT).acquire().release()
+
+
+def test_no_warning_if_the_releasing_thread_exits_during_the_check(monkeypatch: pytest.MonkeyPatch) -> None:
+    with sluice.embedded({"gpu": 1}):
+        releaser = threading.Thread(target=sluice.concurrency("gpu").acquire().release)
+
+        def is_only_thread() -> bool:
+            releaser.start()
+            releaser.join()
+            return True
+
+        monkeypatch.setattr("sluice._deadlock.is_only_thread", is_only_thread)
+        with warnings.catch_warnings():
+            warnings.simplefilter("error")
+            sluice.concurrency("gpu", timeout=TIMEOUT).acquire().release()
