@@ -20,6 +20,8 @@ async fn views_accept_and_display_the_name() {
     #[rustfmt::skip]
     check(&fixture, &[
         (&format!("{S} holders {lock}"), 2, "no lock in namespace", "sha256"),
+        // While a new lock is counted, a command may forward the controller's message, which has the key.
+        (&format!("{S} lock --create feature/ABC_12 -- echo started"), 0, "started", "error"),
         (&format!("{S} hold --create {lock} --for 1h --id preview"), 0, lock, "sha256"),
         (&format!("{S} ls"), 0, lock, "sha256"),
         (&format!("{S} ls -o json"), 0, r#""lockName": "feature/ABC_12""#, "error"),
@@ -35,7 +37,8 @@ async fn views_accept_and_display_the_name() {
         (&format!("{S} quarantine {lock} --end"), 0, "1 not quarantined", "error"),
         (&format!("{S} hold --create {hostile} --for 1h"), 0, r"a/\u{1b}[2J", "\u{1b}"),
         (&format!("{S} ls; {S} why {hostile}; {S} queue {hostile}"), 0, r"a/\u{1b}[2J", "\u{1b}"),
-        (&format!("{S} lock --create feature/login -- true; {S} holders feature/login"), 1, "use lock/feature/login", "sha256"),
+        (&format!("{S} lock --create feature/login -- echo started"), 0, "started", "error"),
+        (&format!("{S} holders feature/login"), 1, "use lock/feature/login", "sha256"),
         (&format!("{S} lock --create $NS/x -- true; {S} create lock/x; {S} get lock/$NS/x"), 1, "is ambiguous", "error"),
     ]);
     let key = OnDemandLock::new("feature/ABC_12").key().unwrap();

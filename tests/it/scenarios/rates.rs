@@ -111,11 +111,14 @@ async fn rate_claim_consumes_slots_without_holding() {
     let took = started.elapsed();
     assert!(took >= Duration::from_secs(2) && took < TIMEOUT, "{took:?}");
     // A claim with too short a timeout reports the refill rate, and consumes nothing.
-    let hurried = rate_claim(&fixture, "hurried", "api", 2).with("timeoutSeconds", 0);
+    create_rate_limit(&fixture, "slow", 2, json!({"slots": 1, "perSeconds": 3600})).await;
+    rate_claim(&fixture, "third", "slow", 2).create().await;
+    fixture.claim_granted("third").await;
+    let hurried = rate_claim(&fixture, "hurried", "slow", 2).with("timeoutSeconds", 0);
     hurried.create().await;
     let timed_out = fixture.claim_is("hurried", ClaimPhase::TimedOut).await;
     let message = timed_out.status.unwrap().message;
-    assert!(message.contains("refilling 1 per second"), "{message}");
+    assert!(message.contains("refilling 1 per hour"), "{message}");
     fixture.release_claim("first").await;
     fixture.claim_gone("first").await;
     fixture.holders("api", []).await;
