@@ -18,7 +18,8 @@ pub(crate) struct Context {
     /// The latest time ever observed on the API server's clock. Tokens are based on it, so they
     /// never decrease.
     pub(crate) latest: Micros,
-    /// The start of the current leadership term.
+    /// The start of the current leadership term. Overtaking another leader's epoch does not
+    /// change it.
     pub(crate) term_start: Tick,
     pub(crate) limits: Limits,
     pub(crate) queues: Queues,

@@ -181,6 +181,24 @@ fn repeated_reelections_do_not_restart_a_long_lease() {
 }
 
 #[test]
+fn competing_leaders_do_not_delay_lease_expiry() {
+    let mut harness = harness(&[("gpu", 1), ("db", 9)]);
+    let dead = create(&mut harness, claim("dead", "gpu=1", 45));
+    harness.settle(1);
+    for round in 0..5 {
+        let rival = harness.start();
+        let leader = std::mem::replace(&mut harness.controllers[0], rival);
+        let epoch = leader.ledger.epoch();
+        create(&mut harness, pod(&format!("pod-{round}"), "db"));
+        harness.settle(1);
+        harness.controllers[0] = leader;
+        harness.settle(9);
+        assert!(harness.controllers[0].ledger.epoch() > epoch);
+    }
+    assert_eq!(phase(&harness, &dead), Some(ClaimPhase::Revoked));
+}
+
+#[test]
 fn renewals_write_no_status() {
     let mut harness = harness(&[("gpu", 4)]);
     let uids: Vec<Uid> = (0..4)
