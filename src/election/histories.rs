@@ -2,6 +2,10 @@
 //!
 //! Requests are delayed or lost, clocks drift, and candidates pause or restart. Every step asserts
 //! that at most one mandate is valid and that epochs only increase.
+//!
+//! Epochs increase only as long as the Lease stores them. A candidate that recreates a deleted
+//! Lease can reuse an epoch that it never read. A controller then learns of that epoch from the
+//! statuses, which this model omits.
 
 use std::time::Duration;
 
@@ -39,6 +43,8 @@ struct SimCandidate {
     paused_until: u64,
     /// Number of versions from the server's history that the watch has delivered.
     delivered: usize,
+    /// The highest epoch in a response to this candidate.
+    epoch_read: u64,
     stood_down: bool,
 }
 
@@ -53,6 +59,7 @@ impl SimCandidate {
             response: None,
             paused_until: 0,
             delivered: 0,
+            epoch_read: 0,
             stood_down: false,
         }
     }
@@ -120,6 +127,7 @@ struct Simulation {
     history: Vec<LeaseObject>,
     candidates: [SimCandidate; 2],
     processes_started: u32,
+    /// The epochs that every later term must exceed.
     terms: Vec<u64>,
     deleted: bool,
 }
@@ -153,11 +161,15 @@ impl Simulation {
         lease
     }
 
-    fn serve(&mut self, step: Step) -> Answer {
+    fn serve(&mut self, index: usize, step: Step) -> Answer {
         let current = self.lease.as_ref().map(|it| it.version);
         match step {
             Step::Read => Answer::Found(self.lease.clone()),
-            Step::Create(record) if current.is_none() => Answer::Written(self.put(record)),
+            Step::Create(record) if current.is_none() => {
+                let epoch_read = self.candidates[index].epoch_read;
+                self.terms.retain(|epoch| *epoch <= epoch_read);
+                Answer::Written(self.put(record))
+            }
             Step::Write(base, record) if current == Some(base.version) => {
                 Answer::Written(self.put(record))
             }
@@ -176,7 +188,7 @@ impl Simulation {
                     .as_ref()
                     .is_some_and(|it| it.due <= self.now);
                 if due && let Some(message) = self.candidates[index].in_flight.take() {
-                    let response = self.serve(message.step);
+                    let response = self.serve(index, message.step);
                     if let Some((_, _, slot)) = &mut self.candidates[index].response {
                         *slot = response;
                     }
@@ -189,6 +201,9 @@ impl Simulation {
                         .as_ref()
                         .is_some_and(|it| it.0 <= self.now);
                 if arrived && let Some((_, started, response)) = candidate.response.take() {
+                    if let Answer::Written(lease) | Answer::Found(Some(lease)) = &response {
+                        candidate.epoch_read = candidate.epoch_read.max(lease.record.epoch);
+                    }
                     let clock = candidate.clock(self.now);
                     candidate.state.answered(started, clock, response);
                 }
@@ -256,7 +271,7 @@ impl Simulation {
                             clock,
                             Answer::Failed,
                         );
-                        self.serve(message.step);
+                        self.serve(index, message.step);
                     }
                 }
             }
@@ -334,7 +349,7 @@ impl Simulation {
     /// request still arrives.
     fn restart(&mut self, index: usize) {
         if let Some(message) = self.candidates[index].in_flight.take() {
-            self.serve(message.step);
+            self.serve(index, message.step);
         }
         let rate = self.candidates[index].rate;
         self.candidates[index] = SimCandidate::new(&format!("p{}", self.processes_started), rate);
@@ -397,4 +412,32 @@ fn leadership_changes_several_times_in_a_history() {
         }
     }
     assert!(sim.terms.len() >= 3, "{:?}", sim.terms);
+}
+
+/// Violates the assumption that a candidate has read the latest epoch before a deletion.
+#[test]
+fn unread_epoch_is_reused_until_a_status_reveals_it() {
+    /// Lets one candidate send requests until it leads, and returns its epoch.
+    fn elect(sim: &mut Simulation, index: usize) -> Option<u64> {
+        for _ in 0..400 {
+            sim.apply(&Action::Send(index, 10, 10));
+            sim.apply(&Action::Advance(500));
+            if sim.candidates[index].may_write(sim.now) {
+                return sim.candidates[index].state.mandate().map(|it| it.0);
+            }
+        }
+        None
+    }
+
+    let mut sim = Simulation::new([100, 100]);
+    assert_eq!(elect(&mut sim, 0), Some(1));
+    sim.apply(&Action::Advance(20_000));
+    assert_eq!(elect(&mut sim, 0), Some(2));
+    sim.apply(&Action::Advance(20_000));
+    sim.apply(&Action::Delete);
+    assert_eq!(elect(&mut sim, 1), Some(1));
+
+    sim.candidates[1].state.need_epoch(3);
+    sim.apply(&Action::Advance(20_000));
+    assert_eq!(elect(&mut sim, 1), Some(3));
 }
