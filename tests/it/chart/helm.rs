@@ -10,12 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use kube::Client;
 use serde_json::Value;
 use sluice_testenv::{ControlPlane, assets};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
+use super::policy_barrier::wait_for_validating_policies;
 use crate::support::repository;
 
 /// Name of the test release, and the prefix of its object names.
@@ -33,6 +35,7 @@ const TIMEOUT_SECONDS: u64 = 180;
 pub(crate) struct Helm {
     program: PathBuf,
     kubeconfig: Option<PathBuf>,
+    client: Option<Client>,
     home: TempDir,
 }
 
@@ -43,6 +46,7 @@ impl Helm {
         Self {
             program,
             kubeconfig: None,
+            client: None,
             home: tempfile::tempdir().unwrap(),
         }
     }
@@ -51,6 +55,7 @@ impl Helm {
     pub(crate) async fn on(plane: &ControlPlane) -> Self {
         Self {
             kubeconfig: Some(plane.kubeconfig()),
+            client: Some(plane.client()),
             ..Self::offline().await
         }
     }
@@ -81,13 +86,13 @@ impl Helm {
 
     /// Installs the chart as [`RELEASE`] into [`NAMESPACE`], with these values (`key=value`).
     pub(crate) async fn install(&self, values: &[&str]) -> Result<String, String> {
-        self.release("install", &["--create-namespace"], values)
+        self.deploy("install", &["--create-namespace"], values)
             .await
     }
 
     /// Upgrades [`RELEASE`] to the chart with these values.
     pub(crate) async fn upgrade(&self, values: &[&str]) -> Result<String, String> {
-        self.release("upgrade", &[], values).await
+        self.deploy("upgrade", &[], values).await
     }
 
     /// Renders the chart as [`RELEASE`] for this server version, and returns the objects.
@@ -100,6 +105,14 @@ impl Helm {
             .release("template", &["--kube-version", version], values)
             .await?;
         Ok(documents(&text))
+    }
+
+    /// Installs or upgrades the release, and waits until its validating policies are enforced.
+    async fn deploy(&self, verb: &str, flags: &[&str], values: &[&str]) -> Result<String, String> {
+        let notes = self.release(verb, flags, values).await?;
+        let client = self.client.as_ref().expect("Helm::on provides a cluster");
+        wait_for_validating_policies(client).await;
+        Ok(notes)
     }
 
     async fn release(&self, verb: &str, flags: &[&str], values: &[&str]) -> Result<String, String> {

@@ -23,6 +23,7 @@ use sluice::api::{ClaimPhase, names};
 
 use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, chart};
+use super::policy_barrier::wait_for_validating_policies;
 use super::process::{Process, Program};
 use super::running_release::{RunningRelease, fixture, start_cluster};
 use crate::support::{Fixture, SLUICE, crds_are_served};
@@ -151,6 +152,7 @@ impl Fleet {
         let flags = ["--namespace", NAMESPACE, "--set", image];
         helm.run(&[&install[..], &flags].concat()).await.unwrap();
         crds_are_served(&fixture.client()).await;
+        wait_for_validating_policies(&fixture.client()).await;
         Self {
             release: RunningRelease::without_controller(fixture, helm, audit).await,
             earlier: folder.join("sluice"),
@@ -162,6 +164,7 @@ impl Fleet {
     async fn helm(&self, arguments: &[&str]) {
         let all = [arguments, &["--namespace", NAMESPACE]].concat();
         self.release.helm.run(&all).await.unwrap();
+        wait_for_validating_policies(&self.release.fixture.client()).await;
         crds_are_served(&self.release.fixture.client()).await;
     }
 
