@@ -332,6 +332,8 @@ spec:
                 description: Fairness policy among waiting pods of equal priority.
                   With `FirstCome` (default), the oldest pod is next. With `Fair`,
                   the next pod is from the namespace that holds the fewest slots.
+                  Namespaces that hold equally many take turns. With `decay`, they
+                  share the rate equally.
                 enum:
                 - FirstCome
                 - Fair

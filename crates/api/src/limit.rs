@@ -126,6 +126,7 @@ pub struct ConcurrencyLimitSpec {
     pub reserve_after_seconds: i32,
     /// Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest
     /// pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots.
+    /// Namespaces that hold equally many take turns. With `decay`, they share the rate equally.
     #[serde(default)]
     pub sharing: Sharing,
     /// Namespaces whose pods can use this limit. Defaults to the limit's namespace only.

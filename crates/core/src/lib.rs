@@ -112,8 +112,8 @@ pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, RequestState, StuckHolders, Wait, Waiter, audit,
 };
 pub use messages::{
-    Cause, NO_PODS, Overtakers, Overtaking, Reason, RequestPhase, RequestStatus, ahead_in,
-    is_met_by_controllers, is_missing, lacks_room, unread,
+    BlockingServices, Cause, NO_PODS, Overtakers, Overtaking, Reason, RequestPhase, RequestStatus,
+    ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
 };
 pub use request::Uncounted;
 

@@ -84,14 +84,19 @@ pub(super) fn grantable(cluster: &ClusterState) -> Vec<(ObjectRef, String)> {
         .collect()
 }
 
-/// Returns `true` if this pod or claim is queued for the limit at `object_ref`, and for no other.
-pub(super) fn waits_only_for(cluster: &ClusterState, uid: &str, object_ref: &ObjectRef) -> bool {
+/// Returns the amount for which a pod or claim is queued at `object_ref`, if it requests no other limit.
+pub(super) fn only_amount(
+    cluster: &ClusterState,
+    uid: &str,
+    object_ref: &ObjectRef,
+) -> Option<Amount> {
     let waiter = match cluster.candidate(uid) {
         Some(Candidate::Pod(pod)) => waiting_pod(cluster, &pod.last),
         Some(Candidate::Claim(claim)) => waiting_claim(cluster, &claim.last),
         None => None,
     };
-    waiter.is_some_and(|it| it.wants.keys().eq([object_ref]))
+    let wants = waiter.filter(|it| it.wants.len() == 1)?.wants;
+    wants.get(object_ref).map(|want| want.amount)
 }
 
 /// Where a limit shares fairly, a later request of the same priority may go first.

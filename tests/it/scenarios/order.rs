@@ -82,3 +82,34 @@ async fn blocked_pod_reserves_immediately_against_lower_priority() {
     );
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn overtaken_pod_reserves_both_of_its_limits() {
+    let fixture = Fixture::new("overtaken").await;
+    for name in ["gpu", "db"] {
+        let spec = serde_json::json!({"slots": 1, "reserveAfterSeconds": 0});
+        fixture.granting(name, spec).await;
+    }
+    fixture.holder("holder-0", "gpu").await;
+    let both = fixture.pod("both").slots("gpu,db").create().await;
+    fixture.a_second_after(&both).await;
+    fixture.waiting("gpu", 1).await;
+    // Each holder ends only after the next one has the other limit, so both are never free together.
+    fixture.holder("holder-1", "db").await;
+    fixture.end("holder-0").await;
+    for index in 2.. {
+        assert!(index < 30, "the pod for both limits starves");
+        let (name, limit) = (format!("holder-{index}"), ["gpu", "db"][index % 2]);
+        let is_free = async || fixture.limit_now(limit).await.holders().is_empty();
+        fixture.eventually("the slot to be free", is_free).await;
+        fixture.pod(&name).slots(limit).create().await;
+        fixture.end(&format!("holder-{}", index - 1)).await;
+        let is_held = async || !is_free().await;
+        fixture.eventually("the next grant", is_held).await;
+        if fixture.limit_now(limit).await.holders().contains("both") {
+            break;
+        }
+    }
+    fixture.granted("both").await;
+    fixture.finish().await;
+}

@@ -31,6 +31,7 @@ pub(crate) struct Connection {
     cluster: Cluster,
     writer: Writer,
     namespace: &'static str,
+    reads_limits: bool,
     stalled: Option<(Duration, Duration)>,
     /// Processes with the same address find each other's idle-claims files.
     address: String,
@@ -57,6 +58,7 @@ impl Connection {
             cluster: cluster.clone(),
             writer: Writer::Holder(index),
             namespace,
+            reads_limits: process.reads_limits,
             stalled: process.stalled,
             address: format!("{run_id}/{namespace}/{}", process.host),
             is_cut: AtomicBool::new(false),
@@ -320,7 +322,10 @@ impl Store for Connection {
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
         let reads = wanted.iter().map(|wanted| async {
             let (wanted, namespace) = (wanted.clone(), self.namespace);
-            let status = self.send(false, move |server| status(server, &wanted, namespace));
+            let reads_limits = self.reads_limits;
+            let status = self.send(false, move |server| {
+                status(server, &wanted, namespace, reads_limits)
+            });
             status.await.unwrap_or_default()
         });
         futures::future::join_all(reads).await
@@ -372,13 +377,18 @@ fn resolve(kind: LimitKind, key: &str, namespace: &str) -> Result<LimitKey, Stor
     Ok(LimitKey::new(kind, namespace.into(), name.as_str().into()))
 }
 
-fn status(server: &Server, wanted: &Wanted, namespace: &str) -> Result<LimitStatus, StoreError> {
+fn status(
+    server: &Server,
+    wanted: &Wanted,
+    namespace: &str,
+    reads_limits: bool,
+) -> Result<LimitStatus, StoreError> {
     let (kind, what) = match wanted.lock {
         true => (LimitKind::Lock, "lock"),
         false => (LimitKind::Limit, "limit"),
     };
     let key = resolve(kind, &wanted.key, namespace)?;
-    let is_readable = key.namespace.as_str() == namespace;
+    let is_readable = reads_limits || key.namespace.as_str() == namespace;
     let found = server
         .limit(&key)
         .filter(|_| is_readable)

@@ -116,6 +116,8 @@ pub struct Process {
     pub host: usize,
     /// The process runs in a second namespace, and does not have permission to read the limits.
     pub is_guest: bool,
+    /// The process has permission to read the limits even if it is a guest, so it can request allotments.
+    pub reads_limits: bool,
     /// The concurrent finite tasks.
     pub tasks: Vec<Task>,
     /// Background tasks, numbered after the finite ones. They repeat their steps until the workload stops them, which

@@ -228,7 +228,7 @@ spec:
                 type: integer
               sharing:
                 default: FirstCome
-                description: Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots.
+                description: Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots. Namespaces that hold equally many take turns. With `decay`, they share the rate equally.
                 enum:
                 - FirstCome
                 - Fair

@@ -1,4 +1,4 @@
-//! Bugs that `tests/workloads` enables in a ledger to prove that its checks can fail.
+//! Bugs that tests enable in a ledger to prove that their checks can fail.
 
 use super::ids::Name;
 
@@ -19,10 +19,20 @@ pub enum LedgerBug {
     AllotmentWaitsForShare,
     /// No claim is chosen for an early recall. Progress must not depend on that optimisation.
     NoEarlyRecall,
+    /// A request that another limit blocks never reserves.
+    OvertakersIgnored,
+    /// A request that another limit blocks always reserves.
+    EveryHolderOvertakes,
+    /// An overtaker counts for as long as it holds its slots.
+    OvertakersNeverExpire,
+    /// Namespaces that hold equally many slots of a fair limit are served by age.
+    NoTurns,
+    /// A request reserves slots although it cannot fit beside services.
+    ServicesIgnored,
 }
 
 impl LedgerBug {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 12] = [
         Self::ChangeNotRecalled,
         Self::WaitNotRecalled,
         Self::AllotmentsNotMarked,
@@ -30,6 +40,11 @@ impl LedgerBug {
         Self::BackOffIgnored,
         Self::AllotmentWaitsForShare,
         Self::NoEarlyRecall,
+        Self::OvertakersIgnored,
+        Self::EveryHolderOvertakes,
+        Self::OvertakersNeverExpire,
+        Self::NoTurns,
+        Self::ServicesIgnored,
     ];
 
     /// Returns the process ID that enables this bug, so that no public configuration needs a field
@@ -38,9 +53,9 @@ impl LedgerBug {
         format!("bug{self:?}")
     }
 
-    /// Returns the bug that this process ID enables.
+    /// Returns the bug that this process ID, or a prefix of it, enables.
     pub(crate) fn of(process: &Name) -> Option<Self> {
         let mut bugs = Self::ALL.into_iter();
-        bugs.find(|bug| cfg!(feature = "testing") && bug.process() == process.as_str())
+        bugs.find(|bug| cfg!(feature = "testing") && process.as_str().starts_with(&bug.process()))
     }
 }

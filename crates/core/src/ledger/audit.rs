@@ -30,6 +30,15 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
         // An enqueued request has not been reconciled yet, so its state may be stale.
         if !ledger.work_queue.has_request(uid) {
             violations.extend(request.audit(&ledger.context));
+            if ledger.leads() && !ledger.is_indexed(request) {
+                let (indexed, state) =
+                    (ledger.context.holder_index.get(uid), request.queue_state());
+                let held = request.held();
+                violations.push((
+                    0,
+                    format!("{uid} is {state:?} and holds {held:?}, but is indexed as {indexed:?}"),
+                ));
+            }
         }
         if !ledger.context.queues.contains(request.queue_state()) {
             violations.push((

@@ -5,6 +5,7 @@
 //! (`src/cli/query`).
 
 mod results;
+mod services;
 
 use std::collections::BTreeMap;
 
@@ -276,7 +277,8 @@ impl Ledger {
     }
 
     /// Returns the user-facing status of a request, or `None` if it is not tracked. Events and
-    /// claim statuses report the same text, except for [`overtaking`](Self::overtaking).
+    /// claim statuses report the same text, except for [`overtaking`](Self::overtaking) and
+    /// [`blocking_services`](Self::blocking_services).
     ///
     /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
     /// includes the queue position only if it does.
@@ -292,9 +294,13 @@ impl Ledger {
                 let holders = context.holders(&cause, namespace);
                 let mut message =
                     context.explain_among(state, namespace, &cause, &holders, knows_all, reserver);
-                if let Some(overtaking) = self.context.overtaking(state) {
+                let protection = context.protection(state).map(|it| it.to_string());
+                let services = self.blocking_services(uid);
+                let services =
+                    services.map(|it| format!("it cannot start while {it}: {}", it.remedy()));
+                for clause in services.into_iter().chain(protection) {
                     message.summary.get_or_insert_with(|| message.text.clone());
-                    message.text.push_str(&format!("; {overtaking}"));
+                    message.text.push_str(&format!("; {clause}"));
                 }
                 RequestStatus::waiting(&cause, message)
             }
@@ -316,7 +322,7 @@ impl Ledger {
     /// can. Replacement pods of a service, which bypass every reservation, are not reported.
     pub fn overtaking(&self, uid: &Uid) -> Option<Overtaking> {
         let request = self.requests.get(uid)?;
-        self.context.overtaking(request.queue_state())
+        self.context.protection(request.queue_state())?.overtaking()
     }
 
     /// Returns the current number of requests ahead of a queued request, in the queue of the limit
@@ -340,7 +346,7 @@ impl Ledger {
         let Cause::Reserved(key) = cause else {
             return None;
         };
-        let (sort_key, shape) = self.context.in_grant_order(key).next()?;
+        let (sort_key, shape) = self.context.first_reserver(key)?;
         let first = self.requests.get(sort_key.uid())?.view();
         if first.uid == request.view().uid {
             return None;

@@ -20,7 +20,9 @@ use crate::data::{
     Amount, ClaimPhase, LedgerBug, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum,
 };
 use crate::limit::Limit;
-use crate::queue::{Blocked, PooledClaim, RecallChoice, RecallRequester, Shortfall};
+use crate::queue::{
+    Blocked, Context, FairShare, PooledClaim, RecallChoice, RecallRequester, Shortfall,
+};
 
 /// What blocked requests need, per limit or per namespace share of a limit.
 type ShortfallTotals = BTreeMap<(LimitKey, Option<Name>), Need>;
@@ -33,6 +35,8 @@ struct Need {
     held: Units,
     /// The largest take from a rate, or 0.
     largest_take: Units,
+    /// The largest amount of any kind.
+    largest: Units,
 }
 
 impl Need {
@@ -41,6 +45,7 @@ impl Need {
         let add = |to: Units, units: Units| to.saturating_add(units.saturating_mul(count));
         self.total = add(self.total, amount.units());
         self.held = add(self.held, amount.held());
+        self.largest = self.largest.max(amount.units());
         if amount.is_rate() {
             self.largest_take = self.largest_take.max(amount.units());
         }
@@ -114,7 +119,7 @@ impl Ledger {
                 let excess = Need {
                     total: excess,
                     held: excess,
-                    largest_take: 0,
+                    ..Need::default()
                 };
                 needed.insert((key.clone(), None), excess);
                 let limit_itself = RecallRequester {
@@ -122,6 +127,7 @@ impl Ledger {
                     priority: i32::MIN,
                     is_outranked: false,
                     within: None,
+                    fair_share: None,
                 };
                 self.recall_units(key, excess, limit_itself);
             }
@@ -215,11 +221,15 @@ impl Ledger {
         for shortfall in &head.shortfalls {
             highest.entry(shortfall.limit.clone()).or_insert(priority);
         }
-        let requester_for = |shortfall: &Shortfall| RecallRequester {
+        let requester_for = |shortfall: &Shortfall, context: &Context| RecallRequester {
             client: shape.client.as_ref(),
             priority,
             is_outranked: highest.get(&shortfall.limit) > Some(&priority),
             within: shortfall.of_share.then_some(&shape.namespace),
+            fair_share: context.even_share(&shortfall.limit).map(|even| FairShare {
+                namespace: &shape.namespace,
+                even,
+            }),
         };
         // A client that reuses claims gets slots for one acquisition at a time, which spreads slots
         // evenly.
@@ -231,7 +241,7 @@ impl Ledger {
         let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
         // If any limit would stay full, slots recalled from the others would sit idle.
         let is_recallable = |shortfall: &Shortfall| {
-            let (key, requester) = (&shortfall.limit, requester_for(shortfall));
+            let (key, requester) = (&shortfall.limit, requester_for(shortfall, &self.context));
             let recallable = self.context.pooled.recallable_units(key, requester);
             // Allotments may leave the limit no rate at which its level could drain.
             let limit = self.context.limits.get(key).filter(|_| !shortfall.of_share);
@@ -239,10 +249,11 @@ impl Ledger {
             sum([self.soon_free(key, requester), recallable, unrefilled].into_iter()) >= units(key)
         };
         let is_recallable = head.shortfalls.iter().all(is_recallable);
-        // A client cannot recall its own claims. If its order is pinned, the requests behind it can
-        // only proceed by recalling for it too.
-        let is_pinned_order = head.is_pinned && shape.client.is_some();
-        if !is_recallable && !is_pinned_order {
+        // A client cannot recall its own claims. If fair sharing puts its order first, the requests
+        // behind it can only proceed by recalling for it too.
+        let is_fair_rate = |it: &Shortfall| self.context.even_share(&it.limit).is_some();
+        let goes_first = head.is_pinned || head.shortfalls.iter().any(is_fair_rate);
+        if !(is_recallable || goes_first && shape.client.is_some()) {
             return;
         }
         for shortfall in &head.shortfalls {
@@ -256,7 +267,9 @@ impl Ledger {
                 all.add(*amount, count);
             }
             if is_recallable {
-                self.recall_units(key, *all, requester_for(shortfall));
+                let requester = requester_for(shortfall, &self.context);
+                self.recall_units(key, *all, requester);
+                self.recall_yielding(key, requester);
             }
         }
     }
@@ -294,26 +307,46 @@ impl Ledger {
     fn recall_units(&mut self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) {
         let now = self.context.now.tick;
         while !self.is_soon_free(key, need, requester) {
-            match self.context.pooled.choose(key, requester, now) {
-                RecallChoice::None => return,
-                RecallChoice::NotBefore(at) => {
-                    self.work_queue.wake(at, Timer::Level(key.clone()));
-                    return;
-                }
-                RecallChoice::Claim(uid) => {
-                    let held = self.requests.get(&uid).map(|it| it.held().clone());
-                    let mut held = held.unwrap_or_default();
-                    // The claim has a lease on this limit, so `held` should already contain the
-                    // key. Inserting it guarantees that the loop terminates.
-                    held.insert(key.clone());
-                    for key in &held {
-                        self.context.pooled.recall(key, &uid, requester, now);
-                    }
-                    self.work_queue.request(&uid);
-                    let deadline = now.after(RECALL_TIMEOUT);
-                    self.work_queue.wake(deadline, Timer::Level(key.clone()));
-                }
+            let (limit, pooled) = (self.context.limits.get(key), &self.context.pooled);
+            let shared = |it: &Limit| it.shared_after(pooled.pending_units(key, requester, now));
+            let fits_after_refill =
+                requester.fair_share.is_some() && limit.map_or(0, shared) >= need.largest;
+            let choice = pooled.choose(key, requester, fits_after_refill, now);
+            if !self.apply_choice(key, choice, requester.client.is_some()) {
+                return;
             }
         }
+    }
+
+    /// Recalls an allotment that the grant order would not give its client now.
+    fn recall_yielding(&mut self, key: &LimitKey, requester: RecallRequester<'_>) {
+        let now = self.context.now.tick;
+        let choice = self.context.pooled.choose_yielding(key, requester, now);
+        self.apply_choice(key, choice, true);
+    }
+
+    /// Recalls one copy of the chosen claim and returns `true`, or schedules the next attempt.
+    fn apply_choice(&mut self, key: &LimitKey, choice: RecallChoice, is_paced: bool) -> bool {
+        let now = self.context.now.tick;
+        let uid = match choice {
+            RecallChoice::None => return false,
+            RecallChoice::NotBefore(at) => {
+                self.work_queue.wake(at, Timer::Level(key.clone()));
+                return false;
+            }
+            RecallChoice::Claim(uid) => uid,
+        };
+        let held = self.requests.get(&uid).map(|it| it.held().clone());
+        let mut held = held.unwrap_or_default();
+        // The claim has a lease on this limit, so `held` should already contain the key. Inserting
+        // it guarantees that the caller's loop terminates.
+        held.insert(key.clone());
+        for key in &held {
+            self.context.pooled.recall(key, &uid, is_paced, now);
+        }
+        self.work_queue.request(&uid);
+        let deadline = now.after(RECALL_TIMEOUT);
+        self.work_queue.wake(deadline, Timer::Level(key.clone()));
+        true
     }
 }

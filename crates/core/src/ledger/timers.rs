@@ -1,9 +1,9 @@
 //! A deadline-ordered timer queue.
 //!
 //! Timers are level-triggered: when one fires, its object is reconciled in its current state. A
-//! spurious timer is therefore harmless, and timers need no cancellation. The exception is the
-//! timers of a forgotten request, which would otherwise exhaust memory when there are many
-//! short-lived claims.
+//! spurious timer is therefore harmless, and timers need no cancellation. Two kinds would otherwise
+//! exhaust memory: those of forgotten requests, and those of reservations, which every pass moves
+//! and which can be days away.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,8 @@ pub(super) enum Timer {
     /// Run a queue pass for a limit: enough slots have refilled for a waiting request, or a claim
     /// can be recalled.
     Level(LimitKey),
+    /// Run a queue pass for a limit, because a reservation may have ended.
+    Reservation(LimitKey),
     /// Report why a request is waiting, if needed.
     WaitEvent(Uid),
     /// Emit summaries of suppressed events.
@@ -33,6 +35,8 @@ pub(super) struct Timers {
     due: BTreeSet<(Tick, Timer)>,
     /// The deadlines of each request's timers.
     by_request: BTreeMap<Uid, Vec<Tick>>,
+    /// The deadline of each limit's only [`Timer::Reservation`].
+    reservations: BTreeMap<LimitKey, Tick>,
 }
 
 impl Timer {
@@ -40,13 +44,21 @@ impl Timer {
     fn request(&self) -> Option<&Uid> {
         match self {
             Self::Request(uid) | Self::WaitEvent(uid) => Some(uid),
-            Self::Limit(_) | Self::Level(_) | Self::Summary | Self::Listing => None,
+            Self::Limit(_)
+            | Self::Level(_)
+            | Self::Reservation(_)
+            | Self::Summary
+            | Self::Listing => None,
         }
     }
 }
 
 impl Timers {
     pub(super) fn set(&mut self, at: Tick, timer: Timer) {
+        if let Timer::Reservation(key) = &timer {
+            self.cancel_reservation(key);
+            self.reservations.insert(key.clone(), at);
+        }
         let request = timer.request().cloned();
         if self.due.insert((at, timer))
             && let Some(uid) = request
@@ -64,6 +76,9 @@ impl Timers {
             return None;
         }
         let (at, timer) = self.due.pop_first()?;
+        if let Timer::Reservation(key) = &timer {
+            self.reservations.remove(key);
+        }
         if let Some(uid) = timer.request()
             && let Some(ticks) = self.by_request.get_mut(uid)
         {
@@ -75,6 +90,13 @@ impl Timers {
             }
         }
         Some(timer)
+    }
+
+    /// Removes the reservation timer of this limit.
+    pub(super) fn cancel_reservation(&mut self, key: &LimitKey) {
+        if let Some((key, at)) = self.reservations.remove_entry(key) {
+            self.due.remove(&(at, Timer::Reservation(key)));
+        }
     }
 
     /// Removes the timers of this request.

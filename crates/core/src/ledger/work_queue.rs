@@ -85,6 +85,10 @@ impl WorkQueue {
 
     /// Takes all limits that are enqueued for a queue pass.
     pub(super) fn next_passes(&mut self) -> Option<BTreeSet<LimitKey>> {
+        for key in &self.passes {
+            // The pass sets the timer again if a reservation remains.
+            self.timers.cancel_reservation(key);
+        }
         (!self.passes.is_empty()).then(|| std::mem::take(&mut self.passes))
     }
 

@@ -219,6 +219,11 @@ impl Limit {
         self.mode() == Some(Mode::Disabled)
     }
 
+    /// Returns `true` if pods release their slots once they are Ready.
+    pub(crate) fn is_startup_limit(&self) -> bool {
+        self.spec().is_some_and(|it| it.startup_timeout.is_some())
+    }
+
     /// Returns `true` if a running holder of this kind gets a lease when it has none.
     pub(crate) fn adopts(&self, kind: HolderKind) -> bool {
         self.spec().is_none_or(|spec| spec.adopts(kind))

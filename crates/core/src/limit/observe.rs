@@ -39,7 +39,8 @@ impl Limit {
         delta.is_reshaped = !is_same
             || cached.and_then(family_of) != family_of(&object)
             || cached.and_then(owner_of) != owner_of(&object)
-            || cached.and_then(admits_of) != admits_of(&object);
+            || cached.and_then(admits_of) != admits_of(&object)
+            || cached.is_some_and(has_startup) != has_startup(&object);
         // Claims must be resolved again, because a named limit grants only one copy.
         delta.is_reshaped |= self.void_unnamed_grants(&object);
         let was_named_family = self.is_named_family();
@@ -221,6 +222,11 @@ fn family_of(object: &LimitObject) -> Option<&Option<FamilySpec>> {
 
 fn admits_of(object: &LimitObject) -> Option<&Admits> {
     object.spec.read().map(|spec| &spec.admits)
+}
+
+fn has_startup(object: &LimitObject) -> bool {
+    let spec = object.spec.read();
+    spec.is_some_and(|spec| spec.startup_timeout.is_some())
 }
 
 fn owner_of(object: &LimitObject) -> Option<&Uid> {

@@ -194,6 +194,12 @@ impl Limit {
         self.bucket.drains_to(left)
     }
 
+    /// Returns the units that are neither held nor allotted, once holders have released `releasing`.
+    pub(crate) fn shared_after(&self, releasing: Units) -> Units {
+        let held = sum(self.usage.by_namespace.values().copied()).saturating_sub(releasing);
+        self.capacity().saturating_sub(held)
+    }
+
     /// Returns whether refills cover `total` units within `span`, if requests need at most
     /// `concurrent` of them at a time, and holders release `releasing` units now.
     ///
@@ -206,8 +212,7 @@ impl Limit {
         span: Span,
         now: Tick,
     ) -> bool {
-        let held = sum(self.usage.by_namespace.values().copied()).saturating_sub(releasing);
-        let shared = self.capacity().saturating_sub(held);
+        let shared = self.shared_after(releasing);
         let Some(rate) = self.allotment_rate(shared).filter(|_| shared >= concurrent) else {
             return false;
         };

@@ -42,18 +42,25 @@ impl Limit {
     }
 
     /// Returns `true` if the namespace that holds the fewest slots is served first.
+    pub(crate) fn shares_held_slots(&self) -> bool {
+        self.shares_fairly() && self.decay().is_none()
+    }
+
+    /// Returns `true` with `sharing: Fair`.
     pub(crate) fn shares_fairly(&self) -> bool {
         let spec = self.spec();
         spec.is_some_and(|spec| spec.sharing == Sharing::Fair)
     }
 
-    /// Returns the fraction of the limit that a namespace would hold with `more` additional units,
-    /// or `None` without fair sharing.
-    pub(crate) fn fraction_held(&self, namespace: &Name, more: Units) -> Option<u64> {
-        let held = self.taken_by(namespace).saturating_add(more);
-        let parts = held.saturating_mul(FRACTION_SCALE);
-        self.shares_fairly()
-            .then(|| parts.checked_div(self.capacity()).unwrap_or(parts))
+    /// Returns `true` if busy namespaces get equal shares of the refill (`queue/rate_shares.rs`).
+    pub(crate) fn shares_rate(&self) -> bool {
+        self.shares_fairly() && self.decay().is_some()
+    }
+
+    /// Returns `units` as a fraction of the capacity.
+    pub(crate) fn fraction(&self, units: Units) -> u64 {
+        let parts = units.saturating_mul(FRACTION_SCALE);
+        parts.checked_div(self.capacity()).unwrap_or(parts)
     }
 
     /// Returns `true` if adding `amount` to the draft `status` would put the namespace over its

@@ -11,6 +11,7 @@ mod named_slots;
 mod overtaking;
 mod reason;
 mod request_status;
+mod services;
 mod stall;
 mod text;
 mod waiting;
@@ -22,11 +23,14 @@ pub(crate) use conditions::{
 pub(crate) use events::EventMessage;
 pub(crate) use holders::{HolderDetails, HolderNotice, Holders, request_name};
 pub(crate) use named_slots::{NameConflict, names_suffix};
+pub(crate) use overtaking::Protection;
 pub use overtaking::{Overtakers, Overtaking};
 pub use reason::{Reason, RequestPhase};
 pub use request_status::{
     NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,
 };
+pub use services::BlockingServices;
+pub(crate) use services::Service;
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
     Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out,

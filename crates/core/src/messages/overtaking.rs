@@ -24,7 +24,7 @@ pub enum Overtakers {
     SamePriority,
     /// Requests from other namespaces, because the namespace's share blocks the request.
     OtherNamespaces,
-    /// Any request that fits, because another limit blocks the request.
+    /// Any request that fits, because another limit or the pods of services block the request.
     AnyPriority,
 }
 
@@ -65,5 +65,45 @@ impl fmt::Display for Overtaking {
             (Overtakers::AnyPriority, Some(_)) => ", because another limit blocks it",
             (Overtakers::AnyPriority, None) => " for as long as another limit blocks it",
         })
+    }
+}
+
+/// The reservation rule that applies to a waiting request.
+#[derive(Debug)]
+pub(crate) enum Protection {
+    /// It reserves later, or only against some requests.
+    Partial(Overtaking),
+    /// It reserves nothing, because it cannot fit beside the pods of services.
+    BesideServices(Overtaking),
+    /// It reserves nothing in a limit until only overtakers block it.
+    NotOvertaken(Overtaking),
+    /// It reserves in all its limits, because only overtakers block it.
+    AfterOvertaking,
+}
+
+impl Protection {
+    /// Returns which requests can overtake the waiting one, if any.
+    pub(crate) fn overtaking(self) -> Option<Overtaking> {
+        match self {
+            Self::Partial(it) | Self::BesideServices(it) | Self::NotOvertaken(it) => Some(it),
+            Self::AfterOvertaking => None,
+        }
+    }
+}
+
+impl fmt::Display for Protection {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Partial(overtaking) => overtaking.fmt(formatter),
+            Self::BesideServices(_) => formatter
+                .write_str("requests of any priority can overtake it while services hold the slots that it needs"),
+            Self::NotOvertaken(Overtaking { limit, .. }) => write!(
+                formatter,
+                "requests of any priority can overtake it in {limit}, because another limit blocks it; it reserves all its limits once only recent overtakers block it"
+            ),
+            Self::AfterOvertaking => {
+                formatter.write_str("it was overtaken, so it reserves capacity in all its limits")
+            }
+        }
     }
 }

@@ -353,7 +353,7 @@ impl Context {
         } else {
             None
         };
-        let is_fair = limit.shares_fairly() && limit.decay().is_none();
+        let is_fair = limit.shares_held_slots();
         let wait_context = WaitContext {
             kind: key.kind,
             capacity: limit.capacity(),

@@ -1,64 +1,92 @@
-//! Determines whether later requests can overtake a waiting one, and until when.
+//! Reports the reservations of waiting requests: who can overtake them, and until when.
 //!
 //! This module is read-only. It applies `reservation.rs` to the shortfalls that the last scheduling
-//! pass recorded. Tested in `ledger/tests/priority.rs`.
+//! pass recorded. Tested in `ledger/tests/priority.rs` and `ledger/tests/overtakers.rs`.
 
+use super::blockers::Blockers;
 use super::pass::effective_demand;
 use super::reservation::{Reservation, ReservationState};
-use super::{Context, QueueState, Shape, Shortfall};
-use crate::data::Micros;
-use crate::messages::{Overtakers, Overtaking};
+use super::{Context, QueueState, Rank, Shape, ShapeId, SortKey};
+use crate::data::LimitKey;
+use crate::messages::{Overtakers, Overtaking, Protection};
 
 impl Context {
-    /// Returns which requests can overtake a request in this state. If that differs between its
-    /// limits, returns the limit in which it is least protected.
-    pub(crate) fn overtaking(&self, state: &QueueState) -> Option<Overtaking> {
+    /// Returns how a request in this state is protected from later ones. If that differs between
+    /// its limits, describes the limit in which it is least protected.
+    pub(crate) fn protection(&self, state: &QueueState) -> Option<Protection> {
         let QueueState::Queued(id, rank) = state else {
             return None;
         };
-        let shape_queue = self.queues.by_shape.get(id)?;
-        let shape = &shape_queue.shape;
-        let Some(obstacle) = self.obstacle(shape, None) else {
-            return self.overtaking_while_blocked(shape, &shape_queue.shortfalls, rank.arrival);
-        };
-        // A request with an obstacle reserves nothing in its other limits.
+        let shape = self.queues.shape(*id)?;
         let mut keys = effective_demand(shape, self).map(|(key, _)| key);
-        let other = keys.find(|key| Some(*key) != obstacle.limit())?;
-        self.has_position(shape).then(|| Overtaking {
-            limit: other.clone(),
-            by: Overtakers::AnyPriority,
-            until: None,
+        if let Some(obstacle) = self.obstacle(shape, None) {
+            // A request with an obstacle reserves nothing in its other limits.
+            let other = keys.find(|key| Some(*key) != obstacle.limit())?;
+            return self.has_position(shape).then(|| {
+                Protection::Partial(Overtaking {
+                    limit: other.clone(),
+                    by: Overtakers::AnyPriority,
+                    until: None,
+                })
+            });
+        }
+        let blockers = self.recorded_blockers(*id, rank)?;
+        let per_limit = keys.filter_map(|key| self.overtaking_in(key, *id, rank, blockers));
+        let Some(widest) = per_limit.max_by_key(|it| (it.by, it.until.is_none(), it.until)) else {
+            let is_overtaken = matches!(blockers, Blockers::Overtakers { .. });
+            return is_overtaken.then_some(Protection::AfterOvertaking);
+        };
+        Some(match (widest.by, blockers) {
+            (Overtakers::AnyPriority, Blockers::Services) => Protection::BesideServices(widest),
+            (Overtakers::AnyPriority, Blockers::Others) => Protection::NotOvertaken(widest),
+            (_, _) => Protection::Partial(widest),
         })
     }
 
-    fn overtaking_while_blocked(
-        &self,
-        shape: &Shape,
-        shortfalls: &[Shortfall],
-        arrival: Micros,
-    ) -> Option<Overtaking> {
-        if shortfalls.is_empty() {
-            return None;
-        }
-        let waited = self.now.server.since(arrival);
-        let within_share = shortfalls.iter().any(|shortfall| shortfall.of_share);
-        let per_limit = effective_demand(shape, self).filter_map(|(key, amount)| {
-            let spec = self.limits.get(key)?.spec()?;
-            let reservation = Reservation::new(key, spec, amount, shortfalls);
-            let starts = Some(arrival.after(reservation.delay));
-            let (by, until) = match reservation.state(waited) {
-                ReservationState::Expired => (Overtakers::AnyPriority, None),
-                ReservationState::Pending => (Overtakers::AnyPriority, starts),
-                _ if within_share => (Overtakers::OtherNamespaces, None),
-                // No request is smaller than one unit.
-                ReservationState::AgainstLowerPriority if amount.units() > 1 => {
-                    (Overtakers::SamePriority, starts)
-                }
-                ReservationState::AgainstLowerPriority | ReservationState::Active => return None,
-            };
-            let limit = key.clone();
-            Some(Overtaking { limit, by, until })
+    /// Returns the first request queued for a limit, preferring those that reserve capacity in it.
+    pub(crate) fn first_reserver(&self, key: &LimitKey) -> Option<(SortKey, &Shape)> {
+        let heads = self.queues.of_limit(key).filter_map(|(id, shape_queue)| {
+            let shape = &*shape_queue.shape;
+            let head = shape_queue.queue.first();
+            let head = head.filter(|_| self.has_position(shape))?;
+            let blockers = self.recorded_blockers(id, head);
+            let overtaking = blockers.and_then(|it| self.overtaking_in(key, id, head, it));
+            let reserves_nothing = overtaking.is_some_and(|it| it.by == Overtakers::AnyPriority);
+            Some((reserves_nothing, self.sort_key(id, head), shape))
         });
-        per_limit.max_by_key(|it| (it.by, it.until.is_none(), it.until))
+        heads.min().map(|(_, sort_key, shape)| (sort_key, shape))
+    }
+
+    /// Returns the blockers of a queued request, or `None` if no pass has found its queue blocked.
+    fn recorded_blockers(&self, id: ShapeId, rank: &Rank) -> Option<Blockers> {
+        let shape_queue = self.queues.by_shape.get(&id)?;
+        let (shape, shortfalls) = (&shape_queue.shape, &shape_queue.shortfalls);
+        (!shortfalls.is_empty()).then(|| self.blockers(shape, &self.sort_key(id, rank), shortfalls))
+    }
+
+    fn overtaking_in(
+        &self,
+        key: &LimitKey,
+        id: ShapeId,
+        rank: &Rank,
+        blockers: Blockers,
+    ) -> Option<Overtaking> {
+        let shape_queue = self.queues.by_shape.get(&id)?;
+        let (amount, shortfalls) = (*shape_queue.shape.demand.get(key)?, &shape_queue.shortfalls);
+        let spec = self.limits.get(key)?.spec()?;
+        let reservation = Reservation::new(key, spec, amount, shortfalls, blockers);
+        let starts = Some(rank.arrival.after(reservation.delay));
+        let (by, until) = match reservation.state(self.now.server.since(rank.arrival)) {
+            ReservationState::Suspended => (Overtakers::AnyPriority, None),
+            ReservationState::Pending => (Overtakers::AnyPriority, starts),
+            _ if shortfalls.iter().any(|it| it.of_share) => (Overtakers::OtherNamespaces, None),
+            // No request is smaller than one unit.
+            ReservationState::AgainstLowerPriority if amount.units() > 1 => {
+                (Overtakers::SamePriority, starts)
+            }
+            ReservationState::AgainstLowerPriority | ReservationState::Active => return None,
+        };
+        let limit = key.clone();
+        Some(Overtaking { limit, by, until })
     }
 }

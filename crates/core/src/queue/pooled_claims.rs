@@ -8,6 +8,9 @@
 //! across clients: a client is chosen only if it has pooled more than the waiting client. A client's
 //! last slots are recalled only if the waiting client has none, and only after a minimum hold time.
 //!
+//! A busy allotment never ends, so [`PooledClaims::choose_yielding`] applies the grant order to
+//! allotments: those of a lower priority yield, and those beyond a namespace's fair share.
+//!
 //! A recall frees nothing; the slots are free once the client releases them. Tested in
 //! `ledger/tests/reuse.rs` and `ledger/tests/priority.rs`.
 
@@ -30,6 +33,8 @@ struct LimitPool {
     claims: BTreeMap<Uid, PooledClaim>,
     /// The number of usable copies per client, excluding recalled copies.
     copies_by_client: BTreeMap<Name, u32>,
+    /// The units of the usable allotments of each namespace.
+    allotted: BTreeMap<Name, Units>,
     /// The earliest time for the next recall on behalf of another client.
     next_transfer_at: Tick,
 }
@@ -87,6 +92,17 @@ impl PooledClaims {
         count.copied().unwrap_or(0)
     }
 
+    /// Returns the units of a namespace's usable allotments of a limit.
+    pub(super) fn allotted(&self, key: &LimitKey, namespace: &Name) -> Units {
+        self.0.get(key).map_or(0, |pool| pool.allotted(namespace))
+    }
+
+    /// Iterates over the namespaces that have usable allotments of a limit.
+    pub(super) fn namespaces(&self, key: &LimitKey) -> impl Iterator<Item = &Name> {
+        let pool = self.0.get(key).into_iter();
+        pool.flat_map(|pool| pool.allotted.keys())
+    }
+
     /// Returns the number of copies that a claim's client may retain.
     pub(crate) fn allowed(&self, key: &LimitKey, uid: &Uid) -> Option<u32> {
         Some(self.0.get(key)?.claims.get(uid)?.allowed)
@@ -126,10 +142,14 @@ impl PooledClaims {
 
     /// Chooses a claim from which to recall one copy. The claim has the lowest priority below the
     /// requester's, if there is one, and belongs to the client with the most copies pooled.
+    ///
+    /// `fits_after_refill` is whether the recall would only shorten the wait. It then spares the
+    /// fair shares of other namespaces.
     pub(crate) fn choose(
         &self,
         key: &LimitKey,
         requester: RecallRequester<'_>,
+        fits_after_refill: bool,
         now: Tick,
     ) -> RecallChoice {
         let Some(pool) = self.0.get(key) else {
@@ -139,13 +159,15 @@ impl PooledClaims {
         let candidates = pool.claims.iter();
         let candidates =
             candidates.filter(|(_, claim)| claim.usable() > 0 && requester.may_recall(claim));
-        let candidates = candidates.map(|(uid, claim)| {
+        let candidates = candidates.filter_map(|(uid, claim)| {
+            let is_spared = pool.is_within_fair_share(claim, requester);
             let lower = (claim.priority < requester.priority).then_some(Reverse(claim.priority));
             let count = self.count(key, &claim.client);
             // Break ties in favor of recalling the claim that has been pooled longest.
-            (lower, count, Reverse(claim.since), Reverse(uid))
+            let order = (lower, !is_spared, count, Reverse(claim.since), Reverse(uid));
+            (!is_spared || !fits_after_refill).then_some(order)
         });
-        let Some((lower, count, Reverse(since), Reverse(uid))) = candidates.max() else {
+        let Some((lower, _, count, Reverse(since), Reverse(uid))) = candidates.max() else {
             return RecallChoice::None;
         };
         let min_hold_ends = match count.saturating_sub(own) {
@@ -161,6 +183,40 @@ impl PooledClaims {
             RecallChoice::NotBefore(at)
         } else {
             RecallChoice::Claim(uid.clone())
+        }
+    }
+
+    /// Chooses an allotment that must yield to a blocked request, however soon that request fits.
+    ///
+    /// These recalls are paced, so an occasional request costs a busy client one allotment.
+    pub(crate) fn choose_yielding(
+        &self,
+        key: &LimitKey,
+        requester: RecallRequester<'_>,
+        now: Tick,
+    ) -> RecallChoice {
+        let Some(pool) = self.0.get(key).filter(|pool| !pool.allotted.is_empty()) else {
+            return RecallChoice::None;
+        };
+        let candidates = pool.claims.iter().filter(|(_, claim)| {
+            let yields = claim.priority < requester.priority
+                || claim.priority == requester.priority
+                    && pool.exceeds_fair_share(claim, requester);
+            yields && claim.allotted() > 0 && requester.may_recall(claim)
+        });
+        let chosen = candidates.max_by_key(|(_, claim)| {
+            let (allotted, count) = (
+                pool.allotted(&claim.namespace),
+                self.count(key, &claim.client),
+            );
+            (Reverse(claim.priority), allotted, count)
+        });
+        match chosen {
+            None => RecallChoice::None,
+            Some(_) if pool.next_transfer_at > now => {
+                RecallChoice::NotBefore(pool.next_transfer_at)
+            }
+            Some((uid, _)) => RecallChoice::Claim(uid.clone()),
         }
     }
 
@@ -194,18 +250,12 @@ impl PooledClaims {
         (due, next)
     }
 
-    /// Records a recall of one copy of this claim on behalf of the requester.
-    pub(crate) fn recall(
-        &mut self,
-        key: &LimitKey,
-        uid: &Uid,
-        requester: RecallRequester<'_>,
-        now: Tick,
-    ) {
+    /// Records a recall of one copy of this claim. `is_paced` delays the next transfer.
+    pub(crate) fn recall(&mut self, key: &LimitKey, uid: &Uid, is_paced: bool, now: Tick) {
         let claim = self.0.get(key).and_then(|pool| pool.claims.get(uid));
         let usable = claim.map_or(0, PooledClaim::usable);
         self.allow(key, uid, usable.saturating_sub(1), now);
-        if let Some(pool) = self.0.get_mut(key).filter(|_| requester.client.is_some()) {
+        if let Some(pool) = self.0.get_mut(key).filter(|_| is_paced) {
             pool.next_transfer_at = now.after(RECALLS_PAUSE);
         }
     }
@@ -229,8 +279,39 @@ impl PooledClaims {
 }
 
 impl LimitPool {
+    fn allotted(&self, namespace: &Name) -> Units {
+        self.allotted.get(namespace).copied().unwrap_or(0)
+    }
+
+    /// Returns `true` if an allotment is part of another namespace's even share.
+    fn is_within_fair_share(&self, claim: &PooledClaim, requester: RecallRequester<'_>) -> bool {
+        requester.fair_share.is_some_and(|share| {
+            claim.priority == requester.priority
+                && claim.namespace != *share.namespace
+                && self.allotted(&claim.namespace) <= share.even
+        })
+    }
+
+    /// Returns `true` if the namespace of an allotment has more than its even share, and would still
+    /// have more than the requester's without it.
+    fn exceeds_fair_share(&self, claim: &PooledClaim, requester: RecallRequester<'_>) -> bool {
+        requester.fair_share.is_some_and(|share| {
+            let theirs = self.allotted(&claim.namespace);
+            theirs > share.even
+                && theirs.saturating_sub(claim.allotted()) > self.allotted(share.namespace)
+        })
+    }
+
     /// Inserts or replaces a claim, or removes it if `claim` is `None`.
     fn set(&mut self, uid: &Uid, claim: Option<PooledClaim>) {
+        let known = self.claims.get(uid);
+        if let Some(namespace) = claim.as_ref().or(known).map(|it| it.namespace.clone()) {
+            let units = self.allotted.remove(&namespace).unwrap_or(0);
+            let units = units.saturating_sub(known.map_or(0, PooledClaim::allotted));
+            let units = units.saturating_add(claim.as_ref().map_or(0, PooledClaim::allotted));
+            self.allotted
+                .extend((units > 0).then_some((namespace, units)));
+        }
         let added = claim.as_ref().map(|it| (it.client.clone(), it.usable()));
         let previous = match claim {
             Some(claim) => self.claims.insert(uid.clone(), claim),

@@ -15,7 +15,7 @@ use crate::data::{
 };
 use crate::limit::Limit;
 use crate::messages::Cause;
-use crate::queue::{Context, Shape, workload_of};
+use crate::queue::{Context, Shape, template_of, workload_of};
 
 /// The inputs of resolution: the annotations and the labels.
 pub(super) type ResolveInput = (Arc<RequestText>, Arc<BTreeMap<Name, Name>>);
@@ -139,6 +139,8 @@ impl Resolved {
                 error.get_or_insert(Cause::ExceedsLimit(key));
             }
         }
+        let is_startup = |key| context.limits.get(key).is_some_and(Limit::is_startup_limit);
+        let template = template_of(view).filter(|_| demand.keys().any(is_startup));
         match error {
             Some(cause) => {
                 self.partial_demand = demand;
@@ -156,6 +158,7 @@ impl Resolved {
                 workload: Some(view)
                     .filter(|it| it.kind() == HolderKind::Pod)
                     .and_then(workload_of),
+                template: template.cloned(),
             }),
         }
     }

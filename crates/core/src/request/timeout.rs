@@ -46,6 +46,7 @@ impl Request {
         // A client may be about to release pooled slots.
         let may_be_released = |key: &LimitKey, within| {
             let requester = RecallRequester {
+                fair_share: None,
                 client: self.view.reuse().map(|reuse| &reuse.program),
                 priority: self.view.priority,
                 is_outranked: false,

@@ -49,21 +49,7 @@ pub(crate) fn submit(harness: &mut Harness, namespace: &str, name: &str, slots: 
 
 /// Terminates a pod as its kubelet would, or releases a claim as its holder would.
 pub(crate) fn terminate(harness: &mut Harness, uid: &Uid) {
-    let mut view = harness.server.pods[uid].clone();
-    match &view.claim {
-        Some(claim) if claim.release => {}
-        Some(_) => harness.server.release_claim(uid),
-        None if view.progress.phase == PodPhase::Terminal => {}
-        None => {
-            view.node.get_or_insert("node-1".into());
-            view.progress = Progress {
-                phase: PodPhase::Terminal,
-                containers: Containers::AllTerminated,
-                ..Progress::default()
-            };
-            harness.server.put_pod(view);
-        }
-    }
+    harness.server.terminate(uid);
 }
 
 /// Returns the pod with its annotations and parsed request changed to `slots`.

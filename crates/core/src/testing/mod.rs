@@ -15,6 +15,7 @@ pub(crate) mod harness;
 pub(crate) mod helpers;
 mod name_actors;
 pub mod random;
+pub mod replay;
 mod responses;
 pub mod rng;
 pub mod rules;

@@ -200,6 +200,25 @@ impl Server {
         }
     }
 
+    /// Terminates a pod as its kubelet would, or releases a claim as its holder would.
+    pub(crate) fn terminate(&mut self, uid: &Uid) {
+        let mut view = self.pods[uid].clone();
+        match &view.claim {
+            Some(claim) if claim.release => {}
+            Some(_) => self.release_claim(uid),
+            None if view.progress.phase == PodPhase::Terminal => {}
+            None => {
+                view.node.get_or_insert("node-1".into());
+                view.progress = Progress {
+                    phase: PodPhase::Terminal,
+                    containers: Containers::AllTerminated,
+                    ..Progress::default()
+                };
+                self.put_pod(view);
+            }
+        }
+    }
+
     /// Deletes a pod or claim.
     pub fn delete_pod(&mut self, uid: &Uid) -> Option<RequestView> {
         let mut last = self.pods.remove(uid)?;

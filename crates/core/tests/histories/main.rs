@@ -4,6 +4,7 @@
 //! run `SLUICE_SEED=n cargo test -p kube-sluice-core --features testing --test histories`.
 
 mod limits;
+mod liveness;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,8 +9,8 @@
 //!   controller that knows the grantee then knows the rest, however far it lags.
 //! - **Bounded lag**, if a test declares it: both are older than the bound.
 //!
-//! The rule skips the documented exceptions (a waiting request that names several limits, namespace
-//! shares, replacement pods of services) and the cases that object versions cannot decide: Jobs,
+//! The rule skips the documented exceptions (a waiting request that names several limits or cannot fit
+//! beside services, namespace shares, replacement pods of services) and the cases that object versions cannot decide: Jobs,
 //! whose priority comes from a `PriorityClass`; rates; workers; requests that may be timing out;
 //! and grants that have already started in another limit.
 
@@ -23,10 +23,10 @@ use crate::claim::Phase;
 use crate::cluster_state::ClusterState;
 use crate::limit::{Limit, Status};
 use crate::pod::Pod;
-use crate::request::Entry;
+use crate::request::{Amount, Entry};
 use crate::version::{Kind, ObjectRef};
 use crate::violation::Invariant;
-use crate::waiters::waits_only_for;
+use crate::waiters::only_amount;
 
 /// The label by which a controller watches pods.
 const MANAGED: &str = "sluice.dev/managed";
@@ -81,7 +81,7 @@ impl Rule for Priority {
                     reserves: !pod.has_timeout
                         && pod.labels.contains_key(MANAGED)
                         && pod.rates.as_ref().is_ok_and(Vec::is_empty),
-                    may_replace: SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it)),
+                    may_replace: is_service(pod),
                     ..Request::new(&change.object_ref, pod.priority, now)
                 });
                 self.record(change, request);
@@ -201,7 +201,8 @@ impl Priority {
                 && is_known(waiting)
                 && !held.contains_key(*uid)
                 && !cluster.exempt_holders.contains(*uid)
-                && waits_only_for(cluster, uid, object_ref)
+                && only_amount(cluster, uid, object_ref)
+                    .is_some_and(|it| fits_beside_services(cluster, change, it))
         })?;
         (!has_lease_elsewhere(cluster, object_ref, &entry.uid)).then(|| {
             format!(
@@ -210,6 +211,28 @@ impl Priority {
             )
         })
     }
+}
+
+fn is_service(pod: &Pod) -> bool {
+    SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it))
+}
+
+/// Returns `false` if the pods of services leave less than `amount` of a limit, before or after a write.
+fn fits_beside_services(cluster: &ClusterState, change: &LimitChange, amount: Amount) -> bool {
+    let Amount::Slots(requested) = amount else {
+        return true;
+    };
+    let of_service = |it: &&Entry| {
+        cluster
+            .pods
+            .get(&it.uid)
+            .is_some_and(|it| is_service(&it.last))
+    };
+    change.old.iter().chain(&change.new).all(|limit| {
+        let services = limit.status.entries().filter(of_service);
+        let needed = services.fold(requested, |sum, it| sum.saturating_add(it.amount.slots()));
+        needed <= limit.slots || limit.startup_seconds.is_some()
+    })
 }
 
 /// Returns a limit without its status.

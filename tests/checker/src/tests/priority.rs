@@ -96,3 +96,17 @@ fn replacement_pod_and_grant_in_progress_may_overtake() {
     let resumed = "pod low gpu,db priority=-10; write db +low";
     assert_valid(overtaken(&[HIGH, resumed]));
 }
+
+#[test]
+fn request_that_cannot_fit_beside_a_service_may_be_overtaken() {
+    let beside_a_service = |high: &str| {
+        let mut script = Script::from("at 1; limit gpu 2; holder a gpu");
+        script.edit("a", |pod| {
+            pod["metadata"]["labels"]["pod-template-hash"] = json!("5d4f");
+        });
+        script.play(&format!("{high}; {LOW}; write gpu +low"));
+        script
+    };
+    assert_valid(beside_a_service(HIGH));
+    assert_violation(beside_a_service("pod high gpu"), Priority, REASON);
+}

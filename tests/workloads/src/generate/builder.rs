@@ -166,14 +166,6 @@ impl Builder {
         self.workload.processes[process]
             .loops
             .push(task(Duration::ZERO, vec![step]));
-        // Takes hold nothing, so fair sharing would never serve the holder's namespace while another is waiting.
-        let processes = &self.workload.processes;
-        if processes
-            .iter()
-            .any(|it| it.is_guest != processes[process].is_guest)
-        {
-            self.workload.settings.entry(0).or_default().is_fair = false;
-        }
     }
 
     /// Edits the first limit.

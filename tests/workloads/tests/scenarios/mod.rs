@@ -1,5 +1,7 @@
 //! Workloads that each verify one guarantee, in addition to the general checks.
 
+mod rate_order;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

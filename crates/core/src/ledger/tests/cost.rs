@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use crate::data::bounds::LEASES_MAX;
 use crate::testing::cost::measure;
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{harness, is_gate_open, terminate};
-use crate::testing::pod;
+use crate::testing::helpers::{add_mention, harness, is_gate_open, terminate};
+use crate::testing::{limit_spec, lock, pod};
 use crate::*;
 
 /// The number of pods that are granted together.
@@ -95,4 +95,54 @@ fn cost_per_grant_does_not_grow_with_the_holders() {
     // A lookup among 1,000 entries takes three times the comparisons of one among 10.
     assert!(many.without_status <= 3 * few.without_status);
     assert!(many.per_status <= 100 * LEASES_MAX as u64);
+}
+
+/// Returns the cost of queueing [`GRANTS`] pods behind a request for two limits and a lock, which
+/// this many holders block. Their priority decides whether they are its overtakers.
+fn blocked_cost_with(holders: usize, priority: i32) -> Cost {
+    let mut harness = harness(&[("gpu", holders as u64), ("db", 1)]);
+    harness
+        .server
+        .create_limit(lock("data"), limit_spec(LOCK_UNITS));
+    let create = |harness: &mut Harness, name: &str, slots, mode, priority| {
+        let mut view = pod(name, slots);
+        (view.arrival, view.priority) = (harness.server.clock, priority);
+        if let (Ask::Wants(wants), Some(mode)) = (&mut view.ask, mode) {
+            add_mention(wants, lock("data"), mode);
+        }
+        harness.server.put_pod(view).uid
+    };
+    let first = create(&mut harness, "first", "db", None, 0);
+    create(
+        &mut harness,
+        "blocked",
+        "gpu=2, db",
+        Some(Amount::Exclusive),
+        0,
+    );
+    harness.settle(100);
+    for index in 0..holders {
+        let name = format!("holder-{index}");
+        create(&mut harness, &name, "gpu", Some(Amount::Shared), priority);
+    }
+    harness.settle(10);
+    terminate(&mut harness, &first);
+    harness.settle(1);
+    let (mut cost, position) = (Cost::default(), harness.server.log.len());
+    let late = (0..GRANTS).map(|it| create(&mut harness, &format!("late-{it}"), "db", None, 0));
+    let late: Vec<Uid> = late.collect();
+    deliver(&mut harness, position, &mut cost);
+    assert_eq!(is_gate_open(&harness, &late[0]), priority > 0);
+    cost
+}
+
+#[test]
+fn cost_of_a_blocked_request_for_several_limits_does_not_grow_with_the_holders() {
+    for priority in [0, 1] {
+        let [few, many] = [GRANTS, LEASES_MAX].map(|it| blocked_cost_with(it, priority));
+        println!("{GRANTS} holders: {few:?}\n{LEASES_MAX} holders: {many:?}");
+        // One scan per pass would add a comparison for every holder and pod.
+        let scans = (GRANTS * LEASES_MAX) as u64;
+        assert!(many.without_status <= few.without_status + scans / 2);
+    }
 }

@@ -273,3 +273,18 @@ fn worker_limits_share_fairly() {
     terminate_one(&mut harness, "a");
     assert_eq!((count(&harness, "a"), count(&harness, "b")), (1, 1));
 }
+
+#[test]
+fn request_that_is_observed_after_a_release_does_not_overtake_its_namespace() {
+    let mut harness = harness(&[("gpu", 1), ("net", 1)]);
+    submit_many(&mut harness, "a", 3, "gpu=1");
+    let mut late = pod("late", "gpu=1, net=1");
+    (late.namespace, late.arrival) = ("a".into(), harness.server.clock);
+    harness.settle(1);
+    terminate_one(&mut harness, "a");
+    harness.server.put_pod(late);
+    harness.settle(1);
+    let waiters = harness.controllers[0].ledger.waiters(&limit("gpu"));
+    let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(names, ["a-2", "late"]);
+}

@@ -17,6 +17,7 @@ mod lists;
 mod loop_guard;
 mod named_slots;
 mod only_latest;
+mod overtakers;
 mod prefect_parity;
 mod priority;
 mod reuse;

@@ -1,10 +1,11 @@
-//! Tests that a large request's reservation does not block the replacement of a service's pod.
+//! Tests requests that cannot fit beside the pods of a service, and the replacement of those pods.
 
 use std::sync::Arc;
 
+use super::overtakers::message;
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{create, harness, is_gate_open, terminate};
-use crate::testing::pod;
+use crate::testing::helpers::{add_mention, create, edit, harness, is_gate_open, terminate};
+use crate::testing::{limit_spec, lock, pod};
 use crate::*;
 
 /// Creates a pod of a Deployment, whose name contains the template hash.
@@ -16,9 +17,10 @@ fn deployment_pod(harness: &mut Harness, name: &str) -> Uid {
 }
 
 /// Returns a harness in which two pods of the Deployment `web` hold all slots, and a large request
-/// has waited long enough to reserve them.
+/// reserves them. With `Backfill`, it would reserve nothing.
 fn reserved() -> (Harness, [Uid; 2], Uid) {
     let mut harness = harness(&[("gpu", 2)]);
+    edit(&mut harness, "gpu", |spec| spec.order = Order::Strict);
     let web = ["web-1", "web-2"].map(|name| deployment_pod(&mut harness, name));
     harness.settle(1);
     let large = create(&mut harness, pod("large", "gpu=2"));
@@ -90,4 +92,62 @@ fn reservation_event_names_the_reserving_request() {
         "{:?}",
         harness.events
     );
+}
+
+#[test]
+fn request_that_cannot_fit_beside_a_service_reserves_once_the_service_is_gone() {
+    for (slots, namespace_max) in [(2, None), (8, Some(2))] {
+        let mut harness = harness(&[("gpu", slots)]);
+        edit(&mut harness, "gpu", |it| it.namespace_max = namespace_max);
+        let web = deployment_pod(&mut harness, "web-1");
+        let large = create(&mut harness, pod("large", "gpu=2"));
+        harness.settle(70);
+        let [first, second] = ["first", "second"].map(|it| create(&mut harness, pod(it, "gpu")));
+        harness.settle(1);
+        assert!(is_gate_open(&harness, &first));
+        let why = message(&harness, &large);
+        let cause = "it cannot start while limit ns/gpu is held by Deployment ns/web, whose pods do not finish: scale";
+        assert!(why.contains(cause), "{why}");
+        terminate(&mut harness, &web);
+        harness.settle(1);
+        assert!(!is_gate_open(&harness, &second));
+        assert!(!message(&harness, &large).contains("Deployment"));
+    }
+}
+
+#[test]
+fn exclusive_request_behind_a_service_names_it_and_blocks_later_readers() {
+    let mut harness = harness(&[]);
+    harness
+        .server
+        .create_limit(lock("db"), limit_spec(LOCK_UNITS));
+    let mut request = |name, label: &str, amount| {
+        let mut view = pod(name, "");
+        view.labels = Arc::new([(label.into(), name.into())].into());
+        if let Ask::Wants(wants) = &mut view.ask {
+            add_mention(wants, lock("db"), amount);
+        }
+        create(&mut harness, view)
+    };
+    request(
+        "api-0",
+        "statefulset.kubernetes.io/pod-name",
+        Amount::Shared,
+    );
+    let writer = request("writer", "app", Amount::Exclusive);
+    let reader = request("reader", "app", Amount::Shared);
+    harness.settle(70);
+    assert!(message(&harness, &writer).contains("lock ns/db is held by StatefulSet ns/api,"));
+    assert!(message(&harness, &reader).contains("is reserved for pod writer"));
+}
+
+#[test]
+fn standby_replica_is_not_reported() {
+    let mut harness = harness(&[("gpu", 1)]);
+    let [_, standby, other] =
+        ["web-1", "web-2", "api-1"].map(|it| deployment_pod(&mut harness, it));
+    harness.settle(1);
+    let ledger = &harness.controllers[0].ledger;
+    assert_eq!(ledger.blocking_services(&standby), None);
+    assert!(ledger.blocking_services(&other).is_some());
 }

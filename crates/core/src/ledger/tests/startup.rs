@@ -257,3 +257,40 @@ fn pods_that_need_a_quorum_advance_by_timeouts() {
         harness.settle(61);
     }
 }
+
+#[test]
+fn pods_from_a_template_that_timed_out_go_behind_other_workloads() {
+    let (deployment, job) = ("pod-template-hash", "batch.kubernetes.io/controller-uid");
+    // The healthy pod belongs to another Deployment, a corrected template, or another Job.
+    for (label, healthy, sharing) in [
+        (deployment, "db-1", Sharing::FirstCome),
+        (deployment, "api-2", Sharing::FirstCome),
+        (deployment, "db-1", Sharing::Fair),
+        (job, "api-2", Sharing::FirstCome),
+    ] {
+        let mut harness = harness_with_specs([("warmup", limit_spec(1))]);
+        let owners = ["api-1", "api-1", "api-1", healthy].into_iter().enumerate();
+        let pods = owners.map(|(index, owner)| {
+            let mut view = pod(&format!("{owner}-{index:05}"), "warmup");
+            let (_, template) = owner.split_once('-').unwrap();
+            view.labels = Arc::new([(label.into(), template.into())].into());
+            create(&mut harness, view)
+        });
+        let pods: Vec<Uid> = pods.collect();
+        harness.drain();
+        edit(&mut harness, "warmup", |spec| {
+            *spec = LimitSpec {
+                sharing,
+                ..startup(1, 60)
+            };
+        });
+        assert_eq!(
+            holders_after(&mut harness, 61),
+            [format!("{healthy}-00003")]
+        );
+        // Later arrivals cannot starve a workload that is merely slow.
+        start(&mut harness, "later", "warmup");
+        set_ready(&mut harness, &pods[3], true);
+        assert_eq!(holders_after(&mut harness, 1), ["api-1-00001"]);
+    }
+}

@@ -14,6 +14,7 @@ use crate::*;
 mod allotments;
 mod arithmetic;
 mod back_off;
+mod fair_sharing;
 mod grant_rate;
 mod random;
 mod requests;

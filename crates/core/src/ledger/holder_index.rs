@@ -1,0 +1,72 @@
+//! Maintains the index of holders on which reservations depend (`queue/holders.rs`).
+
+use super::Ledger;
+use crate::data::{Amount, LimitKey, Uid};
+use crate::limit::Limit;
+use crate::queue::{Holder, Holding, QueueState, service_kind};
+use crate::request::Request;
+
+impl Ledger {
+    /// Updates the index after a request's actions were applied.
+    pub(super) fn update_holder_index(&mut self, uid: &Uid) {
+        let request = self.requests.get(uid);
+        if request.is_some_and(|request| self.is_indexed(request)) {
+            return;
+        }
+        let previous = self.context.holder_index.remove(uid);
+        let Some(request) = request else { return };
+        let holdings: Vec<Holding> = self.holdings(request).collect();
+        if holdings.is_empty() {
+            return;
+        }
+        // Both can end a reservation although no slot was released.
+        for holding in &holdings {
+            if holding.is_service || previous.is_some() {
+                self.work_queue.pass(&holding.limit);
+            }
+        }
+        let limits = &self.context.limits;
+        let lease = |it: &Holding| limits.get(&it.limit)?.lease(uid);
+        let lease = holdings.iter().find_map(lease);
+        let granted_at = lease.map_or(self.context.now.server, |it| it.granted_at);
+        let holder = Holder {
+            namespace: request.view().namespace.clone(),
+            rank: request.rank(),
+            holdings,
+        };
+        self.context.holder_index.insert(holder, granted_at);
+    }
+
+    /// Returns whether the index reflects the current state of a request.
+    pub(super) fn is_indexed(&self, request: &Request) -> bool {
+        let mut holdings = self.holdings(request);
+        match self.context.holder_index.get(&request.view().uid) {
+            Some(it) => it.rank == request.rank() && holdings.eq(it.holdings.iter().cloned()),
+            None => holdings.next().is_none(),
+        }
+    }
+
+    /// Iterates over the demand of a grant in progress, or else over the request's retained leases.
+    fn holdings<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = Holding> + 'a {
+        let (view, state) = (request.view(), request.queue_state());
+        let is_granting = matches!(state, QueueState::Granting(_));
+        let shape = state.shape().filter(|_| is_granting);
+        let shape = shape.and_then(|id| self.context.queues.shape(id));
+        let planned = shape.into_iter().flat_map(|it| &it.demand);
+        let planned = planned.map(|(key, amount)| (key, Some(*amount)));
+        let held = request.held().iter().filter(move |_| !is_granting);
+        let holding = |(key, planned): (&LimitKey, Option<Amount>)| {
+            let limit: &Limit = self.context.limits.existing(key)?;
+            let amount = planned.or_else(|| limit.retained_amount(&view.uid))?;
+            let lasts = !amount.is_rate() && !limit.is_startup_limit();
+            Some(Holding {
+                limit: key.clone(),
+                units: amount.units(),
+                is_service: lasts && service_kind(view).is_some(),
+            })
+        };
+        planned
+            .chain(held.map(|key| (key, None)))
+            .filter_map(holding)
+    }
+}

@@ -1,0 +1,48 @@
+//! Names the services beside which a waiting request cannot fit.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::data::bounds::HOLDERS_LISTED_MAX;
+use crate::data::{LimitKey, LimitKind, Name};
+
+/// The Deployments, StatefulSets and DaemonSets whose pods leave too little of a limit or lock for
+/// a request. Displays as `limit ns/db is held by Deployment ns/web, whose pods do not finish`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct BlockingServices {
+    pub(crate) limit: LimitKey,
+    pub(crate) services: BTreeSet<Service>,
+}
+
+/// A Deployment, StatefulSet or DaemonSet.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Service {
+    pub(crate) namespace: Name,
+    pub(crate) name: Name,
+    pub(crate) kind: &'static str,
+}
+
+impl BlockingServices {
+    /// Returns the changes that let the request start, or stop it from blocking others.
+    pub fn remedy(&self) -> &'static str {
+        match self.limit.kind {
+            LimitKind::Limit => "scale those pods down, raise the limit, or request fewer slots",
+            LimitKind::Lock => "scale those pods to zero, or delete the waiting request",
+        }
+    }
+}
+
+impl fmt::Display for BlockingServices {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let listed = self.services.iter().take(HOLDERS_LISTED_MAX);
+        let listed = listed.map(|it| format!("{} {}/{}", it.kind, it.namespace, it.name));
+        let more = self.services.len().saturating_sub(HOLDERS_LISTED_MAX);
+        let more = (more > 0).then(|| format!("{more} more"));
+        let names = listed.chain(more).collect::<Vec<_>>().join(", ");
+        let limit = &self.limit;
+        write!(
+            formatter,
+            "{limit} is held by {names}, whose pods do not finish"
+        )
+    }
+}

@@ -1,0 +1,137 @@
+//! Index of each limit's holders by the rank that they had in the queue.
+//!
+//! `blockers.rs` queries it for every blocked queue of a pass, so it is updated for one holder at a
+//! time. It includes grants in progress: a limit with short claims always has some. A new leader
+//! derives the index from the requests and their leases.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use super::{Holder, Holding, Rank};
+use crate::data::{LimitKey, Micros, Name, Uid, Units};
+
+/// The holders of all limits.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct HolderIndex {
+    by_uid: BTreeMap<Uid, Holder>,
+    by_limit: BTreeMap<LimitKey, LimitHolders>,
+}
+
+/// The holders of one limit.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct LimitHolders {
+    /// The holders other than services, by priority and namespace.
+    groups: BTreeMap<(Reverse<i32>, Name), Group>,
+    /// The units that the services of each namespace hold.
+    services: BTreeMap<Name, Units>,
+    /// The sum of `services`.
+    service_units: Units,
+    /// The rank and time of the latest grant, which may have been released since.
+    latest: Option<(Rank, Micros)>,
+}
+
+/// The holders of one limit that have the same priority and namespace.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Group {
+    /// The units and grant time of each holder.
+    pub(super) holders: BTreeMap<Rank, (Units, Micros)>,
+    pub(super) units: Units,
+}
+
+impl HolderIndex {
+    pub(crate) fn get(&self, uid: &Uid) -> Option<&Holder> {
+        self.by_uid.get(uid)
+    }
+
+    pub(super) fn of(&self, limit: &LimitKey) -> Option<&LimitHolders> {
+        self.by_limit.get(limit)
+    }
+
+    /// Adds a holder, which must not be in the index.
+    pub(crate) fn insert(&mut self, holder: Holder, granted_at: Micros) {
+        for holding in &holder.holdings {
+            let limit = self.by_limit.entry(holding.limit.clone()).or_default();
+            limit.insert(&holder, holding, granted_at);
+        }
+        self.by_uid.insert(holder.rank.uid.clone(), holder);
+    }
+
+    /// Removes a holder, and returns it.
+    pub(crate) fn remove(&mut self, uid: &Uid) -> Option<Holder> {
+        let holder = self.by_uid.remove(uid)?;
+        for holding in &holder.holdings {
+            if let Some(limit) = self.by_limit.get_mut(&holding.limit) {
+                limit.remove(&holder, holding);
+            }
+        }
+        Some(holder)
+    }
+
+    /// Removes a deleted limit, also from the holdings of its holders, which `uids` must include.
+    pub(crate) fn remove_limit<'a>(&mut self, key: &LimitKey, uids: impl Iterator<Item = &'a Uid>) {
+        self.by_limit.remove(key);
+        for uid in uids {
+            if let Some(holder) = self.by_uid.get_mut(uid) {
+                holder.holdings.retain(|it| it.limit != *key);
+            }
+        }
+    }
+}
+
+impl LimitHolders {
+    /// Iterates over the groups with their namespaces, from the lowest priority up to that of `rank`.
+    pub(super) fn groups_up_to(&self, rank: &Rank) -> impl Iterator<Item = (&Name, &Group)> {
+        let groups = self.groups.iter().rev();
+        groups
+            .take_while(|((priority, _), _)| *priority >= rank.priority)
+            .map(|((_, namespace), group)| (namespace, group))
+    }
+
+    /// Returns the units that all services hold, and those of one namespace's services.
+    pub(super) fn service_units(&self, namespace: &Name) -> (Units, Units) {
+        let own = self.services.get(namespace).copied().unwrap_or(0);
+        (self.service_units, own)
+    }
+
+    /// Returns the rank and time of the latest grant.
+    pub(super) fn latest(&self) -> Option<&(Rank, Micros)> {
+        self.latest.as_ref()
+    }
+
+    fn insert(&mut self, holder: &Holder, holding: &Holding, granted_at: Micros) {
+        let (namespace, rank) = (holder.namespace.clone(), holder.rank.clone());
+        if self.latest.as_ref().is_none_or(|(_, at)| *at <= granted_at) {
+            self.latest = Some((rank.clone(), granted_at));
+        }
+        let units = if holding.is_service {
+            self.service_units = self.service_units.saturating_add(holding.units);
+            self.services.entry(namespace).or_default()
+        } else {
+            let group = self.groups.entry((rank.priority, namespace)).or_default();
+            group.holders.insert(rank, (holding.units, granted_at));
+            &mut group.units
+        };
+        *units = units.saturating_add(holding.units);
+    }
+
+    fn remove(&mut self, holder: &Holder, holding: &Holding) {
+        let namespace = holder.namespace.clone();
+        if holding.is_service {
+            self.service_units = self.service_units.saturating_sub(holding.units);
+            let units = self.services.remove(&namespace).unwrap_or(0);
+            let left = units.saturating_sub(holding.units);
+            self.services
+                .extend((left > 0).then_some((namespace, left)));
+        } else if let Entry::Occupied(mut entry) =
+            self.groups.entry((holder.rank.priority, namespace))
+        {
+            let group = entry.get_mut();
+            group.holders.remove(&holder.rank);
+            group.units = group.units.saturating_sub(holding.units);
+            if group.holders.is_empty() {
+                entry.remove();
+            }
+        }
+    }
+}
