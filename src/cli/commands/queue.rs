@@ -32,8 +32,11 @@ Examples:
 
 The queue is computed from the pods and claims that are currently waiting. It is ordered by priority, then by the slots that
 the namespace holds (only with `sharing: Fair`), then by age. Clients that pool slots for reuse queue behind those that pool fewer.
+Only the controller knows whose turn it is among namespaces that hold equally many slots or share a rate, and which workloads
+timed out on a startup limit. In those cases, POSITION is an estimate.
 POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.
-OVERTAKABLE appears if later requests can be granted before a request, and says which ones and until when.")]
+OVERTAKABLE appears if later requests can be granted before a request, and says which ones and until when. `while blocked`
+means that it is waiting for services, its namespace's share or another limit's earlier holders; `sluice why` reports which.")]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,

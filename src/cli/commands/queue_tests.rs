@@ -94,7 +94,7 @@ fn row_names_the_blocking_limit() {
     let rows = rows_of(&found, "gpu");
     assert_eq!(
         rows[0].message,
-        "limit team/db is full; 1 of 1 slots are held, 0 ahead; held in this namespace by holder"
+        "limit team/db is full; 1 of 1 slots are held, 0 ahead; held in this namespace by holder; requests of any priority can overtake it in limit team/gpu, because another limit blocks it; it reserves all its limits once only recent overtakers block it"
     );
     assert_eq!(rows[0].brief, "limit team/db is full");
     assert_eq!(
@@ -223,7 +223,7 @@ fn client_with_pooled_slots_queues_behind_later_pod() {
         pooled("wants-more", 2, "Pending"),
         fixtures::pod(&waiting("pod", 3, slots("gpu"))).view,
     ];
-    assert!(views.iter().all(claims::affects_order));
+    assert!(views.iter().all(crate::cli::query::request::affects_order));
     let found = Snapshot::of(vec![gpu], views, Vec::new(), fixtures::NOW);
     let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);
     assert_eq!(names.collect::<Vec<_>>(), ["pod", "wants-more"]);
@@ -246,12 +246,7 @@ fn overtakable_request_shows_overtakers_and_deadline() {
             json!("2026-11-21T10:13:00Z"),
         ),
         ("gpu=2", 1, Value::Null, Value::Null),
-        (
-            "gpu, db",
-            8,
-            json!("AnyPriority"),
-            json!("2026-11-21T10:13:00Z"),
-        ),
+        ("gpu, db", 8, json!("AnyPriority"), Value::Null),
     ] {
         let found = snapshot(&limits, &[waiting("pod", minute, slots(requested))]);
         let waiters = found.ledger.waiters(&key);
@@ -264,6 +259,11 @@ fn overtakable_request_shows_overtakers_and_deadline() {
         );
         assert_eq!(rows[0].message.contains("overtake"), !by.is_null(), "{row}");
         let text = table(found.now, &key, &rows, &waiters);
-        assert_eq!(text.contains("priority until "), !by.is_null(), "{text}");
+        assert_eq!(text.contains("priority until "), !until.is_null(), "{text}");
+        assert_eq!(
+            text.contains("by any priority while blocked"),
+            by == "AnyPriority",
+            "{text}"
+        );
     }
 }

@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use super::cache::ObjectCache;
 use super::history::History;
 use super::watches::Live;
-use crate::cli::query::claims::{affects_order, is_described};
 use crate::cli::query::explain::advice::Advice;
 use crate::cli::query::limits::has_namespace_selector;
 use crate::cli::query::request::RequestInfo;
+use crate::cli::query::request::affects_order;
 use crate::cli::query::snapshot::Snapshot;
 use crate::cli::query::unhealthy::Unhealthy;
 use crate::ledger::{LimitKey, Uid, Wait};
@@ -153,14 +153,12 @@ impl LiveSnapshot {
                     .to_owned(),
             );
         }
-        // A holder that has a lease in a status does not affect other requests, unless it is a
-        // pooled claim, or their messages describe it.
+        // A finished holder counts by its lease, until the controller has removed that.
         let statuses = limits.iter().filter_map(|limit| limit.status.read());
         let leases = statuses.flat_map(|status| status.entries());
         let counted: BTreeSet<&Uid> = leases.map(|lease| &lease.uid).collect();
-        let matters = |it: &&Arc<RequestInfo>| {
-            affects_order(&it.view) || is_described(&it.view) || !counted.contains(&it.view.uid)
-        };
+        let matters =
+            |it: &&Arc<RequestInfo>| affects_order(&it.view) || !counted.contains(&it.view.uid);
         let views = requests.values().filter(matters);
         let views = views.map(|it| it.view.clone()).collect();
         let cluster = Snapshot {

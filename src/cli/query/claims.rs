@@ -56,25 +56,7 @@ fn phase(view: &RequestView) -> String {
     .to_owned()
 }
 
-/// Returns whether a claim affects queue order: it is waiting, or its client has pooled it for
-/// reuse.
-pub(in crate::cli) fn affects_order(view: &RequestView) -> bool {
-    let is_pooled = view.claim.as_ref().is_some_and(|claim| {
-        claim.reuse.is_some() && claim.phase == ClaimPhase::Granted && !claim.release
-    });
-    !view.is_gate_open() || is_pooled
-}
-
-/// Returns whether a request has details that messages about its lease include.
-pub(in crate::cli) fn is_described(view: &RequestView) -> bool {
-    view.claim.as_ref().is_some_and(|claim| {
-        claim.phase == ClaimPhase::Granted
-            && !claim.release
-            && (claim.description.is_some() || claim.until.is_some())
-    })
-}
-
-/// Lists all claims that affect queue order or the messages of waiting requests.
+/// Lists all claims that are waiting or granted.
 pub(in crate::cli) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
@@ -84,7 +66,7 @@ pub(in crate::cli) async fn list_relevant(
     let api = request::api(client, HolderKind::Claim, namespace);
     list_pages(&api, "slotclaims", ListParams::default(), |object| {
         let claim = read(object, priority_max);
-        if affects_order(&claim.view) || is_described(&claim.view) {
+        if request::affects_order(&claim.view) {
             found.push(claim);
         }
     })

@@ -142,8 +142,8 @@ fn abandon_reason(view: &RequestView) -> (Reason, &'static str) {
     }
 }
 
-/// Lists all Jobs that are waiting for slots as a whole.
-pub(in crate::cli) async fn waiting(
+/// Lists all Jobs that are waiting for slots or hold them as a whole.
+pub(in crate::cli) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,
@@ -153,8 +153,7 @@ pub(in crate::cli) async fn waiting(
     let mut found = Vec::new();
     let api = request::api(client, HolderKind::Job, namespace);
     list_pages(&api, "jobs", params, |object| {
-        let is_held = object.data["spec"]["suspend"] == true;
-        if is_held && unmanaged_reason(&object).is_none() {
+        if unmanaged_reason(&object).is_none() {
             found.push(object);
         }
     })
@@ -165,5 +164,7 @@ pub(in crate::cli) async fn waiting(
     let classes = classes(client).await;
     let jobs = found.iter();
     let jobs = jobs.filter_map(|object| read(object, &classes, priority_max).ok());
-    Ok(jobs.filter(|job| !job.view.is_gate_open()).collect())
+    Ok(jobs
+        .filter(|job| request::affects_order(&job.view))
+        .collect())
 }

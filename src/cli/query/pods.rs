@@ -118,9 +118,9 @@ fn unscheduled(status: &PodStatusWire) -> Option<String> {
     (scheduled.reason.as_deref() == Some("Unschedulable")).then(|| printable(message))
 }
 
-/// Lists the pods that may be waiting for slots: pending pods with Sluice's label. Invalid pods are
+/// Lists the pods with Sluice's label that are waiting or running. Invalid pods are
 /// skipped with a note.
-pub(in crate::cli) async fn waiting(
+pub(in crate::cli) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,
@@ -128,12 +128,12 @@ pub(in crate::cli) async fn waiting(
 ) -> Result<Vec<RequestInfo>, CliError> {
     let params = ListParams::default()
         .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
-        .fields("status.phase=Pending");
+        .fields("status.phase!=Succeeded,status.phase!=Failed");
     let mut found = Vec::new();
     let api = request::api(client, HolderKind::Pod, namespace);
     list_pages(&api, "pods", params, |object| {
         match read(&object, priority_max) {
-            Ok(pod) => found.push(pod),
+            Ok(pod) => found.extend(request::affects_order(&pod.view).then_some(pod)),
             Err(message) => notes.push(format!(
                 "skipping invalid pod {}: {message}",
                 object.metadata.name.as_deref().unwrap_or_default()

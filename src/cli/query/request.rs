@@ -18,7 +18,7 @@ use crate::cli::api_error;
 use crate::cli::args::connection;
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::format;
-use crate::ledger::{HolderKind, Lease, Name, RequestView, Uid};
+use crate::ledger::{ClaimPhase, HolderKind, Lease, Name, PodPhase, RequestView, Uid};
 
 /// The maximum number of concurrent reads.
 pub(super) const READS_MAX: usize = 8;
@@ -194,4 +194,14 @@ pub(in crate::cli) fn is_terminal(phase: &str) -> bool {
         phase,
         "Succeeded" | "Complete" | "Failed" | "Denied" | "TimedOut" | "Revoked" | "Released"
     )
+}
+
+/// Returns whether a request affects the queues: it is waiting, or it is a live holder, whose rank
+/// determines which requests reserve slots.
+pub(in crate::cli) fn affects_order(view: &RequestView) -> bool {
+    let is_live = match &view.claim {
+        Some(claim) => claim.phase == ClaimPhase::Granted && !claim.release,
+        None => view.progress.phase == PodPhase::Live && !view.deleting,
+    };
+    !view.is_gate_open() || is_live
 }

@@ -1,4 +1,4 @@
-//! Reads the waiting requests that are visible to the user, and records which ones may be missing.
+//! Reads the waiting requests and holders that are visible to the user, and records which ones may be missing.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads all waiting pods, claims and Jobs. A failure to read claims or Jobs only adds a note.
+    /// Reads all live pods, claims and Jobs. A failure to read claims or Jobs only adds a note.
     pub(super) async fn all(
         &self,
         visibility: &mut Visibility,
@@ -114,9 +114,9 @@ impl Reader<'_> {
     ) -> Result<Vec<RequestInfo>, CliError> {
         let (client, priority_max) = (&self.server.client, self.priority_max);
         match kind {
-            HolderKind::Pod => pods::waiting(client, namespace, priority_max, notes).await,
+            HolderKind::Pod => pods::list_relevant(client, namespace, priority_max, notes).await,
             HolderKind::Claim => claims::list_relevant(client, namespace, priority_max).await,
-            HolderKind::Job => jobs::waiting(client, namespace, priority_max).await,
+            HolderKind::Job => jobs::list_relevant(client, namespace, priority_max).await,
         }
     }
 }

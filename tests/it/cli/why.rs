@@ -128,6 +128,38 @@ async fn why_and_queue_agree_on_overtaking() {
 }
 
 #[tokio::test]
+async fn why_and_check_name_the_service_beside_which_a_request_cannot_fit() {
+    // `check` reports the whole cluster, so other tests could displace this finding.
+    let fixture = Fixture::builder("why-service").on_api_server().await;
+    let fixture = fixture.start().await;
+    let spec = json!({"slots": 2, "reserveAfterSeconds": 0});
+    fixture.granting("gpu", spec).await;
+    let replica = fixture.pod("web-5d4f-abcde").slots("gpu");
+    replica.label("pod-template-hash", "5d4f").create().await;
+    fixture.granted("web-5d4f-abcde").await;
+    fixture.kubectl(
+        r#"patch pod web-5d4f-abcde --subresource=status --patch={"status":{"phase":"Running"}}"#,
+    );
+    fixture.pod("large").slots("gpu=2").create().await;
+    fixture.waiting("gpu", 1).await;
+    fixture.pod("small").slots("gpu").create().await;
+    fixture.granted("small").await;
+    let namespace = fixture.namespace();
+    let cause =
+        format!("cannot start while limit {namespace}/gpu is held by Deployment {namespace}/web,");
+    let why = fixture.sluice("why large");
+    assert!(why.contains(&cause), "{why}");
+    let (_, check, _) = run_to_exit(&mut fixture.sluice_command("check -o json"));
+    assert!(
+        check.contains(&format!("pod {namespace}/large {cause}")),
+        "{check}"
+    );
+    let queue = output_json(&fixture, "queue gpu");
+    assert_eq!(queue["items"][0]["overtakableBy"], "AnyPriority", "{queue}");
+    fixture.finish().await;
+}
+
+#[tokio::test]
 async fn mistakes_in_names_and_annotations_are_explained() {
     let fixture = Fixture::with_limit("why-mistakes", "warehouse", 1).await;
     fixture.lock("nightly").await;

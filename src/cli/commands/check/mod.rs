@@ -15,6 +15,7 @@ mod placement;
 mod pod_rules;
 mod preflight;
 mod rbac;
+mod services;
 
 use kube::Client;
 
@@ -33,9 +34,10 @@ const DEFAULT_NAMESPACE: &str = "sluice-system";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
-Six checks appear only if they find a problem: `holders` (a holder is stuck), `disabled` (a limit has mode Disabled),
+Seven checks appear only if they find a problem: `holders` (a holder is stuck), `disabled` (a limit has mode Disabled),
 `memory` (a controller was OOM-killed), `backoff` (a workload has not retried pods that the webhook failed), `placement`
-(all controller replicas share a node) and `policies`. `rules` appears once for each pod rule.
+(all controller replicas share a node), `services` (a request cannot fit beside pods that do not finish) and `policies`.
+`rules` appears once for each pod rule.
 Multiple releases are checked in turn and must serve different namespaces.
 
 Examples:
