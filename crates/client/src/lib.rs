@@ -66,6 +66,7 @@ mod cluster;
 #[doc(hidden)]
 pub mod convert;
 mod data;
+mod deprecated;
 mod drain;
 mod embedded;
 mod engine;
@@ -107,6 +108,7 @@ pub use data::{
 };
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};
+pub use deprecated::*;
 pub use drain::DrainGuard;
 #[doc(hidden)]
 pub use embedded::by_minute;
@@ -122,25 +124,3 @@ pub use store::{Store, in_process};
 pub use tokio_util::sync::CancellationToken;
 pub use wait::{Outcome, Wait};
 pub use worker::{Worker, WorkerUnknown};
-
-// A re-export and not a type alias, which would break `use Belief::*`.
-#[doc(hidden)]
-pub use data::LeaseState as Belief;
-
-/// The previous name of [`in_process`].
-#[doc(hidden)]
-#[deprecated(note = "renamed to `in_process`")]
-pub mod direct {
-    pub use crate::store::in_process::*;
-}
-
-/// A deprecated alias for [`CancellationToken`].
-///
-/// ```
-/// # #![allow(deprecated)]
-/// let cancel = sluice::client::Cancel::new();
-/// cancel.clone().cancel();
-/// assert!(cancel.is_cancelled());
-/// ```
-#[deprecated(note = "use `sluice::client::CancellationToken`")]
-pub type Cancel = CancellationToken;

@@ -70,6 +70,7 @@
 )]
 
 mod data;
+mod deprecated;
 mod ledger;
 mod limit;
 mod messages;
@@ -105,9 +106,10 @@ pub use data::{
     Operator, Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase,
     Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement,
     Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick,
-    Token, Uid, Units, Version, WriteOutcome, bounds, is_misspelt, later_format,
+    Token, Uid, Units, Version, WriteOutcome, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
+pub use deprecated::*;
 pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, RequestState, StuckHolders, Wait, Waiter, audit,
 };
@@ -116,43 +118,3 @@ pub use messages::{
     ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
 };
 pub use request::Uncounted;
-
-/// The previous name of [`OpenGate`].
-#[deprecated(note = "renamed to `OpenGate`")]
-pub type Reveal = OpenGate;
-
-/// The previous name of [`BlockedRequests`].
-#[deprecated(note = "renamed to `BlockedRequests`")]
-pub type Stuck = BlockedRequests;
-
-/// The previous name of [`BlockedRequests`].
-#[deprecated(note = "renamed to `BlockedRequests`")]
-pub type Trouble = BlockedRequests;
-
-/// The previous name of [`RequestStatus`].
-#[deprecated(note = "renamed to `RequestStatus`")]
-pub type Told = RequestStatus;
-
-/// The previous name of [`LimitConditions`].
-#[deprecated(note = "renamed to `LimitConditions`")]
-pub type LimitWords = LimitConditions;
-
-/// The previous name of [`ParsedRequest`].
-#[deprecated(note = "renamed to `ParsedRequest`")]
-pub type Wants = ParsedRequest;
-
-/// The previous name of [`ExternalUsage`].
-#[deprecated(note = "renamed to `ExternalUsage`")]
-pub type Outside = ExternalUsage;
-
-/// The previous name of [`LeaseTerms`].
-#[deprecated(note = "renamed to `LeaseTerms`")]
-pub type Terms = LeaseTerms;
-
-/// The previous name of [`LimitKeyParts`].
-#[deprecated(note = "renamed to `LimitKeyParts`")]
-pub type LimitPlace = LimitKeyParts;
-
-/// The previous name of [`LeaseSlotNames`].
-#[deprecated(note = "renamed to `LeaseSlotNames`")]
-pub type SlotNames = LeaseSlotNames;

@@ -208,17 +208,6 @@ pub enum PatchKind {
     Explain,
 }
 
-/// Deprecated aliases.
-#[allow(non_upper_case_globals)]
-impl PatchKind {
-    /// Alias of [`Self::OpenGate`].
-    #[deprecated(note = "renamed to `OpenGate`")]
-    pub const Reveal: Self = Self::OpenGate;
-    /// Alias of [`Self::RaiseAttempt`].
-    #[deprecated(note = "renamed to `RaiseAttempt`")]
-    pub const Bump: Self = Self::RaiseAttempt;
-}
-
 /// The result of a request patch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PatchOutcome {

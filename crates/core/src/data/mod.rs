@@ -3,7 +3,7 @@
 //! This module makes no decisions and depends on no other module of the crate.
 
 pub(crate) mod backoff;
-pub mod bounds;
+pub(crate) mod bounds;
 mod claim_view;
 mod command;
 mod effect;

@@ -295,12 +295,6 @@ impl RequestView {
         self.gates.ours.is_none()
     }
 
-    /// Alias of [`Self::is_gate_open`].
-    #[deprecated(note = "renamed to `is_gate_open`")]
-    pub fn is_revealed(&self) -> bool {
-        self.is_gate_open()
-    }
-
     /// Returns the reuse settings, if this is a reusable claim.
     pub fn reuse(&self) -> Option<&Reuse> {
         self.claim.as_ref()?.reuse.as_ref()

@@ -113,12 +113,6 @@ impl Ledger {
         troubles.into_values().collect()
     }
 
-    /// The previous name of [`Ledger::troubles`].
-    #[deprecated(note = "renamed to `troubles`")]
-    pub fn stuck(&self) -> Vec<BlockedRequests> {
-        self.troubles()
-    }
-
     /// Returns a summary of the requests blocked by each limit or lock.
     ///
     /// A queued request counts only for the limit in its cause, not for others that it names.

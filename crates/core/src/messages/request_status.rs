@@ -44,12 +44,6 @@ impl RequestStatus {
         Self::waiting(&Cause::Unsettled, Cause::Unsettled.sentence().into())
     }
 
-    /// Alias of [`Self::unevaluated`].
-    #[deprecated(note = "renamed to `unevaluated`")]
-    pub fn just_come() -> Self {
-        Self::unevaluated()
-    }
-
     /// Returns the status of a request that is not waiting and needs no user action.
     pub(crate) fn in_phase(phase: RequestPhase, message: &str) -> Self {
         let state = phase.as_str();
