@@ -3,8 +3,8 @@
 //!
 //! Over plain HTTP, the gateway's response stream never indicates that it has caught up. etcd
 //! reports that only in response to a progress request on the watch stream itself, so the watch
-//! uses a WebSocket. Versions before 3.4.25 and 3.5.8 may respond too early, so the client also
-//! waits for the newest write in each range.
+//! uses a WebSocket. Versions before 3.4.25 and 3.5.8 may respond too early. There the client
+//! watches all keys, so that every revision has an event, and waits for the last one.
 //!
 //! `tests/testenv/tests/history.rs` tests this module against a real control plane.
 
@@ -94,21 +94,22 @@ async fn next(socket: &mut Socket, url: &str) -> Result<Utf8Bytes, Error> {
 
 async fn watch(url: &str, prefixes: &[String], from: i64) -> Result<Writes, Error> {
     let mut socket = connect(url).await?;
-    for prefix in prefixes {
+    let (everything, is_early) = (["/".to_owned()], reports_progress_early(url).await?);
+    let watched = if is_early { &everything } else { prefixes };
+    for prefix in watched {
         send(&mut socket, url, &create_request(prefix, from)).await?;
     }
-    let mut progress = Progress::new(prefixes.len());
-    let mut newest = None;
+    let mut progress = Progress::new(watched.len());
     let mut progress_timer = tokio::time::interval(PROGRESS_INTERVAL);
     let revision = loop {
-        if let Some(revision) = progress.complete_at.take() {
-            let newest = match &newest {
-                Some(newest) => newest,
-                None => newest.insert(newest_writes(url, prefixes).await?),
-            };
-            if progress.has_received(newest, from) {
-                break revision;
-            }
+        let complete_at = match is_early {
+            true => progress
+                .has_received_target(from)
+                .then_some(progress.target),
+            false => progress.complete_at,
+        };
+        if let Some(revision) = complete_at {
+            break revision;
         }
         tokio::select! {
             text = next(&mut socket, url) => progress.take(text?.as_bytes())?,
@@ -118,7 +119,8 @@ async fn watch(url: &str, prefixes: &[String], from: i64) -> Result<Writes, Erro
         }
     };
     let mut writes = progress.writes;
-    writes.retain(|write| write.revision <= revision);
+    let is_wanted = |key: &str| prefixes.iter().any(|prefix| key.starts_with(prefix));
+    writes.retain(|write| write.revision <= revision && is_wanted(&write.key));
     Ok(Writes { writes, revision })
 }
 
@@ -132,21 +134,14 @@ async fn post(url: &str, path: &str, body: &Value) -> Result<String, Error> {
     Ok(response.map_err(|error| failed(url, error))?.into_body())
 }
 
-/// Returns the revision of the newest write to an existing key in each range.
-async fn newest_writes(url: &str, prefixes: &[String]) -> Result<Vec<(String, i64)>, Error> {
-    let mut newest = Vec::new();
-    for prefix in prefixes {
-        let request = json!({
-            "key": BASE64.encode(prefix), "range_end": BASE64.encode(end_of(prefix)),
-            "sort_order": "DESCEND", "sort_target": "MOD", "limit": "1", "keys_only": true,
-        });
-        let response = post(url, "/v3/kv/range", &request).await?;
-        let response: Value = serde_json::from_str(&response)
-            .map_err(|error| Error::Answer(format!("{error} in a range of keys")))?;
-        let revision = response["kvs"][0]["mod_revision"].as_str();
-        newest.push((prefix.clone(), number(revision.unwrap_or_default())?));
-    }
-    Ok(newest)
+/// Returns whether this version of etcd may respond to a progress request before it has delivered all events.
+async fn reports_progress_early(url: &str) -> Result<bool, Error> {
+    let response = post(url, "/v3/maintenance/status", &json!({})).await?;
+    let status: Value = serde_json::from_str(&response)
+        .map_err(|error| Error::Answer(format!("{error} in the status")))?;
+    let parts = status["version"].as_str().unwrap_or_default().split('.');
+    let version: Vec<u32> = parts.map_while(|part| part.parse().ok()).collect();
+    Ok(matches!(version[..], [3, 4, 0..25] | [3, 5, 0..8]))
 }
 
 fn create_request(prefix: &str, from: i64) -> Value {
@@ -191,13 +186,10 @@ impl Progress {
         self.created == self.awaited
     }
 
-    /// Returns whether the newest write to each range was received. Ranges without a write since `from` are ignored.
-    fn has_received(&self, newest: &[(String, i64)], from: i64) -> bool {
-        newest.iter().all(|(prefix, revision)| {
-            let mut writes = self.writes.iter().rev();
-            *revision < from
-                || writes.any(|it| it.revision >= *revision && it.key.starts_with(prefix))
-        })
+    /// Returns whether a watch of all keys from revision `from` has delivered the target revision.
+    fn has_received_target(&self, from: i64) -> bool {
+        let received = self.writes.last().map_or(from - 1, |it| it.revision);
+        self.all_created() && received >= self.target
     }
 
     /// Handles one message from the stream.
@@ -351,15 +343,17 @@ mod tests {
     #[test]
     fn early_progress_response_is_ignored() {
         let mut progress = Progress::new(1);
-        let newest = [("/pods/".to_owned(), 9), ("/limits/".to_owned(), 3)];
-        assert!(!progress.has_received(&newest, 4));
+        (progress.created, progress.target, progress.complete_at) = (1, 9, Some(9));
+        assert!(!progress.has_received_target(4));
+        assert!(progress.has_received_target(10));
         progress.writes.push(Write {
             revision: 9,
             key: "/pods/ns/a".into(),
             value: None,
         });
-        assert!(progress.has_received(&newest, 4));
-        assert!(!progress.has_received(&newest, 3));
+        assert!(progress.has_received_target(4));
+        progress.target = 10;
+        assert!(!progress.has_received_target(4));
     }
 
     #[test]
