@@ -40,7 +40,7 @@ pub(super) struct Stage {
 impl Stage {
     /// Starts a control plane with three nodes.
     pub(super) async fn set() -> Result<Self> {
-        let plane = ControlPlane::start(Options::default().small()).await?;
+        let plane = ControlPlane::start(Options::default().without_controller_manager()).await?;
         let nodes = FakeNodes::start(&plane, &NODES, NodeOptions::default()).await?;
         let namespace = plane.namespace("demo").await?;
         let stage = Self {

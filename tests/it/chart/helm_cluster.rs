@@ -59,6 +59,7 @@ pub(crate) struct HelmCluster {
 impl HelmCluster {
     /// Starts the cluster. The release namespace enforces the `restricted` Pod Security Standard.
     pub(crate) async fn start() -> Self {
+        sluice_testenv::assets::prepare().await.unwrap();
         let plane = ControlPlane::start(Options::default()).await.unwrap();
         let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default())
             .await

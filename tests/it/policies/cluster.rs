@@ -44,6 +44,7 @@ pub(super) async fn webhook_cluster(prefix: &str) -> PolicyCluster {
 }
 
 async fn start() -> ControlPlane {
+    sluice_testenv::assets::prepare().await.unwrap();
     // For the tests in `beta`. The chart prefers v1.
     let options = Options::default()
         .type_checks()

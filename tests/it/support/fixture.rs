@@ -125,6 +125,7 @@ impl FixtureBuilder {
             "other tests have namespaces on the shared control plane"
         );
         super::signals::reset_for_children();
+        sluice_testenv::assets::prepare().await.unwrap();
         let watchdog = Watchdog::start();
         let cluster = match self.cluster {
             Some(own) => {

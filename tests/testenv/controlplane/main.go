@@ -5,8 +5,6 @@
 // version). Each runs as a process of its own (feature gates and flags are global to a
 // process), so one file is built and cached instead of four.
 //
-// With the build tag "small" it is what the demo needs: etcd, kube-apiserver and kube-scheduler.
-//
 // It is never shipped: nothing in Sluice but the tests, the demo and the benchmarks uses it.
 package main
 
@@ -16,7 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/component-base/cli"
+	kubectl "k8s.io/kubectl/pkg/cmd"
 	apiserver "k8s.io/kubernetes/cmd/kube-apiserver/app"
+	controllermanager "k8s.io/kubernetes/cmd/kube-controller-manager/app"
 	scheduler "k8s.io/kubernetes/cmd/kube-scheduler/app"
 
 	_ "k8s.io/component-base/logs/json/register"
@@ -24,8 +24,10 @@ import (
 
 // commands are the components that come with a command line of their own, by name.
 var commands = map[string]func() *cobra.Command{
-	"kube-apiserver": apiserver.NewAPIServerCommand,
-	"kube-scheduler": func() *cobra.Command { return scheduler.NewSchedulerCommand() },
+	"kube-apiserver":          apiserver.NewAPIServerCommand,
+	"kube-scheduler":          func() *cobra.Command { return scheduler.NewSchedulerCommand() },
+	"kube-controller-manager": controllermanager.NewControllerManagerCommand,
+	"kubectl":                 kubectl.NewDefaultKubectlCommand,
 }
 
 func main() {

@@ -12,12 +12,12 @@ pub enum Error {
     /// No source of control plane binaries is available.
     #[error(
         "no control plane: install micromamba, or Go 1.26 or newer, or point KUBEBUILDER_ASSETS at a directory with etcd, \
-         kube-apiserver and kube-scheduler"
+         kube-apiserver, kube-controller-manager, kube-scheduler and kubectl"
     )]
     NoAssets,
     /// The pinned version cannot be built, and `KUBEBUILDER_ASSETS` does not provide it.
     #[error(
-        "no control plane for the tests: install Go 1.26 or newer (it is then built once, which takes minutes), or point \
+        "no control plane of the pinned version: install Go 1.26 or newer (it is then built once, which takes minutes), or point \
          KUBEBUILDER_ASSETS at a directory with etcd and kube-apiserver {wanted}{}",
         found.as_ref().map(|it| format!("; it has {it}")).unwrap_or_default()
     )]

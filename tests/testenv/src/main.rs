@@ -44,6 +44,7 @@ async fn main() -> ExitCode {
 }
 
 async fn build() -> Result<(), Error> {
+    assets::build_pinned().await?;
     println!("{}", assets::kubectl().await?.display());
     println!("{}", assets::helm().await?.display());
     Ok(())
@@ -62,7 +63,7 @@ async fn up(emulate: Option<String>) -> Result<(), Error> {
     );
     let options = match emulate {
         Some(version) => Options::default().emulated_version(version),
-        None => Options::default(),
+        None => Options::default().pinned(),
     }
     .type_checks();
     let running = async {

@@ -1,5 +1,4 @@
-//! Builds the multi-call control plane binary from the Go module next to this crate: a full build
-//! for tests, or a reduced one for the demo.
+//! Builds the multi-call control plane binary from the Go module next to this crate.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,55 +11,52 @@ use sha2::{Digest as _, Sha256};
 use super::{cache, go, progress};
 use crate::error::{Error, Result};
 
-/// The file name of the multi-call binary in its cache directory. For the whole control plane, `kubectl` is beside it.
+/// The file name of the multi-call binary in its cache directory. `kubectl` is beside it.
 pub(super) const BINARY: &str = "controlplane";
 const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/controlplane");
 /// The length of the source hash in a directory name, in characters.
 const HASH_LENGTH: usize = 16;
 
-/// Which components are built.
+/// Which control plane is acceptable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Extent {
-    /// All components and kubectl, optimised, for tests and benchmarks.
+pub(crate) enum Requirement {
+    /// An optimised build of the pinned version, for the full tier and the benchmarks.
+    Pinned,
+    /// Whichever supported version is fastest to obtain, for the demo and `cargo test`. If it must be built, it is compiled
+    /// without inlining, and runs more slowly.
     #[default]
-    Whole,
-    /// etcd, kube-apiserver and kube-scheduler, compiled in less than half the time. The result is slower, which a demo
-    /// does not notice.
-    Small,
+    Any,
 }
 
-impl Extent {
-    /// Returns the measured range of CPU minutes for a clean build.
+impl Requirement {
+    /// Returns the expected range of CPU minutes for a clean build.
     fn minutes(self) -> (usize, usize) {
         match self {
-            Self::Whole => (10, 18),
-            Self::Small => (5, 9),
+            Self::Pinned => (10, 18),
+            Self::Any => (7, 13),
         }
     }
 
     fn name(self) -> &'static str {
         match self {
-            Self::Whole => BINARY,
-            Self::Small => "controlplane-small",
+            Self::Pinned => BINARY,
+            Self::Any => "controlplane-quick",
         }
     }
 
     /// Returns extra build flags. Disabling inlining and debug information halves the compiler's work.
     fn flags(self) -> &'static [&'static str] {
         match self {
-            Self::Whole => &[],
-            Self::Small => &["-tags=small", "-gcflags=all=-l -dwarf=false"],
+            Self::Pinned => &[],
+            Self::Any => &["-gcflags=all=-l -dwarf=false"],
         }
     }
 }
 
-/// Returns the cache directory of an existing build. A full build also satisfies a request for a small one.
-pub(super) fn existing(extent: Extent) -> Result<Option<PathBuf>> {
+/// Returns the cache directory of an existing build.
+pub(super) fn existing(requirement: Requirement) -> Result<Option<PathBuf>> {
     let sources = sources(Path::new(MODULE))?;
-    if let Some(whole) = cache::existing(&key(&sources, Extent::Whole)?)? {
-        return Ok(Some(whole));
-    }
-    cache::existing(&key(&sources, extent)?)
+    cache::existing(&key(&sources, requirement)?)
 }
 
 /// Returns the pinned Kubernetes version.
@@ -69,10 +65,10 @@ pub(super) fn version() -> Result<String> {
 }
 
 /// Returns the cache directory of a control plane, building it if necessary.
-pub(super) fn build(extent: Extent) -> Result<PathBuf> {
+pub(super) fn build(requirement: Requirement) -> Result<PathBuf> {
     let sources = sources(Path::new(MODULE))?;
-    cache::entry(&key(&sources, extent)?, |directory| {
-        let (least, most) = extent.minutes();
+    cache::entry(&key(&sources, requirement)?, |directory| {
+        let (least, most) = requirement.minutes();
         progress::line(&format!(
             "building a Kubernetes control plane from source, once: {}",
             go::estimate(least, most)
@@ -80,23 +76,20 @@ pub(super) fn build(extent: Extent) -> Result<PathBuf> {
         let mut command = Command::new("go");
         command
             .arg("build")
-            .args(build_flags(&sources, extent)?)
+            .args(build_flags(&sources, requirement)?)
             .arg("-o")
             .arg(directory.join(BINARY))
             .arg(".")
             .current_dir(MODULE);
         go::run(&mut command, directory, "the control plane")?;
-        match extent {
-            Extent::Whole => write_kubectl(directory),
-            Extent::Small => Ok(()),
-        }
+        write_kubectl(directory)
     })
 }
 
 /// Returns the cache key of a build, which depends on the sources and the flags.
-fn key(sources: &[(String, Vec<u8>)], extent: Extent) -> Result<String> {
-    let flags = build_flags(sources, extent)?;
-    Ok(format!("{}-{}", extent.name(), hash(sources, &flags)))
+fn key(sources: &[(String, Vec<u8>)], requirement: Requirement) -> Result<String> {
+    let flags = build_flags(sources, requirement)?;
+    Ok(format!("{}-{}", requirement.name(), hash(sources, &flags)))
 }
 
 /// Reads the module's sources, sorted by name.
@@ -116,7 +109,7 @@ fn sources(module: &Path) -> Result<Vec<(String, Vec<u8>)>> {
 }
 
 /// Makes the server report the version in go.mod. Without that it reports v0.0.0-master.
-fn build_flags(sources: &[(String, Vec<u8>)], extent: Extent) -> Result<Vec<String>> {
+fn build_flags(sources: &[(String, Vec<u8>)], requirement: Requirement) -> Result<Vec<String>> {
     let version = version_of(sources)?;
     let mut numbers = version.trim_start_matches('v').split('.');
     let (major, minor) = (
@@ -131,7 +124,7 @@ fn build_flags(sources: &[(String, Vec<u8>)], extent: Extent) -> Result<Vec<Stri
             "-s -w {set}.gitVersion={version} {set}.gitMajor={major} {set}.gitMinor={minor} {set}.gitTreeState=clean"
         ),
     ];
-    flags.extend(extent.flags().iter().map(|&flag| flag.to_owned()));
+    flags.extend(requirement.flags().iter().map(|&flag| flag.to_owned()));
     Ok(flags)
 }
 
@@ -188,7 +181,7 @@ mod tests {
 
     #[test]
     fn version_comes_from_go_mod() {
-        let flags = build_flags(&sources(Path::new(MODULE)).unwrap(), Extent::Whole).unwrap();
+        let flags = build_flags(&sources(Path::new(MODULE)).unwrap(), Requirement::Pinned).unwrap();
         assert!(flags[2].contains("gitMajor=1 "), "{}", flags[2]);
         assert!(flags[2].contains(".gitVersion=v1."), "{}", flags[2]);
     }

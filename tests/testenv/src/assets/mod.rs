@@ -2,7 +2,7 @@
 //!
 //! The control plane is one multi-call binary from `tests/testenv/controlplane`. It is built on
 //! demand, keyed by the content of its sources, and cached outside `target/` so that `cargo clean`
-//! does not force a ten-minute rebuild. The demo also accepts prebuilt binaries; see `source` for
+//! does not force a ten-minute rebuild. The demo and `cargo test` also accept prebuilt binaries; see `source` for
 //! the lookup order. Only the Go toolchain and micromamba download anything.
 //!
 //! `SLUICE_TESTENV_CACHE` sets the cache directory (default: `$XDG_CACHE_HOME/sluice-testenv`, or
@@ -20,7 +20,9 @@ mod tool;
 
 use std::path::{Path, PathBuf};
 
-pub(crate) use self::control_plane::Extent;
+use tokio::sync::OnceCell;
+
+pub(crate) use self::control_plane::Requirement;
 use crate::component::Component;
 use crate::error::{Error, Result};
 
@@ -44,8 +46,14 @@ pub(crate) struct Program {
 
 impl Programs {
     /// Finds the binaries, building or installing them if necessary. This can take minutes.
-    pub(crate) async fn find(extent: Extent) -> Result<Self> {
-        blocking(move || source::find(extent)).await
+    pub(crate) async fn find(requirement: Requirement) -> Result<Self> {
+        // The lookup runs programs, and may report a failed installation, so each process does it once.
+        static FOUND: [OnceCell<Programs>; 2] = [const { OnceCell::const_new() }; 2];
+        let find = || blocking(move || source::find(requirement));
+        FOUND[requirement as usize]
+            .get_or_try_init(find)
+            .await
+            .cloned()
     }
 
     /// Returns the multi-call binary in a cache directory.
@@ -99,7 +107,7 @@ fn in_folder(directory: &Path, program: &str) -> Result<PathBuf> {
 /// # Errors
 /// When the control plane can be neither built nor found, or `KUBEBUILDER_ASSETS` has no kubectl.
 pub async fn kubectl() -> Result<PathBuf> {
-    Programs::find(Extent::Whole).await?.kubectl()
+    Programs::find(Requirement::Any).await?.kubectl()
 }
 
 /// The Helm version that the chart is tested with. It is available both as a package and as source.
@@ -110,20 +118,38 @@ const HELM: &str = "3.19.0";
 /// # Errors
 /// When there is neither micromamba nor Go, or the installation fails.
 pub async fn helm() -> Result<PathBuf> {
-    let key = format!("helm-{HELM}");
-    let found = blocking(move || {
-        if conda::is_installed() {
-            conda::install(
-                &format!("{key}-package"),
-                &[&format!("kubernetes-helm={HELM}")],
-            )
-        } else if go::is_installed() {
-            go::install(&key, &format!("helm.sh/helm/v3/cmd/helm@v{HELM}"))
-        } else {
-            Err(Error::NoTool("Helm".to_owned()))
+    let found = blocking(|| {
+        let (key, package_key) = (format!("helm-{HELM}"), format!("helm-{HELM}-package"));
+        if let Some(directory) = cache::existing(&key)?.or(conda::existing(&package_key)?) {
+            return Ok(directory);
         }
+        let install = || conda::install(&package_key, &[&format!("kubernetes-helm={HELM}")]);
+        let build = || go::install(&key, &format!("helm.sh/helm/v3/cmd/helm@v{HELM}"));
+        source::install_or_build(
+            conda::is_installed().then_some(install),
+            go::is_installed().then_some(build),
+        )
+        .unwrap_or_else(|| Err(Error::NoTool("Helm".to_owned())))
     });
     found.await.map(|directory| directory.join("helm"))
+}
+
+/// Obtains the control plane and Helm. A test calls this before it starts any deadline, because a build takes minutes and uses
+/// every core.
+///
+/// # Errors
+/// When one of them can be neither found, installed nor built.
+pub async fn prepare() -> Result<()> {
+    Programs::find(Requirement::Any).await?;
+    helm().await.map(drop)
+}
+
+/// Builds the pinned control plane if necessary. All later control planes use it.
+///
+/// # Errors
+/// When there is no Go, and `KUBEBUILDER_ASSETS` does not have that version.
+pub async fn build_pinned() -> Result<()> {
+    Programs::find(Requirement::Pinned).await.map(drop)
 }
 
 /// Returns the directory into which `tests/run` installs test tools. It may not exist yet.

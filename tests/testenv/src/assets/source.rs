@@ -1,68 +1,70 @@
 //! Sources of control plane binaries, and their lookup order.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Extent, Programs, conda, control_plane, go, progress};
+use super::{Programs, Requirement, conda, control_plane, go, progress};
 use crate::component::Component;
 use crate::error::{Error, Result};
 
 /// The prebuilt version. It is the newest in the channel, and the oldest in which mutating admission policies can be enabled.
-const PACKAGES: [&str; 2] = ["kubernetes-server=1.34", "etcd=3.4"];
-const PACKAGES_KEY: &str = "kubernetes-1.34";
+const PACKAGES: [&str; 3] = [
+    "kubernetes-server=1.34.3",
+    "kubernetes-client=1.34.3",
+    "etcd=3.4.16",
+];
+const PACKAGES_KEY: &str = "kubernetes-1.34.3";
 /// The oldest minor version that can run what the demo installs.
 const MIN_MINOR: u32 = 34;
 
-/// A source of control plane binaries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
-    /// The folder that `KUBEBUILDER_ASSETS` names.
-    Assets,
-    /// Binaries that an earlier run built or installed.
-    Cached,
-    /// Prebuilt packages.
-    Micromamba,
-    /// A build from the Kubernetes sources.
-    Go,
-}
-
-/// The demo accepts any version that can run it, and tries the fastest sources first.
-const FOR_DEMO: &[Source] = &[
-    Source::Assets,
-    Source::Cached,
-    Source::Micromamba,
-    Source::Go,
-];
-/// Tests accept only the pinned version, so that results do not depend on the machine. No package provides it.
-const FOR_TESTS: &[Source] = &[Source::Cached, Source::Go, Source::Assets];
-
-fn first(order: &[Source], is_available: impl Fn(Source) -> bool) -> Option<Source> {
-    order.iter().copied().find(|source| is_available(*source))
-}
-
 /// Finds the binaries, building or installing them if necessary.
-pub(super) fn find(extent: Extent) -> Result<Programs> {
+///
+/// Once the pinned version is built, it serves every request. That is how `tests/run` selects it.
+pub(super) fn find(requirement: Requirement) -> Result<Programs> {
+    if let Some(directory) = control_plane::existing(Requirement::Pinned)? {
+        return Ok(Programs::built(&directory));
+    }
     let assets = std::env::var_os("KUBEBUILDER_ASSETS").filter(|value| !value.is_empty());
-    match extent {
-        Extent::Whole => for_tests(assets),
-        Extent::Small => for_demo(assets),
+    let assets = assets.map(PathBuf::from);
+    match requirement {
+        Requirement::Pinned if go::is_installed() => build(requirement),
+        Requirement::Pinned => pinned(assets),
+        Requirement::Any => assets.and_then(usable).map_or_else(fastest, Ok),
     }
 }
 
-fn for_tests(assets: Option<OsString>) -> Result<Programs> {
-    let cached = control_plane::existing(Extent::Whole)?;
-    let chosen = first(FOR_TESTS, |source| match source {
-        Source::Cached => cached.is_some(),
-        Source::Go => go::is_installed(),
-        Source::Assets | Source::Micromamba => source == Source::Assets,
-    });
-    match (chosen, cached) {
-        (Some(Source::Cached), Some(directory)) => Ok(Programs::built(&directory)),
-        (Some(Source::Go), _) => {
-            control_plane::build(Extent::Whole).map(|directory| Programs::built(&directory))
+fn build(requirement: Requirement) -> Result<Programs> {
+    control_plane::build(requirement).map(|directory| Programs::built(&directory))
+}
+
+/// Returns cached binaries, or else prebuilt ones, or else builds them.
+fn fastest() -> Result<Programs> {
+    let install = || {
+        let directory = conda::install(PACKAGES_KEY, &PACKAGES)?;
+        let minor = Folder::read(&directory)?.minor();
+        Ok(Programs::Folder(directory, minor))
+    };
+    if control_plane::existing(Requirement::Any)?.is_some() {
+        return build(Requirement::Any);
+    }
+    let has_packages = conda::existing(PACKAGES_KEY)?.is_some() || conda::is_installed();
+    let build = go::is_installed().then_some(|| build(Requirement::Any));
+    install_or_build(has_packages.then_some(install), build).unwrap_or(Err(Error::NoAssets))
+}
+
+/// Installs prebuilt packages, and falls back to a build if that fails, as on platforms that conda-forge has no packages for.
+/// Returns `None` if neither is available.
+pub(super) fn install_or_build<T>(
+    install: Option<impl FnOnce() -> Result<T>>,
+    build: Option<impl FnOnce() -> Result<T>>,
+) -> Option<Result<T>> {
+    match (install.map(|install| install()), build) {
+        (Some(Err(error)), Some(build)) => {
+            progress::line(&format!("{error}\nfalling back to a build with Go"));
+            Some(build())
         }
-        _ => pinned(assets.map(PathBuf::from)),
+        (None, Some(build)) => Some(build()),
+        (installed, _) => installed,
     }
 }
 
@@ -84,47 +86,16 @@ pub(super) fn pinned(directory: Option<PathBuf>) -> Result<Programs> {
     }
 }
 
-fn for_demo(assets: Option<OsString>) -> Result<Programs> {
-    let assets = assets.map(PathBuf::from).and_then(usable);
-    let built = control_plane::existing(Extent::Small)?;
-    let installed = conda::existing(PACKAGES_KEY)?;
-    let chosen = first(FOR_DEMO, |source| match source {
-        Source::Assets => assets.is_some(),
-        Source::Cached => built.is_some() || installed.is_some(),
-        Source::Micromamba => conda::is_installed(),
-        Source::Go => go::is_installed(),
-    });
-    let (programs, origin) = match (chosen.ok_or(Error::NoAssets)?, assets, built) {
-        (Source::Assets, Some(programs), _) => (programs, "from KUBEBUILDER_ASSETS"),
-        (Source::Cached, _, Some(directory)) => (Programs::built(&directory), "built before"),
-        (Source::Cached | Source::Micromamba, ..) => {
-            let directory = conda::install(PACKAGES_KEY, &PACKAGES)?;
-            let minor = Folder::read(&directory)?.minor();
-            let programs = Programs::Folder(directory, minor);
-            (programs, "installed with micromamba")
-        }
-        _ => {
-            let directory = control_plane::build(Extent::Small)?;
-            (Programs::built(&directory), "built with Go")
-        }
-    };
-    let version = match &programs {
-        Programs::MultiCall(_) => control_plane::version()?,
-        Programs::Folder(directory, _) => Folder::read(directory)?.version,
-    };
-    progress::line(&format!("Kubernetes {version}, {origin}"));
-    Ok(programs)
-}
-
-/// Returns the binaries in this directory if the demo can use them. Otherwise prints the reason.
+/// Returns the binaries in this directory if the demo and `cargo test` can use them. Otherwise prints the reason.
 fn usable(directory: PathBuf) -> Option<Programs> {
-    let needed = [Component::Etcd, Component::ApiServer, Component::Scheduler];
-    let missing = needed
+    let mut needed = Component::ALL
+        .map(Component::program)
         .into_iter()
-        .find(|component| !directory.join(component.program()).is_file());
+        .chain(["kubectl"]);
+    let missing = needed.find(|program| !directory.join(program).is_file());
     let folder = Folder::read(&directory);
     let why = match (missing, folder) {
-        (Some(component), _) => format!("has no {component}"),
+        (Some(program), _) => format!("has no {program}"),
         (None, Err(error)) => format!("cannot be used: {error}"),
         (None, Ok(folder)) if folder.minor() < MIN_MINOR => {
             format!("has {}, and v1.{MIN_MINOR} is needed", folder.version)
@@ -169,23 +140,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sources_are_tried_in_order() {
+    fn packages_are_preferred_and_go_is_the_fallback() {
+        type Source = Option<fn() -> Result<&'static str>>;
         let choose =
-            |order, available: &[Source]| first(order, |source| available.contains(&source));
-        let all = [
-            Source::Go,
-            Source::Micromamba,
-            Source::Cached,
-            Source::Assets,
-        ];
-        assert_eq!(choose(FOR_DEMO, &all), Some(Source::Assets));
-        assert_eq!(choose(FOR_DEMO, &all[..3]), Some(Source::Cached));
-        assert_eq!(choose(FOR_DEMO, &all[..2]), Some(Source::Micromamba));
-        assert_eq!(choose(FOR_DEMO, &all[..1]), Some(Source::Go));
-        assert_eq!(choose(FOR_DEMO, &[]), None);
-        assert_eq!(choose(FOR_TESTS, &all), Some(Source::Cached));
-        assert_eq!(choose(FOR_TESTS, &all[..2]), Some(Source::Go));
-        assert_eq!(choose(FOR_TESTS, &[Source::Micromamba]), None);
+            |install: Source, build: Source| install_or_build(install, build).map(Result::ok);
+        let (packages, go): (Source, Source) = (Some(|| Ok("packages")), Some(|| Ok("go")));
+        let failing: Source = Some(|| Err(Error::NoAssets));
+        assert_eq!(choose(packages, go), Some(Some("packages")));
+        assert_eq!(choose(failing, go), Some(Some("go")));
+        assert_eq!(choose(None, go), Some(Some("go")));
+        assert_eq!(choose(failing, None), Some(None));
+        assert_eq!(choose(None, None), None);
     }
 
     fn folder(version: &str, programs: &[&str]) -> tempfile::TempDir {
@@ -212,8 +177,14 @@ mod tests {
     }
 
     #[test]
-    fn demo_requires_scheduler_and_recent_version() {
-        let all = ["etcd", "kube-apiserver", "kube-scheduler"];
+    fn assets_need_every_program_and_a_recent_version() {
+        let all = [
+            "etcd",
+            "kube-apiserver",
+            "kube-scheduler",
+            "kube-controller-manager",
+            "kubectl",
+        ];
         let accepted =
             |version, programs| usable(folder(version, programs).path().into()).is_some();
         assert!(accepted("v1.34.0", &all));

@@ -1,13 +1,13 @@
 //! Control plane startup options.
 
-use crate::assets::Extent;
+use crate::assets::Requirement;
 use crate::component::Component;
 use crate::process::Heap;
 
-/// Control plane options. The default starts every component at the newest version.
+/// Control plane options. The default starts every component at whichever version is fastest to obtain.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    pub(super) extent: Extent,
+    pub(super) requirement: Requirement,
     pub(super) emulated_version: Option<String>,
     pub(super) without: Vec<Component>,
     pub(super) apiserver_arguments: Vec<String>,
@@ -21,17 +21,14 @@ impl Options {
     #[must_use]
     pub fn emulated_version(mut self, version: impl Into<String>) -> Self {
         self.emulated_version = Some(version.into());
-        self
+        self.pinned()
     }
 
-    /// Accepts etcd, kube-apiserver and kube-scheduler of any supported version, which are faster to obtain when the cache is
-    /// empty. There is then neither a controller manager nor kubectl.
+    /// Requires the pinned version, and builds it if necessary.
     #[must_use]
-    pub fn small(self) -> Self {
-        Self {
-            extent: Extent::Small,
-            ..self.without_controller_manager()
-        }
+    pub fn pinned(mut self) -> Self {
+        self.requirement = Requirement::Pinned;
+        self
     }
 
     /// Starts no scheduler: pods stay unbound, and cost nothing.

@@ -21,9 +21,6 @@ use crate::run_dir::RunDir;
 const MAX_CONCURRENT_STARTS: usize = 2;
 static STARTS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_STARTS);
 
-/// The environment variable that makes every start fail, so that the fast tier cannot come to need a control plane.
-const DISABLED: &str = "SLUICE_TESTENV_DISABLED";
-
 impl ControlPlane {
     /// Starts a control plane and waits until it serves requests and any controller manager creates service accounts.
     ///
@@ -32,15 +29,9 @@ impl ControlPlane {
     /// # Errors
     /// When no binaries are available ([`Error::NoAssets`]), or a component does not come up; the error names its log.
     pub async fn start(options: Options) -> Result<Self> {
-        if std::env::var_os(DISABLED).is_some() {
-            let reason = format!(
-                "{DISABLED} is set; exclude this test from `tests/run --fast` in tests/suite.py"
-            );
-            return Err(Error::because("start a control plane", reason));
-        }
         // The semaphore is never closed.
         let _permit = STARTS.acquire().await;
-        let programs = Programs::find(options.extent).await?;
+        let programs = Programs::find(options.requirement).await?;
         let directory = RunDir::create()?;
         let mut ports = Ports::new()?;
         let layout = Layout {
