@@ -301,7 +301,7 @@ async fn acquisitions_granted_during_a_blocked_loop_stay_paced() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn per_minute_limit_holds_after_a_blocked_event_loop() {
     let embedded = Arc::new(Embedded::new(Limits::new()).unwrap());
     let spec = sluice::client::by_minute(ConcurrencyLimitSpec::with_slots(1), 6_000);

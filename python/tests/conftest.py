@@ -85,7 +85,7 @@ def backend(request: pytest.FixtureRequest) -> Backend:
     if request.param == "embedded":
         return Embedded()
     if "SLUICE_KUBECTL" not in os.environ:
-        pytest.skip("`cargo test -p sluice-python` runs it on a control plane")
+        pytest.skip("`tests/run --test python` runs it on a control plane")
     return Cluster()
 
 

@@ -29,7 +29,7 @@ async fn every_rule_on_the_newest_version() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn every_rule_on_the_oldest_version() {
     check_all_cases(oldest().await).await;
 }
@@ -117,6 +117,7 @@ async fn object_without_spec_gets_defaults() {
 
 /// Helm, Flux and `kubectl apply --server-side` reapply a manifest after an autoscaler has set the slots.
 #[tokio::test]
+#[ignore = "full"]
 async fn manifest_without_slots_keeps_autoscaled_value() {
     let (plane, client, namespace) = set_up("scaled").await;
     let api = api(&client, &namespace, Kind::Limit);

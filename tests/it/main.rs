@@ -21,6 +21,8 @@
 //! namespaces, and finishes with `Fixture::finish`, which independently verifies the invariants
 //! against the etcd history. Tests wait for conditions with a deadline instead of sleeping for a
 //! fixed time.
+//!
+//! A test with `#[ignore = "TIER"]` is not part of `cargo test`; CONTRIBUTING.md lists the tiers.
 #![cfg(test)]
 
 mod autoscaler;

@@ -65,6 +65,7 @@ async fn finish(fixture: Fixture) {
 }
 
 #[test]
+#[ignore = "full"]
 fn alerts_fire_only_when_expected() {
     let tests = repository().join("tests/alerts/alerts_test.yaml");
     let mut promtool = Command::new(tool("promtool", PACKAGE));
@@ -105,6 +106,7 @@ fn alerts_fire_only_when_expected() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn alert_tests_use_exported_series() {
     let fixture = fixture_with_all_series("exported").await;
     let tests = read_repository_file("tests/alerts/alerts_test.yaml");
@@ -167,6 +169,7 @@ fn series_count(at: SocketAddr, query: &str, time: u64) -> Result<usize, String>
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn every_dashboard_query_returns_data() {
     let fixture = fixture_with_all_series("dashboard").await;
     let folder = tempfile::tempdir().unwrap();

@@ -32,7 +32,7 @@ const CLEANUP: &str = "sluice-cleanup";
 const CREATE_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn cluster_wide() {
     let mut release = RunningRelease::cluster_wide(NAMESPACES, &[HIGH_UNGATE_LIMIT]).await;
     scenarios::all(&release.fixture, &release.audit).await;
@@ -53,7 +53,7 @@ async fn cluster_wide() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn in_listed_namespaces() {
     let mut release = RunningRelease::for_namespaces(NAMESPACES, start_pod_before_install).await;
     release.preexisting_pod_is_counted().await;

@@ -182,6 +182,7 @@ impl Checker {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn in_batches() {
     let batches = batches();
     assert!(batches.concat().len() > 400);
@@ -193,7 +194,7 @@ async fn in_batches() {
 
 /// In a batch, one value can hide the effect of another.
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn one_at_a_time() {
     let mut checker = Checker::new().await;
     for batch in batches() {

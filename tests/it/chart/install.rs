@@ -52,7 +52,7 @@ fn apply(plane: &ControlPlane, file: &str) -> Result<(), String> {
 /// On an older server, only the unsupported kinds fail to apply, and kubectl's error names the correct file. Applying that file
 /// completes the partial install.
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn old_server_error_names_the_right_manifest() {
     let options = Options::default().emulated_version("1.35");
     let bare = options.without_scheduler().without_controller_manager();
@@ -66,6 +66,7 @@ async fn old_server_error_names_the_right_manifest() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn works_on_an_empty_cluster() {
     let bare = Options::default()
         .without_scheduler()

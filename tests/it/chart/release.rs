@@ -14,7 +14,7 @@ use super::helm::{NAMESPACE, RELEASE, eventually};
 use super::helm_cluster::{HelmCluster, api};
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn install_upgrade_uninstall_and_reinstall() {
     let cluster = HelmCluster::start().await;
     cluster.create_preexisting_workloads().await;

@@ -36,7 +36,18 @@ impl HelmCluster {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+async fn switch_off_starts_waiting_and_new_pods() {
+    let cluster = HelmCluster::start().await;
+    cluster.helm.install(&[]).await.unwrap();
+    cluster.create_first_waiting_pod().await;
+    cluster
+        .switch_off("MutatingAdmissionPolicyBinding", "second")
+        .await;
+    cluster.running("first").await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn switch_off_detects_policies_and_the_webhook() {
     let cluster = HelmCluster::start().await;
     cluster.helm.install(&[]).await.unwrap();

@@ -14,7 +14,7 @@ use crate::support::PodFacts as _;
 const POD_PATCHER_ROLE: &str = "over-pods";
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn ungate_all_before_and_after_uninstall() {
     let mut release = RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
     release.set_up_both_namespaces().await;

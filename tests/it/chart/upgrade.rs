@@ -63,7 +63,7 @@ struct Fleet {
 }
 
 #[tokio::test]
-#[ignore = "needs an earlier version: tests/testenv/rollback builds it"]
+#[ignore = "rollback"]
 async fn from_an_earlier_version_and_back() {
     let folder = earlier_folder();
     let mut fleet = Fleet::install(&folder).await;

@@ -65,6 +65,7 @@ async fn script_acquires_and_releases() {
 
 /// A script exits if it follows the `--help` example or uses the short form under `set -e`, even with invalid arguments.
 #[tokio::test]
+#[ignore = "full"]
 async fn script_stops_when_acquiring_fails() {
     let fixture = Fixture::new("cli-acquire-fails").await;
     let help = fixture.sluice("acquire --help");
@@ -97,6 +98,7 @@ async fn script_stops_when_acquiring_fails() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn script_exit_releases_slots_and_loss_terminates_script() {
     let fixture = Fixture::with_limit("cli-acquire-parent", "gpu", 1).await;
     let acquire = "sluice acquire -n $NS --parent $$ --slots gpu > /dev/null || exit 3";
@@ -128,6 +130,7 @@ async fn script_exit_releases_slots_and_loss_terminates_script() {
 
 /// The keeper process may be OOM-killed. The script then gets SIGTERM while its slots are still held.
 #[tokio::test]
+#[ignore = "full"]
 async fn script_whose_keeper_is_killed_gets_sigterm() {
     let fixture = Fixture::with_limit("cli-acquire-keeper", "gpu", 1).await;
     let (code, out, stderr) = run_to_exit(&mut script(
@@ -144,6 +147,7 @@ async fn script_whose_keeper_is_killed_gets_sigterm() {
 
 /// The script is process 1 of the container, and the kernel drops signals to process 1 that it does not handle.
 #[tokio::test]
+#[ignore = "full"]
 async fn container_init_script_can_acquire() {
     require_pid_namespaces();
     let fixture = Fixture::with_limit("cli-acquire-container", "gpu", 1).await;

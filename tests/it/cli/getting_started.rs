@@ -26,6 +26,7 @@ async fn why_becomes(fixture: &Fixture, subject: &str, reason: &str) -> String {
 
 /// No controller runs, as after an installation whose image cannot be pulled.
 #[tokio::test]
+#[ignore = "full"]
 async fn commands_report_a_missing_controller() {
     let fixture = Fixture::builder("cli-alone").controllers(0).start().await;
     fixture.sluice("create gpu --slots 1");
@@ -44,6 +45,7 @@ async fn commands_report_a_missing_controller() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn wait_and_denial_messages_give_the_cause() {
     let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -88,6 +90,7 @@ async fn wait_and_denial_messages_give_the_cause() {
 
 /// Errors refer to flags and commands, and do not repeat themselves.
 #[tokio::test]
+#[ignore = "full"]
 async fn errors_suggest_a_flag_or_command() {
     let fixture = Fixture::new("cli-shell").await;
     fixture.lock("deploy").await;
@@ -128,6 +131,7 @@ async fn errors_suggest_a_flag_or_command() {
 
 /// `lock/deploy` and `climit/gpu`, as commands print them, are accepted wherever a lock or limit is named.
 #[tokio::test]
+#[ignore = "full"]
 async fn commands_accept_the_names_that_they_print() {
     let fixture = Fixture::with_limit("cli-names", "gpu", 1).await;
     fixture.lock("deploy").await;
@@ -176,6 +180,7 @@ async fn commands_accept_the_names_that_they_print() {
 
 /// Users know the name of their Job or Deployment, not the names of its pods.
 #[tokio::test]
+#[ignore = "full"]
 async fn why_accepts_the_name_of_a_job_or_deployment() {
     let fixture = Fixture::with_limit("cli-workload", "gpu", 1).await;
     fixture.job("render", 3, fixture.pod("").slots("gpu")).await;
@@ -211,6 +216,7 @@ async fn why_accepts_the_name_of_a_job_or_deployment() {
 
 /// Users know a CronJob by name, but its Jobs have numeric suffixes. A bare Deployment name is recognised too.
 #[tokio::test]
+#[ignore = "full"]
 async fn why_resolves_cronjob_and_deployment_names() {
     let fixture = Fixture::with_limit("cli-names", "gpu", 1).await;
     fixture.holder("first", "gpu").await;

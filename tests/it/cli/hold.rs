@@ -110,6 +110,7 @@ async fn hold_outlives_its_command_and_is_extended_and_released() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn ungranted_hold_leaves_no_claim() {
     let fixture = Fixture::new("cli-hold-refused").await;
     fixture.lock("schema").await;
@@ -156,6 +157,7 @@ async fn ungranted_hold_leaves_no_claim() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn same_id_resumes_extends_or_queues_again() {
     let fixture = Fixture::with_limit("cli-hold-id", "staging", 1).await;
     fixture.holder("first", "staging").await;
@@ -196,6 +198,7 @@ async fn same_id_resumes_extends_or_queues_again() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
     let fixture = Fixture::with_limit("cli-hold-retry", "staging", 1).await;
     fixture.holder("first", "staging").await;
@@ -218,6 +221,7 @@ async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
     let fixture = Fixture::new("cli-hold-until").await;
     fixture.lock("schema").await;
@@ -242,6 +246,7 @@ async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn denied_release_suggests_a_command_for_an_administrator() {
     let fixture = Fixture::with_limit("cli-hold-operator", "staging", 1).await;
     fixture.sluice("hold staging --for 1h --id demo");
@@ -258,6 +263,7 @@ async fn denied_release_suggests_a_command_for_an_administrator() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn holders_of_a_family_are_listed_with_their_workers() {
     let fixture = Fixture::new("cli-hold-family").await;
     fixture.family("gpu", 2).await;
@@ -275,6 +281,7 @@ async fn holders_of_a_family_are_listed_with_their_workers() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn hold_survives_changes_to_its_limit() {
     let fixture = Fixture::with_limit("cli-hold-limit", "staging", 1).await;
     fixture.sluice("hold staging --for 1h --id demo");

@@ -25,6 +25,7 @@ async fn start(proxy: &Proxy, fixture: &Fixture, line: &str, script: &str) -> Ru
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn command_continues_and_is_counted_again() {
     let fixture = Fixture::with_limit("cli-continue", "gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
@@ -53,6 +54,7 @@ async fn command_continues_and_is_counted_again() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn options_that_cannot_work_are_rejected() {
     let fixture = Fixture::with_limit("cli-outage-usage", "gpu", 1).await;
     fixture
@@ -75,6 +77,7 @@ async fn options_that_cannot_work_are_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn grace_period_lets_a_command_checkpoint_within_the_lock_delay() {
     let fixture = Fixture::new("cli-grace").await;
     fixture
@@ -95,6 +98,7 @@ async fn grace_period_lets_a_command_checkpoint_within_the_lock_delay() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn command_proceeds_only_in_an_outage() {
     let fixture = Fixture::with_limit("cli-proceed", "gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
@@ -128,6 +132,7 @@ async fn command_proceeds_only_in_an_outage() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
     let fixture = Fixture::with_limit("cli-requeue", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
@@ -152,6 +157,7 @@ async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn release_is_retried_and_reports_slots_that_stay_held() {
     let fixture = Fixture::with_limit("cli-release-retry", "gpu", 1).await;
     fixture.sluice("hold gpu --for 1h --id demo");

@@ -63,6 +63,7 @@ impl<'a> Script<'a> {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn lost_slots_stop_the_children_of_a_command() {
     let fixture = Fixture::new("cli-portable-lost").await;
     // Without the claim in its environment, a program is like a system program of macOS.
@@ -85,6 +86,7 @@ async fn lost_slots_stop_the_children_of_a_command() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn killed_guardian_stops_the_command_and_sluice_exits() {
     let fixture = Fixture::new("cli-portable-guardian").await;
     let text = "exec $RUN sh -c 'echo $PPID > guardian; sh work; :'";
@@ -99,6 +101,7 @@ async fn killed_guardian_stops_the_command_and_sluice_exits() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn killed_command_holds_until_its_children_exit() {
     let fixture = Fixture::new("cli-portable-survivor").await;
     let text = "exec $RUN sh -c 'sh work; :' 2> log";
@@ -115,6 +118,7 @@ async fn killed_command_holds_until_its_children_exit() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn ignored_signals_stay_ignored() {
     let fixture = Fixture::new("cli-portable-nohup").await;
     let text = r#"trap "" HUP INT; exec $RUN sh -c 'kill -HUP $$; kill -INT $$; sh work; exit 7'"#;
@@ -127,6 +131,7 @@ async fn ignored_signals_stay_ignored() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn lost_slots_stop_the_programs_of_a_script() {
     let fixture = Fixture::new("cli-portable-acquire").await;
     let text = r#"

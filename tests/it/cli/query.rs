@@ -215,3 +215,27 @@ async fn why_reports_wait_reasons_and_held_slots() {
     }
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn crds_match_the_repository_and_top_requires_a_terminal() {
+    let fixture = Fixture::builder("cli-local").controllers(0).start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let mut crds = fixture.sluice_command("crds --output");
+    assert!(
+        crds.arg(directory.path())
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    let written = std::fs::read_to_string(directory.path().join("locks.yaml")).unwrap();
+    assert_eq!(
+        written,
+        crate::support::read_repository_file("crds/locks.yaml")
+    );
+    let stderr = fixture.sluice_fails("top");
+    assert!(
+        stderr.contains("standard output is not a terminal"),
+        "{stderr}"
+    );
+}

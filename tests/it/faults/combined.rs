@@ -10,7 +10,7 @@ const LOCKS: usize = 2;
 const TIMEOUT_SECONDS: u64 = 180;
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn pods_complete_under_combined_faults() {
     let mut rng = RandomLoad::new(LIMITS, LOCKS);
     let builder = Fixture::builder("everything").controllers(2);

@@ -71,7 +71,7 @@ async fn all_succeeded(fixture: &Fixture) -> bool {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn crash_during_grant_and_release() {
     let setup = async |fixture: &Fixture| {
         fixture.limit_with("left", json!({"slots": 1})).await;
@@ -94,7 +94,7 @@ async fn crash_during_grant_and_release() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn crash_during_name_assignment() {
     let setup = async |fixture: &Fixture| {
         fixture.limit_with("env", three_names()).await;
@@ -111,7 +111,7 @@ async fn crash_during_name_assignment() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn crash_during_recount() {
     let setup = async |fixture: &Fixture| {
         for (name, slots) in [("a", "left, right"), ("b", "right, left"), ("c", "right=2")] {
@@ -136,7 +136,7 @@ async fn crash_during_recount() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn crash_with_a_family_and_confirmed_release() {
     let setup = async |fixture: &Fixture| {
         let spec =

@@ -70,6 +70,7 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn grants_resume_within_seconds_of_recovery() {
     futures::join!(
         recovers_from(Fixture::builder("away"), 1, Link::Reset, outage_duration()),
@@ -95,6 +96,7 @@ async fn grants_resume_within_seconds_of_recovery() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn reelected_leader_leaves_holders_time_to_renew() {
     let builder = Fixture::builder("away-renews").leader_election();
     let fixture = builder.controllers(0).start().await;
@@ -118,6 +120,7 @@ async fn reelected_leader_leaves_holders_time_to_renew() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn leadership_is_stable_under_slow_responses() {
     let fixture = Fixture::builder("slow")
         .leader_election()

@@ -25,7 +25,7 @@ async fn create_pods(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn two_controllers_serve_one_namespace() {
     let fixture = Fixture::builder("rivals").controllers(2).start().await;
     fixture.limit_with("left", json!({"slots": 2})).await;
@@ -37,7 +37,7 @@ async fn two_controllers_serve_one_namespace() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn two_controllers_handle_a_new_limit_and_a_family() {
     let fixture = Fixture::builder("rivals-recount")
         .controllers(2)
@@ -65,6 +65,7 @@ async fn two_controllers_handle_a_new_limit_and_a_family() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn competing_controllers_are_killed_and_replaced() {
     let fixture = Fixture::builder("rivals-killed")
         .controllers(2)

@@ -4,6 +4,7 @@
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_exits_cleanly_on_sigterm() {
     let fixture = Fixture::with_limit("sigterm", "gpu", 1).await;
     for name in ["a", "b"] {
@@ -20,6 +21,7 @@ async fn controller_exits_cleanly_on_sigterm() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn restarted_controller_catches_up() {
     let fixture = Fixture::with_limit("away", "gpu", 2).await;
     fixture.limit("db", 1).await;

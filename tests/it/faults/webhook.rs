@@ -23,7 +23,7 @@ const WEBHOOK_TIMEOUT_SECONDS: u64 = 10;
 const UNGATE_SECONDS: u64 = 3;
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn hanging_webhook_does_not_delay_other_namespaces() {
     let fixture = Fixture::builder("webhook").namespaces(2).start().await;
     let (affected, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -101,6 +101,7 @@ async fn hanging_webhook_does_not_delay_other_namespaces() {
 
 /// The runbook switches gating off by deleting the configuration. Controllers must still be replaceable then.
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_is_ready_without_its_webhook_configuration() {
     let name = "initially-missing";
     let fixture = Fixture::builder("unconfigured")

@@ -40,6 +40,7 @@ async fn pods_are_gone(cluster: &PolicyCluster) {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn pods_of_every_workload_are_gated() {
     for kind in ["Job", "Deployment", "StatefulSet", "ReplicaSet"] {
         let cluster = policy_cluster("made").await;
@@ -49,6 +50,7 @@ async fn pods_of_every_workload_are_gated() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn garbage_collector_orphans_and_deletes_pods() {
     let cluster = policy_cluster("garbage").await;
     let sets: Api<k8s_openapi::api::apps::v1::ReplicaSet> =
@@ -89,6 +91,7 @@ async fn garbage_collector_orphans_and_deletes_pods() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn job_controller_removes_its_finalizer() {
     let cluster = policy_cluster("job").await;
     let pod = cluster.create_workload("Job").await;
@@ -102,6 +105,7 @@ async fn job_controller_removes_its_finalizer() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn namespace_with_waiting_pods_can_be_deleted() {
     let cluster = policy_cluster("leaving").await;
     cluster.create_waiting_pod("pod").await;

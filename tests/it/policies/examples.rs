@@ -4,6 +4,7 @@ use super::cluster::policy_cluster;
 use crate::support::repository;
 
 #[tokio::test]
+#[ignore = "full"]
 async fn server_accepts_every_example() {
     let cluster = policy_cluster("examples").await;
     let mut seen = 0;

@@ -165,6 +165,7 @@ async fn denial_names_the_invalid_entry() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn templates_of_every_workload() {
     let cluster = policy_cluster("templates").await;
     let dev = cluster.dev();
@@ -212,6 +213,7 @@ async fn templates_of_every_workload() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn waiting_pod_edits_are_validated() {
     let cluster = policy_cluster("edits").await;
     cluster.create_waiting_pod("pod").await;

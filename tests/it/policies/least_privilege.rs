@@ -74,6 +74,7 @@ impl PolicyCluster {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_writes_are_allowed() {
     let cluster = policy_cluster("work").await;
     cluster.create_large_pod().await;
@@ -92,6 +93,7 @@ async fn controller_writes_are_allowed() {
 
 /// Other policies and webhooks add metadata on every update, including the controller's own writes.
 #[tokio::test]
+#[ignore = "full"]
 async fn other_policies_can_add_metadata_to_controller_writes() {
     let cluster = policy_cluster("marked").await;
     cluster.create_large_pod().await;
@@ -116,6 +118,7 @@ async fn other_policies_can_add_metadata_to_controller_writes() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn denial_names_changes_by_other_policies() {
     let cluster = policy_cluster("blamed").await;
     cluster.create_large_pod().await;
@@ -139,6 +142,7 @@ fn failed() -> Value {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_can_fail_or_annotate_only_waiting_pods() {
     let cluster = policy_cluster("free").await;
     let controller = cluster.controller().await;
@@ -165,6 +169,7 @@ async fn controller_can_fail_or_annotate_only_waiting_pods() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_changes_only_worker_limits() {
     let cluster = policy_cluster("limits").await;
     let (dev, controller) = (cluster.dev(), cluster.controller().await);
@@ -219,6 +224,7 @@ async fn controller_changes_only_worker_limits() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_deletes_only_locks_with_idle_seconds() {
     let cluster = policy_cluster("locks").await;
     let (dev, controller) = (cluster.dev(), cluster.controller().await);
@@ -240,6 +246,7 @@ async fn controller_deletes_only_locks_with_idle_seconds() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_cannot_change_other_pod_fields() {
     let cluster = policy_cluster("cage").await;
     cluster.create_large_pod().await;
@@ -263,6 +270,7 @@ async fn controller_cannot_change_other_pod_fields() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_is_restricted_even_with_admin_permissions() {
     let cluster = policy_cluster("rights").await;
     cluster.create_large_pod().await;
@@ -277,6 +285,7 @@ async fn controller_is_restricted_even_with_admin_permissions() {
 
 /// The policies also protect pods without Sluice's label, and pods in namespaces that are not served.
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_is_restricted_on_every_pod() {
     let cluster = policy_cluster("every").await;
     let (dev, controller) = (cluster.dev(), cluster.controller().await);
@@ -311,6 +320,7 @@ async fn controller_is_restricted_on_every_pod() {
 
 /// The policies apply even if an administrator has granted the controller more permissions than the chart does.
 #[tokio::test]
+#[ignore = "full"]
 async fn controller_cannot_debug_resize_or_exec() {
     let cluster = policy_cluster("ways").await;
     let mut object = pod("pod", json!({}));

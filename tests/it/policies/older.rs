@@ -36,7 +36,7 @@ struct WebhookRelease {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn webhook_failures_and_manual_gating() {
     let options = Options::default()
         .emulated_version(VERSION)

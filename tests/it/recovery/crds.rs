@@ -14,7 +14,7 @@ use crate::support::Fixture;
 const WATCH_RECOVERY_SECONDS: u64 = 90;
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn recovers_after_crds_are_reinstalled() {
     let plane = ControlPlane::start(Options::default().without_controller_manager());
     let plane = plane.await.unwrap();

@@ -9,7 +9,7 @@ use crate::support::Fixture;
 const NODE: &str = "node-1";
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn recovers_from_etcd_restore_with_quarantine() {
     let plane = ControlPlane::start(Options::default().without_controller_manager());
     let fixture = Fixture::builder("restored").everywhere().controllers(0);

@@ -46,6 +46,7 @@ async fn shrinking_a_limit_evicts_no_pod() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn flapping_spec_blocks_no_pod() {
     let fixture = Fixture::with_limit("flapping", "gpu", 2).await;
     fixture

@@ -52,7 +52,7 @@ async fn renew_all(fixture: &Fixture, count: usize, seq: i64) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn hundred_claims_survive_controller_restarts() {
     const COUNT: usize = 100;
     const LEASE_SECONDS: i32 = 15;
@@ -97,6 +97,7 @@ async fn hundred_claims_survive_controller_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn renewals_do_not_write_the_limit_status() {
     const COUNT: usize = 50;
     const ROUNDS: i64 = 4;

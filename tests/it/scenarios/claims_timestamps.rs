@@ -26,6 +26,7 @@ async fn renew(fixture: &Fixture, name: &str, time: &str) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn claim_expires_regardless_of_its_renewal_timestamp() {
     let fixture = Fixture::with_limit("claim-times", "gpu", 2).await;
     for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
@@ -64,7 +65,7 @@ async fn install_old_schema(fixture: &Fixture) {
 
 /// Clusters may still have such claims, which were created with the old schema.
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn claims_with_the_old_schema_can_be_revoked() {
     let builder = Fixture::builder("claim-former").on_api_server().await;
     let fixture = builder.start().await;

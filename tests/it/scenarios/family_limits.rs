@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use crate::support::Fixture;
 
 #[tokio::test]
+#[ignore = "full"]
 async fn pod_without_a_worker_waits_with_an_event() {
     let fixture = Fixture::new("no-worker").await;
     fixture.family("build", 9).await;
@@ -44,6 +45,7 @@ async fn pod_without_a_worker_waits_with_an_event() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn user_created_limit_is_never_adopted() {
     let fixture = Fixture::new("name-taken").await;
     fixture.limit("build--w", 7).await;
@@ -68,6 +70,7 @@ async fn user_created_limit_is_never_adopted() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn many_workers_run_concurrently() {
     let fixture = Fixture::new("many-workers").await;
     fixture
@@ -96,6 +99,7 @@ async fn many_workers_run_concurrently() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn worker_limit_creation_failure_is_reported() {
     let fixture = Fixture::new("worker-refused").await;
     let creations = json!({
@@ -129,6 +133,7 @@ async fn worker_limit_creation_failure_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn overlong_worker_name_does_not_count_towards_max_workers() {
     let fixture = Fixture::new("worker-name").await;
     let family = "f".repeat(240);

@@ -20,6 +20,7 @@ async fn full_pod(namespace: &TestNamespace, name: &str) {
 }
 
 #[tokio::test]
+#[ignore = "timing"]
 async fn unpatchable_pods_block_no_limit() {
     let fixture = Fixture::builder("unpatchable").namespaces(2).start().await;
     let (tenant, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -55,6 +56,7 @@ async fn unpatchable_pods_block_no_limit() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn continuously_edited_limit_still_grants() {
     let fixture = Fixture::new("edited").await;
     for number in 0..60 {
@@ -78,6 +80,7 @@ async fn continuously_edited_limit_still_grants() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn clock_skew_does_not_time_out_pods() {
     let fixture = Fixture::builder("clock")
         .fault(Fault::ClockAheadSeconds(7_200))

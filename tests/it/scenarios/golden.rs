@@ -72,7 +72,7 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn golden_scenarios_pass() {
     let scenarios: Vec<Scenario> = scenarios().filter(|it| !it.uses(&["crash"])).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios", scenarios.len());
@@ -80,7 +80,7 @@ async fn golden_scenarios_pass() {
 }
 
 #[tokio::test]
-#[ignore = "takes long: .ci/long runs it"]
+#[ignore = "long"]
 async fn golden_scenarios_with_crashes_pass() {
     let scenarios: Vec<Scenario> = scenarios().filter(|it| it.uses(&["crash"])).collect();
     assert!(scenarios.len() >= 2, "only {} scenarios", scenarios.len());

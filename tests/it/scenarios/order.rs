@@ -65,6 +65,7 @@ async fn priority_annotation_is_capped() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn blocked_pod_reserves_immediately_against_lower_priority() {
     let fixture = Fixture::with_limit("priority-reserves", "gpu", 2).await;
     fixture.holder("holder", "gpu").await;

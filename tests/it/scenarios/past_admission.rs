@@ -4,6 +4,7 @@
 use crate::support::Fixture;
 
 #[tokio::test]
+#[ignore = "full"]
 async fn ungated_unlabelled_pods_are_found_at_startup() {
     let fixture = Fixture::builder("ungated").controllers(0).start().await;
     fixture.pod("ungated").slots("gpu").ungated().create().await;

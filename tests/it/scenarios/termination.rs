@@ -26,6 +26,7 @@ async fn failed_pod_releases_its_slot() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn terminating_waiter_is_not_granted() {
     let fixture = Fixture::with_limit("deleting-waiting", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
@@ -51,6 +52,7 @@ async fn terminating_waiter_is_not_granted() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn deleted_unschedulable_pod_releases_immediately() {
     let fixture = Fixture::with_limit("deleted-unscheduled", "gpu", 1).await;
     fixture.pod("a").slots("gpu").fits_no_node().create().await;
@@ -90,6 +92,7 @@ async fn deleted_pod_holds_its_slot_until_it_stops() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn deployment_is_scaled_down_and_up() {
     let fixture = Fixture::with_limit("deployment", "gpu", 2).await;
     let mut template = fixture

@@ -13,8 +13,8 @@ const RECLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Uses a slot several times so that its client pools the claim, then idles until it is killed.
 #[tokio::test]
-#[ignore = "run as a subprocess by other tests"]
-async fn idle_child() {
+#[ignore = "subprocess"]
+async fn subprocess_idle() {
     let client = child_client().await;
     for _ in 0..5 {
         let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -32,8 +32,8 @@ fn signal(child: &Running, signal: &str) {
 
 /// Aborts right after dropping its slots, before the release is sent.
 #[tokio::test]
-#[ignore = "run as a subprocess by another test"]
-async fn aborting_child() {
+#[ignore = "subprocess"]
+async fn subprocess_aborting() {
     let client = child_client().await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     notify_parent("holds");
@@ -42,9 +42,11 @@ async fn aborting_child() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn slots_dropped_just_before_a_crash_are_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-hasty", "gpu", 1).await;
-    let (mut child, _) = first_message(start(&fixture, "sdk::dead_process::aborting_child")).await;
+    let (mut child, _) =
+        first_message(start(&fixture, "sdk::dead_process::subprocess_aborting")).await;
     let client = client(&fixture).await;
     let exited = tokio::task::spawn_blocking(move || child.0.wait().unwrap());
     assert!(!exited.await.unwrap().success());
@@ -60,9 +62,10 @@ async fn slots_dropped_just_before_a_crash_are_reclaimed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn idle_claim_of_a_killed_process_is_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-killed", "gpu", 1).await;
-    let (child, _) = first_message(start(&fixture, "sdk::dead_process::idle_child")).await;
+    let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
     assert_eq!(
         fixture.limit_now("gpu").await.holders().len(),
         1,
@@ -79,8 +82,8 @@ async fn idle_claim_of_a_killed_process_is_reclaimed() {
 
 /// Starts another use of a pooled claim, and keeps using it until it is killed.
 #[tokio::test]
-#[ignore = "run as a subprocess by another test"]
-async fn busy_child() {
+#[ignore = "subprocess"]
+async fn subprocess_busy() {
     let client = child_client().await;
     for _ in 0..5 {
         let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -92,9 +95,10 @@ async fn busy_child() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn busy_claim_of_a_killed_process_lasts_for_its_lease() {
     let fixture = Fixture::with_limit("sdk-kept-busy", "gpu", 1).await;
-    let (child, _) = first_message(start(&fixture, "sdk::dead_process::busy_child")).await;
+    let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_busy")).await;
     drop(child);
     let killed = Instant::now();
     let client = client(&fixture).await;
@@ -107,9 +111,10 @@ async fn busy_claim_of_a_killed_process_lasts_for_its_lease() {
 
 /// A stopped process is as silent as a dead one, but it can resume, so its slots are not free until its lease expires.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timing"]
 async fn idle_claim_of_a_stopped_process_is_not_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-stopped", "gpu", 1).await;
-    let (child, _) = first_message(start(&fixture, "sdk::dead_process::idle_child")).await;
+    let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
     signal(&child, "STOP");
     let stopped = Instant::now();
     let client = client(&fixture).await;

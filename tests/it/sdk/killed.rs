@@ -16,8 +16,8 @@ const MESSAGE_PREFIX: &str = "child message: ";
 
 /// Holds a slot until the process is killed.
 #[tokio::test]
-#[ignore = "run as a subprocess by another test"]
-async fn holding_child() {
+#[ignore = "subprocess"]
+async fn subprocess_holding() {
     let client = child_client().await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     notify_parent(&slots.claim().unwrap());
@@ -71,9 +71,10 @@ pub(super) async fn first_message(mut child: Running) -> (Running, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn slots_of_a_killed_process_are_freed_on_expiry() {
     let fixture = Fixture::with_limit("sdk-killed", "gpu", 1).await;
-    let (child, claim) = first_message(start(&fixture, "sdk::killed::holding_child")).await;
+    let (child, claim) = first_message(start(&fixture, "sdk::killed::subprocess_holding")).await;
     assert_eq!(fixture.limit_now("gpu").await.holders(), [claim].into());
     let client = client(&fixture).await;
     let next = tokio::spawn(client.concurrency("gpu").acquire());

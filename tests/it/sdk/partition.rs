@@ -65,11 +65,13 @@ async fn run_partitioned(name: &str, link: Link) {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn reset_holder_stops_before_the_next_starts() {
     run_partitioned("sdk-cut", Link::Reset).await;
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn stalled_holder_stops_before_the_next_starts() {
     run_partitioned("sdk-silent", Link::Stalled).await;
 }
@@ -77,6 +79,7 @@ async fn stalled_holder_stops_before_the_next_starts() {
 /// The claim of a live pod is not revoked. After a whole lease without contact, its process merely stops considering
 /// the lease valid.
 #[tokio::test]
+#[ignore = "full"]
 async fn pod_bound_claim_survives_a_partition() {
     let fixture = Fixture::with_limit("sdk-silent-pod", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;

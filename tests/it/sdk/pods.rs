@@ -51,6 +51,7 @@ async fn crash(client: Client) {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn pod_bound_claim_lasts_until_the_pod_terminates() {
     let fixture = Fixture::with_limit("sdk-pod-end", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
@@ -87,6 +88,7 @@ async fn pod_bound_claim_lasts_until_the_pod_terminates() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn restarted_container_recovers_its_claims() {
     let fixture = Fixture::with_limit("sdk-pod-again", "gpu", 2).await;
     let pod = fixture.client_pod("w").await;
@@ -128,6 +130,7 @@ async fn restarted_container_recovers_its_claims() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn unrecovered_claims_are_released_after_a_restart() {
     let fixture = Fixture::with_limit("sdk-pod-less", "gpu", 3).await;
     let pod = fixture.client_pod("w").await;
@@ -152,6 +155,7 @@ async fn unrecovered_claims_are_released_after_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn changed_request_releases_the_previous_claim() {
     let fixture = Fixture::with_limit("sdk-pod-other", "gpu", 3).await;
     let pod = fixture.client_pod("w").await;
@@ -194,6 +198,7 @@ async fn only_uid(fixture: &Fixture, pod: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn detached_claim_resumes_only_in_its_pod() {
     let fixture = Fixture::with_limit("sdk-pod-resume", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
@@ -221,6 +226,7 @@ async fn detached_claim_resumes_only_in_its_pod() {
 /// The pod is force-deleted, which does not prove that it has stopped, and its process is partitioned. The process
 /// stops before the next holder starts.
 #[tokio::test]
+#[ignore = "full"]
 async fn force_deleted_pod_holds_until_its_lease_expires() {
     let fixture = Fixture::with_limit("sdk-pod-gone", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;

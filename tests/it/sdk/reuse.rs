@@ -30,6 +30,7 @@ fn keep_busy(client: &Client, tasks: usize, hold_time: Duration) -> (LoopingTask
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timing"]
 async fn pooled_claim_serves_consecutive_acquisitions() {
     let fixture = Fixture::with_limit("reuse-cycles", "api", 2).await;
     let client = client(&fixture).await;
@@ -58,6 +59,7 @@ async fn pooled_claim_serves_consecutive_acquisitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn tasks_share_a_claim_and_release_surplus_copies() {
     let fixture = Fixture::with_limit("reuse-copies", "api", 40).await;
     let client = client(&fixture).await;
@@ -89,6 +91,7 @@ async fn tasks_share_a_claim_and_release_surplus_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timing"]
 async fn busy_client_does_not_starve_a_pod() {
     let fixture = Fixture::with_limit("reuse-pod", "api", 2).await;
     let client = client(&fixture).await;
@@ -114,6 +117,7 @@ async fn busy_client_does_not_starve_a_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn pods_are_granted_while_a_client_uses_all_slots() {
     let fixture = Fixture::with_limit("reuse-beside", "api", 8).await;
     let client = client(&fixture).await;
@@ -131,6 +135,7 @@ async fn pods_are_granted_while_a_client_uses_all_slots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn second_client_gets_its_share() {
     let fixture = Fixture::with_limit("reuse-share", "api", 4).await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
@@ -152,6 +157,7 @@ async fn second_client_gets_its_share() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn pooling_clients_obey_a_paused_or_smaller_limit() {
     let fixture = Fixture::with_limit("reuse-paused", "api", 3).await;
     let client = client(&fixture).await;
@@ -178,6 +184,7 @@ async fn pooling_clients_obey_a_paused_or_smaller_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn loss_of_a_pooled_claim_is_reported() {
     let fixture = Fixture::with_limit("reuse-lost", "api", 1).await;
     let client = client(&fixture).await;
@@ -202,6 +209,7 @@ async fn loss_of_a_pooled_claim_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn pooled_claims_are_released_with_the_last_client_handle() {
     let fixture = Fixture::with_limit("reuse-last", "api", 1).await;
     fixture.limit("db", 1).await;

@@ -47,6 +47,7 @@ async fn fixture(name: &str) -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timing"]
 async fn clients_use_the_full_rate_and_no_more() {
     let fixture = fixture("rate-parts").await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
@@ -77,6 +78,7 @@ async fn clients_use_the_full_rate_and_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full"]
 async fn allotments_yield_to_pods_and_follow_rate_changes() {
     let fixture = fixture("rate-pod").await;
     let client = client(&fixture).await;
@@ -110,6 +112,7 @@ async fn allotments_yield_to_pods_and_follow_rate_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timing"]
 async fn two_rates_in_one_call_use_allotments() {
     let fixture = fixture("rate-two").await;
     let tokens = json!({"slots": 100_000, "decay": {"slots": 100_000, "perSeconds": 1}});

@@ -184,6 +184,7 @@ fn revision(version: Option<String>) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn every_version_is_recorded_and_checked() {
     let plane = ControlPlane::start(Options::default().without_scheduler())
         .await
@@ -269,6 +270,7 @@ async fn every_version_is_recorded_and_checked() {
 }
 
 #[tokio::test]
+#[ignore = "full"]
 async fn recording_survives_compaction_and_restore() {
     let options = Options::default()
         .without_scheduler()

@@ -14,7 +14,7 @@ use sluice_workloads::{
     Options, Outage, Violation, Workload, check, generate, generate_focused, run, violations,
 };
 
-/// The number of seeds in `cargo test`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
+/// The number of seeds in `tests/run`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
 const SEEDS: u64 = 60;
 /// Each seeded bug must be found within this many seeds.
 const SEEDS_PER_BUG: u64 = 300;

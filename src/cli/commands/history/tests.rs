@@ -310,9 +310,10 @@ fn lossy_log_never_yields_false_statements() {
     assert!(known > 1_000 && unknown > 1_000, "{known} {unknown}");
 }
 
-/// Compares the whole command, from bytes to table, with merely parsing each line as JSON.
+/// Compares the whole command, from bytes to table, with merely parsing each line as JSON. For
+/// the figures, run it with `--release` and `--nocapture`.
 #[test]
-#[ignore = "a measurement; run it with --release --nocapture"]
+#[ignore = "long"]
 fn million_lines_take_seconds() {
     let (lines, leases) = generate(&mut fastrand::Rng::with_seed(1), 999_999, 100_000);
     let input = lines.join("\n");

@@ -106,6 +106,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "full"]
     fn ps_describes_this_process() {
         let own = Ps.process(Pid::this()).unwrap();
         assert_eq!(own.parent, Pid::parent());

@@ -151,6 +151,7 @@ async fn plugin_credentials_are_shared_and_refreshed_on_rejection() {
 }
 
 #[tokio::test]
+#[ignore = "timing"]
 async fn credentials_are_renewed_before_they_expire_without_blocking_requests() {
     let (server, mut config) = Server::start("token-1").await;
     let until = r#"date -u -d '+6 seconds' "+  expirationTimestamp: '%Y-%m-%dT%H:%M:%SZ'""#;
