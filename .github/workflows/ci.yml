@@ -28,7 +28,7 @@ jobs:
     - run: rustup toolchain install
     - run: .ci/run
   # What the job above has no time for: two minutes of chaos, a minute without the API server, the integration tests that take
-  # long, and the large models. `.ci/long` lists them.
+  # long, and the large models. `.ci/long` lists them. Then the oldest supported Kubernetes.
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -45,6 +45,7 @@ jobs:
         restore-keys: tools-
     - run: rustup toolchain install
     - run: .ci/long
+    - run: tests/testenv/older 1.33
   # Upgrades from the first version with format 1 and from one without named limits, and rollbacks to them.
   rollback:
     runs-on: ubuntu-24.04
@@ -102,7 +103,7 @@ jobs:
     - uses: actions/checkout@v4
     - run: rustup toolchain install
     - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
-    - run: cargo test --locked --lib --package kube-sluice -- cli::acquisition:: cli::process:: cli::commands::run::
+    - run: "cargo test --locked --lib --package kube-sluice -- --include-ignored cli::acquisition:: cli::process:: cli::commands::run::"
     - run: release/binary aarch64-apple-darwin
     - run: release/wheel aarch64-apple-darwin
   # The image and the chart on real nodes. The runner has Docker, kind, kubectl and Helm.
@@ -116,6 +117,13 @@ jobs:
     - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
     - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
     - run: .ci/e2e
+  # The README's installation with Docker and kind.
+  readme:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+    - uses: actions/checkout@v4
+    - run: .ci/readme
   # A release to a registry on the runner, and an installation from it.
   rehearsal:
     runs-on: ubuntu-24.04
