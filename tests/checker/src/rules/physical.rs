@@ -48,9 +48,14 @@ impl Rule for Physical {
 }
 
 /// Returns the current limit of a lease or, if that was deleted, the incarnation that granted it.
+///
+/// A startup limit's grant in flight stays valid until its successor's recount is complete. The
+/// successor may count pods that the startup limit had released, which acts like a lower capacity.
 fn limit_of<'a>(cluster: &'a ClusterState, lease: &RecordedLease) -> Option<&'a Limit> {
     let incarnation = cluster.incarnation(&lease.limit, &lease.limit_uid);
+    let was_startup = incarnation.is_some_and(|it| it.last.startup_seconds.is_some());
     let limit = cluster.limit(&lease.limit);
+    let limit = limit.filter(|it| !was_startup || it.uid == lease.limit_uid || it.status.fenced);
     limit.or(incarnation.map(|it| &it.last)).map(AsRef::as_ref)
 }
 

@@ -54,3 +54,17 @@ fn lease_must_not_outlive_the_startup() {
         assert_not_quiescent(script, "which is Ready or has timed out");
     }
 }
+
+#[test]
+fn grant_in_flight_is_valid_until_an_ordinary_successor_has_recounted() {
+    let in_flight = "write gpu -a; pod b gpu; write gpu +b; send b gpu; delete gpu";
+    let unfenced = format!("{in_flight}; create gpu 1; arrive b");
+    assert_valid(starting("Ready", &unfenced));
+    let fenced = format!("{in_flight}; limit gpu 1; arrive b");
+    for script in [
+        starting("Initialized", &unfenced),
+        starting("Ready", &fenced),
+    ] {
+        assert_includes_violation(script, Physical, "but the capacity is 1: a, b");
+    }
+}
