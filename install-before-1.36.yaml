@@ -103,6 +103,10 @@ spec:
       name: Reason
       priority: 1
       type: string
+    - jsonPath: .metadata.labels.sluice\.dev/worker
+      name: Worker
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -257,10 +261,12 @@ spec:
                 x-kubernetes-validations:
                 - message: a key of spec.pausedNames must be a slot name or WORKER:NAME
                   messageExpression: '''invalid key "%s": expected a slot name or
-                    WORKER:NAME''.format([self.filter(k, !(k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
+                    WORKER:NAME''.format([self.filter(k, !((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
+                    : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$''))
                     && !k.matches(''^[^:]{254}|[^:]{64}$'')))[0]])'
-                  rule: self.all(k, (k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$')
-                    && !k.matches('^[^:]{254}|[^:]{64}$')))
+                  rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
+                    : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$''))
+                    && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
               perWorker:
                 description: If set, each worker gets a separate limit with `slots`
                   slots.
@@ -276,8 +282,8 @@ spec:
                     type: integer
                   maxWorkers:
                     default: 100
-                    description: Maximum number of workers. Pods of additional workers
-                      keep waiting.
+                    description: Maximum number of active workers. A new worker replaces
+                      the one that has been idle longest, or waits if none is idle.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -288,8 +294,8 @@ spec:
                       maximum: 1000000
                       minimum: 0
                       type: integer
-                    description: Number of slots for individual workers, by worker
-                      name. Overrides `spec.slots`.
+                    description: Number of slots for individual workers, by the value
+                      of the pod label. Overrides `spec.slots`.
                     maxProperties: 1000
                     type: object
                   podLabel:
@@ -656,7 +662,8 @@ spec:
               inUse:
                 default: 0
                 description: Number of slots in use for a limit, or number of holders
-                  for a lock. Includes adopted holders.
+                  for a lock. Includes adopted holders. For a family, the total over
+                  its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -873,7 +880,7 @@ spec:
               waiting:
                 default: 0
                 description: Number of waiting requests. Can be up to five seconds
-                  out of date.
+                  out of date. For a family, the total over its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1307,7 +1314,8 @@ spec:
               inUse:
                 default: 0
                 description: Number of slots in use for a limit, or number of holders
-                  for a lock. Includes adopted holders.
+                  for a lock. Includes adopted holders. For a family, the total over
+                  its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1436,7 +1444,7 @@ spec:
               waiting:
                 default: 0
                 description: Number of waiting requests. Can be up to five seconds
-                  out of date.
+                  out of date. For a family, the total over its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1749,8 +1757,8 @@ spec:
                       minimum: 1
                       type: integer
                     worker:
-                      description: 'Worker of a family. `limit: gpu, worker: worker-1`
-                        is equivalent to `gpu:worker-1`.'
+                      description: 'Worker of a family: any label value. `limit: gpu,
+                        worker: worker-1` is equivalent to `gpu:worker-1`.'
                       maxLength: 253
                       minLength: 1
                       nullable: true
@@ -2382,6 +2390,8 @@ spec:
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
+      nodeSelector:
+        kubernetes.io/os: linux
       containers:
       - name: controller
         image: "replace-with-your-registry.invalid/sluice:0.1.0"
@@ -2483,254 +2493,32 @@ spec:
       verbs: [get, list, watch, patch]
       namespaces: ["*"]
       clusterScope: true
-    # A leader that cannot renew its Lease must step down.
-    - apiGroups: [coordination.k8s.io]
-      resources: [leases]
-      verbs: [get, list, watch, create, update]
-      namespaces: [sluice-system]
 ---
-# Fallback for clusters without mutating admission policies: the same objects are sent to the controller, which responds
-# with the same mutations. API servers evaluate the match conditions before calling the webhook, so pods without
-# sluice.dev annotations can be created while no controller is running. Annotated pods are denied during that time, and
-# their Job or ReplicaSet retries.
-#
-# caBundle is omitted, because each replica adds its certificate to it.
-apiVersion: admissionregistration.k8s.io/v1
-kind: MutatingWebhookConfiguration
+# A leader that cannot renew its Lease must step down, so renewals must not queue behind its other writes.
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
 metadata:
-  name: sluice-gate
+  name: sluice-leader-election
   labels:
     app.kubernetes.io/name: sluice
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
-  annotations:
-    # Without this, AKS modifies the namespaceSelector and the next upgrade fails with a conflict. Other platforms
-    # ignore it.
-    admissions.enforcer/disabled: "true"
-webhooks:
-- name: gate.sluice.dev
-  clientConfig:
-    service: {name: sluice-webhook, namespace: sluice-system, path: /gate, port: 443}
-  failurePolicy: Fail
-  reinvocationPolicy: IfNeeded
-  sideEffects: None
-  timeoutSeconds: 5
-  admissionReviewVersions: [v1]
-  namespaceSelector:
-    matchExpressions:
-    - key: kubernetes.io/metadata.name
-      operator: NotIn
-      values:
-      - kube-system
-  objectSelector:
-    {}
+spec:
+  priorityLevelConfiguration: {name: leader-election}
+  matchingPrecedence: 1000
+  distinguisherMethod: {type: ByUser}
   rules:
-  - apiGroups:
-    - ""
-    apiVersions:
-    - v1
-    operations:
-    - CREATE
-    resources:
-    - pods
-  matchConditions:
-  - expression: |-
-      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
-        || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
-      && !(request.namespace in ['kube-system']) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
-        || object.metadata.?annotations.orValue({}).exists(k, (k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
-        || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
-      && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})) && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
-          || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
-    name: concerns-sluice
-- name: attempt.sluice.dev
-  clientConfig:
-    service: {name: sluice-webhook, namespace: sluice-system, path: /attempt, port: 443}
-  failurePolicy: Fail
-  reinvocationPolicy: IfNeeded
-  sideEffects: None
-  timeoutSeconds: 5
-  admissionReviewVersions: [v1]
-  namespaceSelector:
-    matchExpressions:
-    - key: kubernetes.io/metadata.name
-      operator: NotIn
-      values:
-      - kube-system
-  objectSelector:
-    matchExpressions:
-    - key: sluice.dev/managed
-      operator: Exists
-  rules:
-  - apiGroups:
-    - ""
-    apiVersions:
-    - v1
-    operations:
-    - UPDATE
-    resources:
-    - pods
-  matchConditions:
-  - expression: '!(request.namespace in [''kube-system''])'
-    name: served
-  - expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
-    name: not-the-controller
-  - expression: |-
-      oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots') && (object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-        || !('sluice.dev/managed' in object.metadata.?labels.orValue({}))
-          && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({})))
-    name: still-gated
-  - expression: |-
-      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
-           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
-    name: request-edited
-  - expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
-    name: attempt-is-a-number
-- name: claim-user.sluice.dev
-  clientConfig:
-    service: {name: sluice-webhook, namespace: sluice-system, path: /claim-user, port: 443}
-  failurePolicy: Fail
-  reinvocationPolicy: IfNeeded
-  sideEffects: None
-  timeoutSeconds: 5
-  admissionReviewVersions: [v1]
-  namespaceSelector:
-    matchExpressions:
-    - key: kubernetes.io/metadata.name
-      operator: NotIn
-      values:
-      - kube-system
-  objectSelector:
-    {}
-  rules:
-  - apiGroups:
-    - sluice.dev
-    apiVersions:
-    - '*'
-    operations:
-    - CREATE
-    resources:
-    - slotclaims
-  matchConditions:
-  - expression: '!(request.namespace in [''kube-system''])'
-    name: served
-  - expression: object.spec.?user.orValue('') == ''
-    name: names-nobody
-- name: job-gate.sluice.dev
-  clientConfig:
-    service: {name: sluice-webhook, namespace: sluice-system, path: /job-gate, port: 443}
-  failurePolicy: Fail
-  reinvocationPolicy: IfNeeded
-  sideEffects: None
-  timeoutSeconds: 5
-  admissionReviewVersions: [v1]
-  namespaceSelector:
-    matchExpressions:
-    - key: kubernetes.io/metadata.name
-      operator: NotIn
-      values:
-      - kube-system
-  objectSelector:
-    {}
-  rules:
-  - apiGroups:
-    - batch
-    apiVersions:
-    - v1
-    operations:
-    - CREATE
-    - UPDATE
-    resources:
-    - jobs
-  matchConditions:
-  - expression: '!(request.namespace in [''kube-system''])'
-    name: served
-  - expression: |-
-      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/attempt', 'sluice.dev/granted']
-        .exists(k, k in object.metadata.?annotations.orValue({}))
-    name: concerns-sluice
-  - expression: |-
-      request.operation == 'CREATE' || object.spec.?podReplacementPolicy.orValue('') != 'Failed' && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice' && (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
-        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
-        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
-        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
-        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
-      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !(oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
-        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
-        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
-        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
-        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))))
-    name: created-or-replaces-stopping-pods
-- name: job-attempt.sluice.dev
-  clientConfig:
-    service: {name: sluice-webhook, namespace: sluice-system, path: /job-attempt, port: 443}
-  failurePolicy: Fail
-  reinvocationPolicy: IfNeeded
-  sideEffects: None
-  timeoutSeconds: 5
-  admissionReviewVersions: [v1]
-  namespaceSelector:
-    matchExpressions:
-    - key: kubernetes.io/metadata.name
-      operator: NotIn
-      values:
-      - kube-system
-  objectSelector:
-    {}
-  rules:
-  - apiGroups:
-    - batch
-    apiVersions:
-    - v1
-    operations:
-    - UPDATE
-    resources:
-    - jobs
-  matchConditions:
-  - expression: '!(request.namespace in [''kube-system''])'
-    name: served
-  - expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
-    name: still-labelled
-  - expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
-    name: not-the-controller
-  - expression: |-
-      ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
-        && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
-        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
-      || !('sluice.dev/granted' in object.metadata.?annotations.orValue({})) && !(object.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out' && object.spec.?parallelism.orValue(1) == 0)
-    name: not-granted-now
-  - expression: |-
-      (oldObject.spec.?suspend.orValue(false)
-        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
-        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
-        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
-        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
-        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
-        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
-      || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
-        && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
-        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
-    name: waits-or-applied-again
-  - expression: |-
-      ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
-        && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
-        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
-      || !object.spec.?suspend.orValue(false) || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
-           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
-    name: resumed-or-edited
+  - subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: sluice
+        namespace: sluice-system
+    resourceRules:
+    - apiGroups: [coordination.k8s.io]
+      resources: [leases]
+      verbs: [get, list, watch, create, update]
+      namespaces: [sluice-system]
 ---
 # Restricts Sluice's service accounts to writing the status of claims and deleting finished claims. An attacker with the
 # controller's token therefore cannot remove an active claim without leaving a trace in its history. Like the other
@@ -2898,7 +2686,7 @@ spec:
   - name: badWorkers
     expression: >-
       variables.slots.filter(s, has(s.worker) && !(
-        s.worker.matches('^[a-z0-9]+([-.][a-z0-9]+)*$')
+        s.worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$')
         && s.limit.substring(s.limit.lastIndexOf('/') + 1).replace(':', '--').size() + 2 + s.worker.size() <= 253))
         .map(s, s.worker)
   - name: badLocks
@@ -2928,7 +2716,7 @@ spec:
   - expression: variables.badWorkers.size() == 0
     messageExpression: >-
       'spec.slots: worker ' + strings.quote(variables.badWorkers[0].size() > 64 ? variables.badWorkers[0].substring(0, 64) + '...' : variables.badWorkers[0]) + (variables.badWorkers[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form worker-1. Use a-z and 0-9, separated by a single "-" or ".". The limit and worker names'
+      + ' is not of the form worker-1. Use a valid label value. The limit and worker names'
       + ' together are limited to 253 characters'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
@@ -3014,7 +2802,59 @@ spec:
       + ' same name: remove it from the manifest, and create a new pod'
   - expression: variables.unknown.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
+---
+# Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, and about a
+# change to the mode of a worker's limit, which the controller reverts. It denies nothing, so existing manifests apply.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: sluice-family-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [sluice.dev]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [concurrencylimits]
+  matchConditions:
+  - name: written-by-a-user
+    expression: >-
+      request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+      && !(request.namespace in ['kube-system'])
+  variables:
+  - name: label
+    expression: object.spec.?perWorker.?podLabel.orValue('sluice.dev/worker')
+  - name: unmatched
+    expression: >-
+      object.spec.?perWorker.?overrides.orValue({}).filter(worker, worker.size() > 253
+        || !worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$') || worker.startsWith(object.metadata.name + '--'))
+  validations:
+  - expression: "!format.qualifiedName().validate(variables.label).hasValue()"
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid label key, so no pod has it; use a key such as customer or example.com/worker'
+  - expression: >-
+      !['kubernetes.io/hostname', 'node.kubernetes.io/', 'topology.kubernetes.io/'].exists(it, variables.label.startsWith(it))
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + " is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
+  - expression: variables.unmatched.size() == 0
+    messageExpression: >-
+      'spec.perWorker.overrides key ' + strings.quote(variables.unmatched[0].size() > 64 ? variables.unmatched[0].substring(0, 64) + '...' : variables.unmatched[0]) + (variables.unmatched[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + " is not a worker's name; use only the value of the pod label, such as worker-1"
+  - expression: >-
+      request.operation == 'CREATE' || object.spec.mode == oldObject.spec.mode
+      || !('sluice.dev/parent-generation' in object.metadata.?annotations.orValue({}))
+    message: >-
+      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
+      spec.slots to 0
 ---
 # Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
 # kubelets update pod statuses constantly.
@@ -3212,7 +3052,7 @@ spec:
     messageExpression: >-
       !variables.guarded ? '' : 'annotation ' + variables.deniedAnnotations[0]
       + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
-        ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+        ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
         : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.oldAnnotations) && !variables.wasGated
         ? ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it'
@@ -3608,7 +3448,7 @@ spec:
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
   - expression: variables.chosenNames.size() == 0
     messageExpression: >-
       'annotation ' + variables.chosenNames[0] + ' was removed: a pod gets any free name and cannot choose one. Remove it'
@@ -3621,7 +3461,9 @@ spec:
       + ' slot, write ' + variables.oneSlot[0] + '=1'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
-      'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
+      'label ' + variables.labelled[0] + (variables.labelled[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+        ? ' has no effect: use annotations to request slots and locks'
+        : ' has a prefix that is reserved for Sluice: use annotations to request slots and locks, and sluice.dev/worker or your own prefix for perWorker.podLabel')
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
       || variables.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
@@ -3845,6 +3687,7 @@ spec:
   - name: edited
     expression: >-
       object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
            variables.annotations[?k] != variables.oldAnnotations[?k])
   - name: oldAttempt
@@ -3900,6 +3743,8 @@ spec:
   - expression: >-
       !variables.waited || !variables.edited || variables.raised || variables.bypasses
       || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
+         && oldObject.spec.template.?metadata.?labels.orValue({}).all(k,
+              object.spec.template.?metadata.?labels[?k] == oldObject.spec.template.?metadata.?labels[?k])
          && object.metadata.?labels.orValue({}).all(k, !k.startsWith('sluice.dev/') || k in oldObject.metadata.?labels.orValue({}))
          && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
               variables.annotations[?k] == variables.oldAnnotations[?k])
@@ -4613,7 +4458,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.foreign[0] + ((variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.foreign[0].startsWith('sluice.dev/slot-names.'))
       ? ': only the Sluice controller may write it; remove it from the manifest'
-      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest')
+      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
   - expression: >-
       !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -5071,6 +4916,19 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  name: sluice-family-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  policyName: sluice-family-hint
+  validationActions: [Warn]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
   name: sluice-guard
   labels:
     app.kubernetes.io/name: sluice
@@ -5275,3 +5133,246 @@ metadata:
 spec:
   policyName: sluice-webhook-cage
   validationActions: [Deny]
+---
+# Fallback for clusters without mutating admission policies: the same objects are sent to the controller, which responds
+# with the same mutations. API servers evaluate the match conditions before calling the webhook, so pods without
+# sluice.dev annotations can be created while no controller is running. Annotated pods are denied during that time, and
+# their Job or ReplicaSet retries.
+#
+# caBundle is omitted, because each replica adds its certificate to it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: sluice-gate
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+  annotations:
+    # Without this, AKS modifies the namespaceSelector and the next upgrade fails with a conflict. Other platforms
+    # ignore it.
+    admissions.enforcer/disabled: "true"
+webhooks:
+- name: gate.sluice.dev
+  clientConfig:
+    service: {name: sluice-webhook, namespace: sluice-system, path: /gate, port: 443}
+  failurePolicy: Fail
+  reinvocationPolicy: IfNeeded
+  sideEffects: None
+  timeoutSeconds: 5
+  admissionReviewVersions: [v1]
+  namespaceSelector:
+    matchExpressions:
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+  objectSelector:
+    {}
+  rules:
+  - apiGroups:
+    - ""
+    apiVersions:
+    - v1
+    operations:
+    - CREATE
+    resources:
+    - pods
+  matchConditions:
+  - expression: |-
+      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
+        || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
+      && !(request.namespace in ['kube-system']) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        || object.metadata.?annotations.orValue({}).exists(k, (k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
+        || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
+      && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})) && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
+          || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
+    name: concerns-sluice
+- name: attempt.sluice.dev
+  clientConfig:
+    service: {name: sluice-webhook, namespace: sluice-system, path: /attempt, port: 443}
+  failurePolicy: Fail
+  reinvocationPolicy: IfNeeded
+  sideEffects: None
+  timeoutSeconds: 5
+  admissionReviewVersions: [v1]
+  namespaceSelector:
+    matchExpressions:
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+  objectSelector:
+    matchExpressions:
+    - key: sluice.dev/managed
+      operator: Exists
+  rules:
+  - apiGroups:
+    - ""
+    apiVersions:
+    - v1
+    operations:
+    - UPDATE
+    resources:
+    - pods
+  matchConditions:
+  - expression: '!(request.namespace in [''kube-system''])'
+    name: served
+  - expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+    name: not-the-controller
+  - expression: |-
+      oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots') && (object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
+        || !('sluice.dev/managed' in object.metadata.?labels.orValue({}))
+          && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({})))
+    name: still-gated
+  - expression: |-
+      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
+    name: request-edited
+  - expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+    name: attempt-is-a-number
+- name: claim-user.sluice.dev
+  clientConfig:
+    service: {name: sluice-webhook, namespace: sluice-system, path: /claim-user, port: 443}
+  failurePolicy: Fail
+  reinvocationPolicy: IfNeeded
+  sideEffects: None
+  timeoutSeconds: 5
+  admissionReviewVersions: [v1]
+  namespaceSelector:
+    matchExpressions:
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+  objectSelector:
+    {}
+  rules:
+  - apiGroups:
+    - sluice.dev
+    apiVersions:
+    - '*'
+    operations:
+    - CREATE
+    resources:
+    - slotclaims
+  matchConditions:
+  - expression: '!(request.namespace in [''kube-system''])'
+    name: served
+  - expression: object.spec.?user.orValue('') == ''
+    name: names-nobody
+- name: job-gate.sluice.dev
+  clientConfig:
+    service: {name: sluice-webhook, namespace: sluice-system, path: /job-gate, port: 443}
+  failurePolicy: Fail
+  reinvocationPolicy: IfNeeded
+  sideEffects: None
+  timeoutSeconds: 5
+  admissionReviewVersions: [v1]
+  namespaceSelector:
+    matchExpressions:
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+  objectSelector:
+    {}
+  rules:
+  - apiGroups:
+    - batch
+    apiVersions:
+    - v1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - jobs
+  matchConditions:
+  - expression: '!(request.namespace in [''kube-system''])'
+    name: served
+  - expression: |-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/attempt', 'sluice.dev/granted']
+        .exists(k, k in object.metadata.?annotations.orValue({}))
+    name: concerns-sluice
+  - expression: |-
+      request.operation == 'CREATE' || object.spec.?podReplacementPolicy.orValue('') != 'Failed' && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice' && (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
+      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !(oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))))
+    name: created-or-replaces-stopping-pods
+- name: job-attempt.sluice.dev
+  clientConfig:
+    service: {name: sluice-webhook, namespace: sluice-system, path: /job-attempt, port: 443}
+  failurePolicy: Fail
+  reinvocationPolicy: IfNeeded
+  sideEffects: None
+  timeoutSeconds: 5
+  admissionReviewVersions: [v1]
+  namespaceSelector:
+    matchExpressions:
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+  objectSelector:
+    {}
+  rules:
+  - apiGroups:
+    - batch
+    apiVersions:
+    - v1
+    operations:
+    - UPDATE
+    resources:
+    - jobs
+  matchConditions:
+  - expression: '!(request.namespace in [''kube-system''])'
+    name: served
+  - expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+    name: still-labelled
+  - expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+    name: not-the-controller
+  - expression: |-
+      ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
+        && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
+        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+      || !('sluice.dev/granted' in object.metadata.?annotations.orValue({})) && !(object.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out' && object.spec.?parallelism.orValue(1) == 0)
+    name: not-granted-now
+  - expression: |-
+      (oldObject.spec.?suspend.orValue(false)
+        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
+      || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
+        && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
+        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+    name: waits-or-applied-again
+  - expression: |-
+      ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
+        && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
+        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+      || !object.spec.?suspend.orValue(false) || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({}) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
+    name: resumed-or-edited

@@ -103,6 +103,10 @@ spec:
       name: Reason
       priority: 1
       type: string
+    - jsonPath: .metadata.labels.sluice\.dev/worker
+      name: Worker
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -257,10 +261,12 @@ spec:
                 x-kubernetes-validations:
                 - message: a key of spec.pausedNames must be a slot name or WORKER:NAME
                   messageExpression: '''invalid key "%s": expected a slot name or
-                    WORKER:NAME''.format([self.filter(k, !(k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
+                    WORKER:NAME''.format([self.filter(k, !((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
+                    : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$''))
                     && !k.matches(''^[^:]{254}|[^:]{64}$'')))[0]])'
-                  rule: self.all(k, (k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$')
-                    && !k.matches('^[^:]{254}|[^:]{64}$')))
+                  rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
+                    : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$''))
+                    && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
               perWorker:
                 description: If set, each worker gets a separate limit with `slots`
                   slots.
@@ -276,8 +282,8 @@ spec:
                     type: integer
                   maxWorkers:
                     default: 100
-                    description: Maximum number of workers. Pods of additional workers
-                      keep waiting.
+                    description: Maximum number of active workers. A new worker replaces
+                      the one that has been idle longest, or waits if none is idle.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -288,8 +294,8 @@ spec:
                       maximum: 1000000
                       minimum: 0
                       type: integer
-                    description: Number of slots for individual workers, by worker
-                      name. Overrides `spec.slots`.
+                    description: Number of slots for individual workers, by the value
+                      of the pod label. Overrides `spec.slots`.
                     maxProperties: 1000
                     type: object
                   podLabel:
@@ -656,7 +662,8 @@ spec:
               inUse:
                 default: 0
                 description: Number of slots in use for a limit, or number of holders
-                  for a lock. Includes adopted holders.
+                  for a lock. Includes adopted holders. For a family, the total over
+                  its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -873,7 +880,7 @@ spec:
               waiting:
                 default: 0
                 description: Number of waiting requests. Can be up to five seconds
-                  out of date.
+                  out of date. For a family, the total over its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1307,7 +1314,8 @@ spec:
               inUse:
                 default: 0
                 description: Number of slots in use for a limit, or number of holders
-                  for a lock. Includes adopted holders.
+                  for a lock. Includes adopted holders. For a family, the total over
+                  its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1436,7 +1444,7 @@ spec:
               waiting:
                 default: 0
                 description: Number of waiting requests. Can be up to five seconds
-                  out of date.
+                  out of date. For a family, the total over its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1749,8 +1757,8 @@ spec:
                       minimum: 1
                       type: integer
                     worker:
-                      description: 'Worker of a family. `limit: gpu, worker: worker-1`
-                        is equivalent to `gpu:worker-1`.'
+                      description: 'Worker of a family: any label value. `limit: gpu,
+                        worker: worker-1` is equivalent to `gpu:worker-1`.'
                       maxLength: 253
                       minLength: 1
                       nullable: true
@@ -2333,6 +2341,8 @@ spec:
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
+      nodeSelector:
+        kubernetes.io/os: linux
       containers:
       - name: controller
         image: "replace-with-your-registry.invalid/sluice:0.1.0"
@@ -2429,7 +2439,28 @@ spec:
       verbs: [get, list, watch, patch]
       namespaces: ["*"]
       clusterScope: true
-    # A leader that cannot renew its Lease must step down.
+---
+# A leader that cannot renew its Lease must step down, so renewals must not queue behind its other writes.
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: sluice-leader-election
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  priorityLevelConfiguration: {name: leader-election}
+  matchingPrecedence: 1000
+  distinguisherMethod: {type: ByUser}
+  rules:
+  - subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: sluice
+        namespace: sluice-system
+    resourceRules:
     - apiGroups: [coordination.k8s.io]
       resources: [leases]
       verbs: [get, list, watch, create, update]
@@ -2700,7 +2731,7 @@ spec:
 # - Reapplying a manifest with `suspend: false`, as Helm and Argo CD do, leaves a waiting Job suspended. To start it
 #   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
 # - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
-# - Editing the request or a label raises the attempt, as the "attempt" policy does for pods.
+# - Editing the request or a label, also of the pod template, raises the attempt, as the "attempt" policy does for pods.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2765,6 +2796,7 @@ spec:
         && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
       || !object.spec.?suspend.orValue(false)
       || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
   variables:
@@ -2773,6 +2805,7 @@ spec:
   - name: edited
     expression: >-
       variables.waited && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k]))
   - name: attempt
@@ -3111,7 +3144,7 @@ spec:
   - name: badWorkers
     expression: >-
       variables.slots.filter(s, has(s.worker) && !(
-        s.worker.matches('^[a-z0-9]+([-.][a-z0-9]+)*$')
+        s.worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$')
         && s.limit.substring(s.limit.lastIndexOf('/') + 1).replace(':', '--').size() + 2 + s.worker.size() <= 253))
         .map(s, s.worker)
   - name: badLocks
@@ -3141,7 +3174,7 @@ spec:
   - expression: variables.badWorkers.size() == 0
     messageExpression: >-
       'spec.slots: worker ' + strings.quote(variables.badWorkers[0].size() > 64 ? variables.badWorkers[0].substring(0, 64) + '...' : variables.badWorkers[0]) + (variables.badWorkers[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form worker-1. Use a-z and 0-9, separated by a single "-" or ".". The limit and worker names'
+      + ' is not of the form worker-1. Use a valid label value. The limit and worker names'
       + ' together are limited to 253 characters'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
@@ -3227,7 +3260,59 @@ spec:
       + ' same name: remove it from the manifest, and create a new pod'
   - expression: variables.unknown.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
+---
+# Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, and about a
+# change to the mode of a worker's limit, which the controller reverts. It denies nothing, so existing manifests apply.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: sluice-family-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [sluice.dev]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [concurrencylimits]
+  matchConditions:
+  - name: written-by-a-user
+    expression: >-
+      request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+      && !(request.namespace in ['kube-system'])
+  variables:
+  - name: label
+    expression: object.spec.?perWorker.?podLabel.orValue('sluice.dev/worker')
+  - name: unmatched
+    expression: >-
+      object.spec.?perWorker.?overrides.orValue({}).filter(worker, worker.size() > 253
+        || !worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$') || worker.startsWith(object.metadata.name + '--'))
+  validations:
+  - expression: "!format.qualifiedName().validate(variables.label).hasValue()"
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid label key, so no pod has it; use a key such as customer or example.com/worker'
+  - expression: >-
+      !['kubernetes.io/hostname', 'node.kubernetes.io/', 'topology.kubernetes.io/'].exists(it, variables.label.startsWith(it))
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + " is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
+  - expression: variables.unmatched.size() == 0
+    messageExpression: >-
+      'spec.perWorker.overrides key ' + strings.quote(variables.unmatched[0].size() > 64 ? variables.unmatched[0].substring(0, 64) + '...' : variables.unmatched[0]) + (variables.unmatched[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + " is not a worker's name; use only the value of the pod label, such as worker-1"
+  - expression: >-
+      request.operation == 'CREATE' || object.spec.mode == oldObject.spec.mode
+      || !('sluice.dev/parent-generation' in object.metadata.?annotations.orValue({}))
+    message: >-
+      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
+      spec.slots to 0
 ---
 # Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
 # kubelets update pod statuses constantly.
@@ -3425,7 +3510,7 @@ spec:
     messageExpression: >-
       !variables.guarded ? '' : 'annotation ' + variables.deniedAnnotations[0]
       + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
-        ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+        ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
         : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.oldAnnotations) && !variables.wasGated
         ? ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it'
@@ -3821,7 +3906,7 @@ spec:
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
   - expression: variables.chosenNames.size() == 0
     messageExpression: >-
       'annotation ' + variables.chosenNames[0] + ' was removed: a pod gets any free name and cannot choose one. Remove it'
@@ -3834,7 +3919,9 @@ spec:
       + ' slot, write ' + variables.oneSlot[0] + '=1'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
-      'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
+      'label ' + variables.labelled[0] + (variables.labelled[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+        ? ' has no effect: use annotations to request slots and locks'
+        : ' has a prefix that is reserved for Sluice: use annotations to request slots and locks, and sluice.dev/worker or your own prefix for perWorker.podLabel')
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
       || variables.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
@@ -4058,6 +4145,7 @@ spec:
   - name: edited
     expression: >-
       object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
            variables.annotations[?k] != variables.oldAnnotations[?k])
   - name: oldAttempt
@@ -4113,6 +4201,8 @@ spec:
   - expression: >-
       !variables.waited || !variables.edited || variables.raised || variables.bypasses
       || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
+         && oldObject.spec.template.?metadata.?labels.orValue({}).all(k,
+              object.spec.template.?metadata.?labels[?k] == oldObject.spec.template.?metadata.?labels[?k])
          && object.metadata.?labels.orValue({}).all(k, !k.startsWith('sluice.dev/') || k in oldObject.metadata.?labels.orValue({}))
          && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
               variables.annotations[?k] == variables.oldAnnotations[?k])
@@ -4826,7 +4916,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.foreign[0] + ((variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.foreign[0].startsWith('sluice.dev/slot-names.'))
       ? ': only the Sluice controller may write it; remove it from the manifest'
-      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest')
+      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
   - expression: >-
       !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -5248,6 +5338,19 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  name: sluice-family-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  policyName: sluice-family-hint
+  validationActions: [Warn]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
   name: sluice-guard
   labels:
     app.kubernetes.io/name: sluice
@@ -5439,6 +5542,18 @@ metadata:
 spec:
   policyName: sluice-tool-hint
   validationActions: [Warn]
+---
+# Empties the configuration from before the cluster supported mutating admission policies. `kubectl apply`, and Argo CD
+# without pruning, delete no objects, and a fail-closed webhook without a server would deny pods.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: sluice-gate
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
 ---
 # Older servers do not know this kind. The last thing that kubectl prints there is the name of this object, which says what to
 # do. It has no effect anywhere.

@@ -49,6 +49,10 @@ spec:
       name: Reason
       priority: 1
       type: string
+    - jsonPath: .metadata.labels.sluice\.dev/worker
+      name: Worker
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -169,8 +173,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: a key of spec.pausedNames must be a slot name or WORKER:NAME
-                  messageExpression: '''invalid key "%s": expected a slot name or WORKER:NAME''.format([self.filter(k, !(k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') && !k.matches(''^[^:]{254}|[^:]{64}$'')))[0]])'
-                  rule: self.all(k, (k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$') && !k.matches('^[^:]{254}|[^:]{64}$')))
+                  messageExpression: '''invalid key "%s": expected a slot name or WORKER:NAME''.format([self.filter(k, !((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))[0]])'
+                  rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
               perWorker:
                 description: If set, each worker gets a separate limit with `slots` slots.
                 nullable: true
@@ -184,7 +188,7 @@ spec:
                     type: integer
                   maxWorkers:
                     default: 100
-                    description: Maximum number of workers. Pods of additional workers keep waiting.
+                    description: Maximum number of active workers. A new worker replaces the one that has been idle longest, or waits if none is idle.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -195,7 +199,7 @@ spec:
                       maximum: 1000000.0
                       minimum: 0.0
                       type: integer
-                    description: Number of slots for individual workers, by worker name. Overrides `spec.slots`.
+                    description: Number of slots for individual workers, by the value of the pod label. Overrides `spec.slots`.
                     maxProperties: 1000
                     type: object
                   podLabel:
@@ -465,7 +469,7 @@ spec:
                 type: boolean
               inUse:
                 default: 0
-                description: Number of slots in use for a limit, or number of holders for a lock. Includes adopted holders.
+                description: Number of slots in use for a limit, or number of holders for a lock. Includes adopted holders. For a family, the total over its workers.
                 format: int32
                 minimum: 0.0
                 type: integer
@@ -655,7 +659,7 @@ spec:
                 type: integer
               waiting:
                 default: 0
-                description: Number of waiting requests. Can be up to five seconds out of date.
+                description: Number of waiting requests. Can be up to five seconds out of date. For a family, the total over its workers.
                 format: int32
                 minimum: 0.0
                 type: integer

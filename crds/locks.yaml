@@ -280,7 +280,7 @@ spec:
                 type: boolean
               inUse:
                 default: 0
-                description: Number of slots in use for a limit, or number of holders for a lock. Includes adopted holders.
+                description: Number of slots in use for a limit, or number of holders for a lock. Includes adopted holders. For a family, the total over its workers.
                 format: int32
                 minimum: 0.0
                 type: integer
@@ -393,7 +393,7 @@ spec:
                 type: integer
               waiting:
                 default: 0
-                description: Number of waiting requests. Can be up to five seconds out of date.
+                description: Number of waiting requests. Can be up to five seconds out of date. For a family, the total over its workers.
                 format: int32
                 minimum: 0.0
                 type: integer

@@ -216,7 +216,7 @@ spec:
                       minimum: 1.0
                       type: integer
                     worker:
-                      description: 'Worker of a family. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`.'
+                      description: 'Worker of a family: any label value. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`.'
                       maxLength: 253
                       minLength: 1
                       nullable: true

@@ -94,6 +94,7 @@ fn open_gate(namespace: &str, pod: &BenchPod, limit: &str) -> RequestPatch {
         name: pod.name.as_str().into(),
         kind: HolderKind::Pod,
         action: RequestAction::OpenGate(Box::new(OpenGate {
+            inherited_labels: Vec::new(),
             text: Arc::new(RequestText {
                 slots: Some(limit.into()),
                 ..RequestText::default()

@@ -82,7 +82,7 @@ class Client(_sluice.Client):
 
         By default, the name comes from SLUICE_WORKER, WORKER_ID or the pod's label.
         """
-        return Worker(self, self._worker(name))
+        return Worker(self, name)
 
     def look(self, key: str) -> Limit | None:
         """Returns the usage, holders and queue length of a limit or lock, without acquiring it.
@@ -131,9 +131,9 @@ class Client(_sluice.Client):
 class Worker:
     """A handle for one worker's slots in per-worker limits."""
 
-    def __init__(self, client: Client, name: str) -> None:
+    def __init__(self, client: Client, name: str | None) -> None:
         self._client = client
-        self.name = name
+        self.name, self._segment = client._worker(name)
 
     def concurrency(self, names: Names, occupy: int = 1, **options: Unpack[Options]) -> Request:
         """See `sluice.concurrency`."""
@@ -154,12 +154,12 @@ class Worker:
     def spent(self, names: str | Iterable[str], n: int) -> None: ...
     def spent(self, names: str | Iterable[str] | Mapping[str, int], n: int | None = None) -> None:
         """See `sluice.spent`."""
-        self._client._spent([(f"{key}:{self.name}", slots) for key, slots in _spent(names, n)])
+        self._client._spent([(f"{key}:{self._segment}", slots) for key, slots in _spent(names, n)])
 
     def back_off(self, names: str | Iterable[str], time: Time) -> None:
         """See `sluice.back_off`. Other workers are not suspended."""
         families = [names] if isinstance(names, str) else names
-        self._client.back_off([f"{key}:{self.name}" for key in families], time)
+        self._client.back_off([f"{key}:{self._segment}" for key in families], time)
 
 
 def _take(client: Client, names: Names, occupy: int, options: Taking, worker: str | None = None) -> Request:

@@ -227,10 +227,13 @@ impl Client {
         }))
     }
 
-    /// Resolves the worker name of this process.
-    fn _worker(&self, py: Python<'_>, name: Option<&str>) -> PyResult<String> {
+    /// Resolves the worker name of this process. Also returns the last segment of its keys.
+    fn _worker(&self, py: Python<'_>, name: Option<&str>) -> PyResult<(String, String)> {
         let found = self.with(py, |client| {
-            client.worker(name).map(|worker| worker.name().to_owned())
+            client.worker(name).map(|worker| {
+                let segment = sluice_api::worker::segment(worker.name()).unwrap_or_default();
+                (worker.name().to_owned(), segment.into_owned())
+            })
         })?;
         found.map_err(invalid)
     }

@@ -175,6 +175,13 @@ def test_workers_have_separate_limits(backend: Backend, client: sluice.Client) -
             client.concurrency("disk:w1", wait=False).acquire()
 
 
+def test_any_label_value_is_a_worker(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"disk:*": 1})
+    mapped, similar = client.worker("big_co"), client.worker("big-co")
+    with mapped.concurrency("disk", timeout=TIMEOUT) as slots, similar.concurrency("disk", timeout=TIMEOUT):
+        assert (mapped.name, slots.grants[0].key) == ("big_co", "disk:big-co-4322f781")
+
+
 def test_same_id_takes_over_the_claim(backend: Backend, client: sluice.Client) -> None:
     backend.create({"gpu": 2})
     request = client.concurrency("gpu", id="task-7", timeout=TIMEOUT)

@@ -49,11 +49,12 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
     }
     let mut patch = suspend(job);
     let request = names::GRANT_INPUT_ANNOTATIONS;
-    let labels = "/metadata/labels";
+    let labels = ["/metadata/labels", "/spec/template/metadata/labels"];
+    let is_relabelled = labels.iter().any(|it| old.pointer(it) != job.pointer(it));
     let is_edited = |key: &&str| {
         metadata_value(old, "annotations", key) != metadata_value(job, "annotations", key)
     };
-    if old.pointer(labels) != job.pointer(labels) || request.iter().any(is_edited) {
+    if is_relabelled || request.iter().any(is_edited) {
         patch.extend(raised(old, job));
     }
     patch

@@ -76,14 +76,14 @@
    spec: {slotNames: [amber], pausedNames: {birch: retired}}}
 - {story: an invalid key, rule: paused-keys-valid, verdict: refused, message: invalid key "a b",
    spec: {slotNames: [amber], pausedNames: {amber: x, a b: x}}}
-- {story: an invalid worker, rule: paused-keys-valid, verdict: refused, message: 'invalid key "W:0"',
-   spec: {slotNames: ["0..3"], perWorker: {}, pausedNames: {"W:0": x}}}
+- {story: an invalid worker, rule: paused-keys-valid, verdict: refused, message: 'invalid key "_w:0"',
+   spec: {slotNames: ["0..3"], perWorker: {}, pausedNames: {"_w:0": x}}}
 - {story: two workers in a key, rule: paused-keys-valid, verdict: refused, message: 'invalid key "v:w:0"',
    spec: {slotNames: ["0..3"], perWorker: {}, pausedNames: {"v:w:0": x}}}
 - {story: a key with a name of 64 characters, rule: paused-keys-valid, verdict: refused, message: invalid key "a234,
    spec: {slotNames: [amber], pausedNames: {a234567890123456789012345678901234567890123456789012345678901234: x}}}
 - {story: a name paused for one worker and for all, rule: paused-keys-apply, verdict: accepted,
-   spec: {slots: 4, slotNames: ["0..3"], perWorker: {}, pausedNames: {"worker-1:2": ECC errors, "3": reserved}}}
+   spec: {slots: 4, slotNames: ["0..3"], perWorker: {}, pausedNames: {"worker-1:2": ECC errors, "Big_co:1": x, "3": reserved}}}
 - {story: a worker without a family, rule: paused-keys-apply, verdict: refused,
    spec: {slotNames: ["0..3"], pausedNames: {"worker-1:2": x}}}
 - {story: paused names without names, rule: paused-keys-apply, verdict: refused, spec: {pausedNames: {amber: x}}}

@@ -79,7 +79,17 @@ Only CEL libraries available in Kubernetes 1.34 are used.
          - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
 {{- end -}}
 
-{{/* Regular expression for one key segment, such as a worker name. */}}
+{{/* Regular expression for a non-empty label value. */}}
+{{- define "sluice.grammar.labelValue" -}}
+[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?
+{{- end -}}
+
+{{/* Regular expression for a worker name. It must match `worker::segment` in crates/api. */}}
+{{- define "sluice.grammar.worker" -}}
+({{ include "sluice.grammar.segment" . }}|{{ include "sluice.grammar.labelValue" . }})
+{{- end -}}
+
+{{/* Regular expression for one key segment. */}}
 {{- define "sluice.grammar.segment" -}}
 [a-z0-9]+([-.][a-z0-9]+)*
 {{- end -}}
@@ -132,7 +142,7 @@ the Sluice controller's annotations; make them smaller, or move large data to a 
 to request a resource of a node, use resources.limits in the container
 {{- end -}}
 {{- define "sluice.grammar.supported" -}}
-supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest
+supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label
 {{- end -}}
 {{- define "sluice.grammar.setAtCreation" -}}
 set it in the pod template of the workload, or create a new pod with it

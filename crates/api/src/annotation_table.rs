@@ -187,7 +187,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const SLUICE_NAMES: [AnnotationDoc; 16] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 17] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -259,6 +259,12 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 16] = [
         "annotation on a worker's limit",
         "integer",
         "number of slots that the family assigns to this worker; differs from `spec.slots` if a user has changed that field",
+    ),
+    other(
+        names::MANUAL_SLOTS,
+        "annotation on a worker's limit",
+        "integer",
+        "number of slots that a user has set, which the worker retains when its family changes",
     ),
     other(
         names::LOCK_NAME,

@@ -221,7 +221,7 @@ pub struct ClaimSlots {
     #[serde(default = "one_slot")]
     #[schemars(range(min = 1, max = MAX_WEIGHT))]
     pub slots: i32,
-    /// Worker of a family. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`.
+    /// Worker of a family: any label value. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = MAX_NAME_LENGTH))]
     pub worker: Option<String>,

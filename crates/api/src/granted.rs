@@ -367,8 +367,16 @@ mod tests {
     /// The chart reserves half of the API server's 256 KiB for the controller's annotations.
     #[test]
     fn largest_grant_fits_the_reserved_annotation_space() {
+        let total = largest_grant_bytes(63);
+        assert!(total <= 128 * 1024, "{total} bytes");
+        // The exception in docs/internals/design.md.
+        let total = largest_grant_bytes(crate::worker::MAX_MAPPED_LENGTH);
+        assert!(total <= 136 * 1024, "{total} bytes");
+    }
+
+    fn largest_grant_bytes(worker_length: usize) -> usize {
         // Each request annotation has 64 keys of 63 characters, and a label adds a limit's worker.
-        let (namespace, worker) = ("n".repeat(63), "w".repeat(63));
+        let (namespace, worker) = ("n".repeat(63), "w".repeat(worker_length));
         let lease = |key: String| GrantedLease {
             uid: "u".repeat(MAX_UID_LENGTH),
             slots: Some(MAX_WEIGHT),
@@ -399,9 +407,7 @@ mod tests {
         let names = record.slot_name_annotations();
         let names: usize = names.map(|(key, value)| key.len() + value.len()).sum();
         let other_keys_and_attempt = 200;
-        let total =
-            record.render().unwrap().len() + tokens[0] + tokens[1] + names + other_keys_and_attempt;
-        assert!(total <= 128 * 1024, "{total} bytes");
+        record.render().unwrap().len() + tokens[0] + tokens[1] + names + other_keys_and_attempt
     }
 
     #[test]

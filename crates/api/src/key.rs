@@ -132,7 +132,7 @@ impl Key {
     }
 
     /// Returns the key of a worker in this family. Fails if `worker` is not a valid segment or the
-    /// result is too long.
+    /// result is too long. `worker::segment` converts any label value to a segment.
     pub fn child(&self, worker: &str) -> Result<Self, BadKey> {
         check_segment(worker)?;
         let text = format!("{self}:{worker}");
@@ -246,6 +246,11 @@ fn check_segments(text: &str, separator: &str) -> Result<(), BadKey> {
         return Err(BadKey::TooLong);
     }
     text.split(separator).try_for_each(check_segment)
+}
+
+/// Returns `true` if `text` matches [`SEGMENT_PATTERN`] and fits in a key.
+pub(crate) fn is_segment(text: &str) -> bool {
+    text.len() <= MAX_NAME_LENGTH && check_segment(text).is_ok()
 }
 
 /// Checks that `segment` matches [`SEGMENT_PATTERN`].

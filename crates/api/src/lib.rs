@@ -36,6 +36,7 @@ pub mod served;
 pub mod slot_names;
 pub mod spec;
 pub mod status;
+pub mod worker;
 
 #[cfg(feature = "generate")]
 mod annotation_table;

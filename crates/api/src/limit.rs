@@ -64,6 +64,7 @@ pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
     printcolumn(name = "Names", type_ = "string", json_path = ".spec.slotNames", priority = 1),
     printcolumn(name = "Paused-Names", type_ = "string", json_path = ".spec.pausedNames", priority = 1),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].reason", priority = 1),
+    printcolumn(name = "Worker", type_ = "string", json_path = ".metadata.labels.sluice\\.dev/worker", priority = 1),
     validation = &rules::NAME_IS_KEY,
     validation = &rules::SELECTOR_GIVEN,
     validation = &rules::NO_OVERCOMMIT,
@@ -171,11 +172,12 @@ pub struct PerWorker {
     #[serde(default = "default_pod_label")]
     #[schemars(length(min = 1, max = 317))]
     pub pod_label: String,
-    /// Number of slots for individual workers, by worker name. Overrides `spec.slots`.
+    /// Number of slots for individual workers, by the value of the pod label. Overrides `spec.slots`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "overrides_schema")]
     pub overrides: BTreeMap<String, i32>,
-    /// Maximum number of workers. Pods of additional workers keep waiting.
+    /// Maximum number of active workers. A new worker replaces the one that has been idle longest,
+    /// or waits if none is idle.
     #[serde(default = "default_max_workers")]
     #[schemars(range(min = 1, max = MAX_WORKERS))]
     pub max_workers: i32,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use crate::key::{Key, quoted};
+use crate::key::quoted;
 use crate::names::SLOT_NAMES_PREFIX;
 
 /// The maximum number of names of a limit.
@@ -357,7 +357,7 @@ pub(crate) fn check_paused(
     }
     for (key, reason) in paused {
         let (worker, name) = split_paused_key(key);
-        let is_valid_worker = |worker| is_family && Key::parse(worker).is_ok();
+        let is_valid_worker = |worker| is_family && crate::worker::segment(worker).is_ok();
         if !worker.is_none_or(is_valid_worker) || check_name(name).is_err() {
             return Err(BadSlotNames::PausedName { entry: quoted(key) });
         }

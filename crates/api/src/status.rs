@@ -98,9 +98,11 @@ pub struct LedgerStatus<A> {
     pub previous_batch: String,
     /// Number of slots in use for a limit, or number of holders for a lock. Includes adopted
     /// holders.
+    /// For a family, the total over its workers.
     #[schemars(range(min = 0))]
     pub in_use: i32,
     /// Number of waiting requests. Can be up to five seconds out of date.
+    /// For a family, the total over its workers.
     #[schemars(range(min = 0))]
     pub waiting: i32,
     /// Whether the initial recount of already running pods is complete. Nothing is granted until it

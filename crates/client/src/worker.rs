@@ -12,8 +12,7 @@ use crate::client::Client;
 use crate::data::{AcquireError, Keys};
 use crate::rate::RateLimit;
 use crate::request::Request;
-use sluice_api::key::Key;
-use sluice_api::names;
+use sluice_api::{names, worker};
 
 /// Path of the pod's labels file, unless overridden by `SLUICE_POD_LABELS`.
 const LABELS_FILE: &str = "/etc/podinfo/labels";
@@ -64,6 +63,8 @@ impl From<WorkerUnknown> for AcquireError {
 pub struct Worker {
     client: Client,
     name: String,
+    /// The last segment of the worker's keys.
+    segment: String,
 }
 
 impl Client {
@@ -79,7 +80,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails if none is set, or if the name is not a valid key segment.
+    /// Fails if none is set, or if the name is neither a valid label value nor a key segment.
     ///
     /// # Examples
     ///
@@ -103,7 +104,12 @@ impl Worker {
         let file =
             variable("SLUICE_POD_LABELS").map_or_else(|| PathBuf::from(LABELS_FILE), PathBuf::from);
         let name = worker_name(name, variable, &file)?;
-        Ok(Self { client, name })
+        let segment = worker::segment(&name).unwrap_or_default().into_owned();
+        Ok(Self {
+            client,
+            name,
+            segment,
+        })
     }
 
     /// Returns the name of the worker.
@@ -113,17 +119,17 @@ impl Worker {
 
     /// Like [`Client::request`], but the keys passed to [`Request::slots`] name families.
     pub fn request(&self) -> Request {
-        self.client.request().worker(&self.name)
+        self.client.request().worker(&self.segment)
     }
 
     /// Like [`Client::concurrency`], but the keys name families.
     pub fn concurrency(&self, keys: impl Keys) -> Request {
-        self.client.concurrency(keys).worker(&self.name)
+        self.client.concurrency(keys).worker(&self.segment)
     }
 
     /// Like [`Client::rate_limit`], but the keys name families.
     pub fn rate_limit(&self, keys: impl Keys) -> RateLimit {
-        self.client.rate_limit(keys).worker(&self.name)
+        self.client.rate_limit(keys).worker(&self.segment)
     }
 
     /// Like [`Client::spent`], but the keys name families.
@@ -139,7 +145,7 @@ impl Worker {
     fn own_keys(&self, families: impl Keys) -> Vec<String> {
         let families = families.keys().into_iter();
         families
-            .map(|it| self.client.key(&it, Some(&self.name)))
+            .map(|it| self.client.key(&it, Some(&self.segment)))
             .collect()
     }
 }
@@ -169,10 +175,9 @@ fn worker_name(
     }
 }
 
-/// Validates a worker name, which must be a key segment.
+/// Validates a worker name, which must be a label value or a key segment.
 fn validate(origin: &str, name: &str) -> Result<String, WorkerUnknown> {
-    let family = Key::parse("w").and_then(|family| family.child(name));
-    match family {
+    match worker::segment(name) {
         Ok(_) => Ok(name.to_owned()),
         Err(why) => Err(WorkerUnknown(format!(
             "invalid worker name {} from {origin}: {why}",
@@ -227,7 +232,7 @@ mod tests {
     fn worker_without_a_name_is_an_error() {
         let error = worker_name(None, |_| None, &nowhere()).unwrap_err();
         assert!(error.to_string().contains("SLUICE_WORKER"), "{error}");
-        let error = worker_name(Some("A100"), |_| None, &nowhere()).unwrap_err();
-        assert!(error.to_string().contains("\"A100\""), "{error}");
+        let error = worker_name(Some("a:100"), |_| None, &nowhere()).unwrap_err();
+        assert!(error.to_string().contains("\"a:100\""), "{error}");
     }
 }

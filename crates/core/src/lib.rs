@@ -106,7 +106,7 @@ pub use data::{
     Operator, Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase,
     Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement,
     Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick,
-    Token, Uid, Units, Version, WriteOutcome, is_misspelt, later_format,
+    Token, Uid, Units, Version, WorkerLabels, WriteOutcome, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
 pub use deprecated::*;

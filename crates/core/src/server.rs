@@ -27,6 +27,7 @@ pub fn created(key: LimitKey, uid: Uid, version: Version, spec: LimitSpec) -> Li
         released: Default::default(),
         set_aside: None,
         outside: None,
+        unmatched_setting: None,
     }
 }
 
@@ -68,6 +69,7 @@ pub fn write_child(
         uid: family.uid,
         generation: family.generation,
         units: Some(family.units),
+        manual_units: family.manual_units,
     };
     match (write, object) {
         (ChildWrite::Create { .. }, Some(_)) => rejected("the object already exists"),

@@ -7,10 +7,11 @@
 use super::backend::limit_key;
 use super::request_args::{Subcommand, ValidatedRequest, key};
 use crate::api::request::Mention;
+use crate::api::worker;
 use crate::cli::args::{Server, kind};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::cli::query::limits;
+use crate::cli::query::{family, limits};
 use crate::client::{AcquireError, Advice, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
@@ -27,7 +28,7 @@ pub(in crate::cli) async fn to_cli_error(
                 Some(cause) => format!("{request} was not granted: {cause}"),
                 None => full.to_string(),
             };
-            return with_exit_code(exit::TIMEOUT, message);
+            return with_exit_code(exit::TIMEOUT, worker::with_names(&message));
         }
     };
     let message = match &error {
@@ -43,7 +44,7 @@ pub(in crate::cli) async fn to_cli_error(
         _ => None,
     };
     let message = message.unwrap_or_else(|| with_advice(&error, request));
-    with_exit_code(exit_code(&error), message)
+    with_exit_code(exit_code(&error), worker::with_names(&message))
 }
 
 fn exit_code(error: &AcquireError) -> u8 {
@@ -66,7 +67,9 @@ fn exit_code(error: &AcquireError) -> u8 {
 fn with_advice(error: &AcquireError, request: &ValidatedRequest) -> String {
     let advice = match error.advice() {
         Some(Advice::NameWorker) => {
-            return format!("{request}: this is a per-worker limit; add --worker NAME");
+            return format!(
+                "{request}: this is a per-worker limit; add --worker NAME, or set SLUICE_WORKER to a valid label value"
+            );
         }
         Some(Advice::HoldSlots) => {
             "to hold its slots while a command runs, use `sluice run --slots`"
@@ -98,6 +101,10 @@ async fn describe_missing(server: &Server, request: &ValidatedRequest) -> Option
     for mention in &request.mentions {
         let target = limit_key(mention, &server.namespace);
         if !matches!(limits::find(server, &target).await, Ok(None)) {
+            continue;
+        }
+        // The controller creates a worker's limit on demand.
+        if matches!(family::family(server, &target, None).await, Ok(Some(_))) {
             continue;
         }
         if let Some(advice) = misread_as(server, mention, &target, request.subcommand).await {

@@ -18,6 +18,7 @@ use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
 use crate::api::key::{Key, quoted};
 use crate::api::request::{Amount, Mention, MentionKind};
+use crate::api::worker;
 use crate::cli::args::target;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
@@ -236,24 +237,25 @@ impl Backend {
         &self,
         mut request: ValidatedRequest,
     ) -> Result<ValidatedRequest, CliError> {
-        let Some(worker) = request.worker.take() else {
+        let Connected { client, server, .. } = self.connected().await?;
+        let is_explicit = request.worker.is_some();
+        let from_environment = || Some(client.worker(None).ok()?.name().to_owned());
+        let Some(worker) = request.worker.take().or_else(from_environment) else {
             return Ok(request);
         };
-        let server = &self.connected().await?.server;
         let mut is_used = false;
         for mention in request.mentions.iter_mut() {
             if mention.kind() == MentionKind::Lock {
                 continue;
             }
             let found = limits::find(server, &limit_key(mention, self.namespace())).await;
-            // If the limit cannot be read, assume it is a family, since the request names a worker.
-            if found.map_or(true, |it| it.as_ref().is_some_and(limits::is_family)) {
-                let invalid = |reason| CliError::Usage(format!("--worker {worker}: {reason}"));
-                mention.key = mention.key.child(&worker).map_err(invalid)?;
+            // If the limit cannot be read, only `--worker` implies that it is a family.
+            if found.map_or(is_explicit, |it| it.as_ref().is_some_and(limits::is_family)) {
+                mention.key = worker_key(&mention.key, &worker)?;
                 is_used = true;
             }
         }
-        if !is_used {
+        if is_explicit && !is_used {
             request.warnings.push(format!(
                 "--worker {worker} has no effect, because no requested limit has perWorker"
             ));
@@ -321,7 +323,7 @@ impl Backend {
         };
         let reason = request.on_demand.iter().fold(reason.to_owned(), name);
         // Holder descriptions come from other users and must be escaped.
-        printable(&format!("{prefix}: {reason}"))
+        printable(&worker::with_names(&format!("{prefix}: {reason}")))
     }
 
     /// Describes the usage and holders of the requested limits and locks. Empty until connected.
@@ -372,10 +374,16 @@ fn assume_families(mut request: ValidatedRequest) -> Result<ValidatedRequest, Cl
     };
     let limits = request.mentions.iter_mut();
     for mention in limits.filter(|it| it.kind() != MentionKind::Lock) {
-        let invalid = |reason| CliError::Usage(format!("--worker {worker}: {reason}"));
-        mention.key = mention.key.child(&worker).map_err(invalid)?;
+        mention.key = worker_key(&mention.key, &worker)?;
     }
     Ok(request)
+}
+
+fn worker_key(family: &Key, name: &str) -> Result<Key, CliError> {
+    let invalid =
+        |reason: String| CliError::Usage(format!("--worker {}: {reason}", printable(name)));
+    let segment = worker::segment(name).map_err(|it| invalid(it.to_string()))?;
+    family.child(&segment).map_err(|it| invalid(it.to_string()))
 }
 
 /// Removes a leading `lock deploy: ` from a reason, for a message that has already named the key.

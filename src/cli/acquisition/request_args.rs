@@ -70,7 +70,8 @@ pub(in crate::cli) struct AcquireOptions {
     /// the limit's lease duration. Defaults to that duration, or 60s if the limit has none.
     #[arg(long, value_name = "TIME")]
     pub(in crate::cli) lease: Option<String>,
-    /// Worker whose slots to use, for limits with perWorker.
+    /// Worker whose slots to use, for limits with perWorker. Defaults to SLUICE_WORKER, WORKER_ID or
+    /// the pod's mounted label sluice.dev/worker.
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) worker: Option<String>,
     /// Queue priority; higher values go first. Values above 0 must be allowed by an administrator.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `build`, `build:worker-1` | a limit in the current namespace |
 //! | `build--worker-1` | the same limit by its object name, as printed by `kubectl get` |
+//! | `exports:big_co` | the limit of a worker whose name is not a key segment |
 //! | `licences/matlab` | a limit in another namespace |
 //! | `lock/production`, `slock/production`, `climit/build` | a kind and a key, as in kubectl and `sluice quarantine` |
 //! | `lock/licences/matlab` | a kind, a namespace and a key |
@@ -14,6 +15,7 @@
 
 use super::{kind, lock_name};
 use crate::api::key::{Key, QualifiedKey};
+use crate::api::worker;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
@@ -73,7 +75,10 @@ pub(in crate::cli) fn parse(
     let QualifiedKey {
         namespace: own,
         key,
-    } = qualified(rest).map_err(|cause| bad(&cause))?;
+    } = qualified(rest).or_else(|cause| {
+        let worker = with_worker(rest).filter(|_| kind == LimitKind::Limit);
+        worker.ok_or_else(|| bad(&cause))
+    })?;
     if kind == LimitKind::Lock {
         key.check_lock().map_err(|cause| bad(&cause))?;
     }
@@ -104,6 +109,12 @@ fn qualified(text: &str) -> Result<QualifiedKey, crate::api::BadKey> {
     })
 }
 
+/// Parses the key of a family, followed by any worker name.
+fn with_worker(text: &str) -> Option<QualifiedKey> {
+    let (family, name) = text.rsplit_once(':')?;
+    QualifiedKey::parse(&format!("{family}:{}", worker::segment(name).ok()?)).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,6 +125,7 @@ mod tests {
             ("gpu", "limit team/gpu"),
             ("gpu:worker-1", "limit team/gpu:worker-1"),
             ("gpu--worker-1", "limit team/gpu:worker-1"),
+            ("ops/gpu:big_co", "limit ops/gpu:big-co-4322f781"),
             ("licences/matlab", "limit licences/matlab"),
             ("licences/gpu--a", "limit licences/gpu:a"),
             ("climit/gpu", "limit team/gpu"),

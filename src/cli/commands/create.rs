@@ -57,7 +57,7 @@ pub(in crate::cli) struct Arguments {
     /// Number of slots for a specific worker. May be repeated.
     #[arg(long = "override", value_name = "WORKER=N", requires = "per_worker")]
     overrides: Vec<String>,
-    /// Maximum number of workers.
+    /// Maximum number of active workers.
     #[arg(long, value_name = "N", requires = "per_worker")]
     max_workers: Option<i32>,
     /// Seconds without holders or waiting requests after which the lock, or a worker's limit, is
@@ -239,6 +239,9 @@ async fn ensure_not_in_family(server: &Server, target: &LimitKey) -> Result<(), 
 /// Fails if an option does not apply to this kind of object, or a required option is missing.
 fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String> {
     let key = target.short();
+    // Only a family maps the names of workers, so no request could name such a limit.
+    let written = crate::api::worker::with_names(&target.text());
+    Key::parse(&written).map_err(|cause| format!("invalid limit {written}: {cause}"))?;
     match target.kind {
         LimitKind::Lock if arguments.names.is_some() => {
             return Err(format!(
@@ -377,12 +380,8 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
             .and_then(|(worker, slots)| Some((worker, slots.parse::<u32>().ok()?)))
             .filter(|(worker, _)| !worker.is_empty())
             .ok_or_else(|| format!("--override {entry}: expected WORKER=N, such as worker-3=4"))?;
-        let key = Key::parse(worker).ok();
-        if key.is_none_or(|it| it.segments().count() != 1) {
-            return Err(format!(
-                "--override {entry}: invalid worker name {worker:?}; use lowercase letters and digits, separated by a single '-' or '.'"
-            ));
-        }
+        crate::api::worker::segment(worker)
+            .map_err(|why| format!("--override {entry}: invalid worker name {worker:?}; {why}"))?;
         overrides.insert(worker.to_owned(), slots.into());
     }
     Ok(json_object([
@@ -568,7 +567,7 @@ mod tests {
                 "--pod-label \"label!\"",
             ),
             (
-                "gpu --slots 3 --per-worker --override W_1=4",
+                "gpu --slots 3 --per-worker --override gpu:w=4",
                 "invalid worker name",
             ),
             ("lock/deploy --until-ready", "a limit with --slots 1"),

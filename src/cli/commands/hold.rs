@@ -107,7 +107,8 @@ struct NewHoldArgs {
     /// indefinitely.
     #[arg(long, value_name = "TIME")]
     timeout: Option<String>,
-    /// Worker whose slots to use, for limits with perWorker.
+    /// Worker whose slots to use, for limits with perWorker. Defaults to SLUICE_WORKER, WORKER_ID or
+    /// the pod's mounted label sluice.dev/worker.
     #[arg(long, value_name = "NAME")]
     worker: Option<String>,
     /// Queue priority; higher values go first. Values above 0 must be allowed by an administrator.

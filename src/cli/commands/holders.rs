@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 
+use crate::api::worker;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
@@ -82,7 +83,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     notes.extend(unhealthy::messages(&report.unhealthy));
     let mut items = rows::holders(&limit, &holder_info, now);
     for limit in &workers {
-        let worker = limit.key.parent().map(|(_, worker)| worker.to_string());
+        let worker = limit
+            .key
+            .parent()
+            .map(|(_, it)| worker::name(it.as_str()).into_owned());
         let rows = rows::holders(limit, &holder_info, now).into_iter();
         items.extend(rows.map(|row| rows::HolderRow {
             worker: worker.clone(),

@@ -224,14 +224,21 @@ fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) ->
             position.as_deref().unwrap_or("-").into(),
             item.namespace.as_str().into(),
             request::short(waiter.kind, &item.name).into(),
-            item.key.as_str().into(),
+            crate::api::worker::with_names(&item.key).into(),
             waiter.amount.map(format::amount).unwrap_or_default().into(),
             item.priority.to_string().into(),
             format::age(now, waiter.arrival).into(),
             item.overtakable.cell(now).unwrap_or_default().into(),
             item.user.as_deref().unwrap_or_default().into(),
             item.holder.as_deref().unwrap_or_default().into(),
-            Cell::toned(format!("{}: {}", item.reason, item.brief), tone),
+            Cell::toned(
+                format!(
+                    "{}: {}",
+                    item.reason,
+                    crate::api::worker::with_names(&item.brief)
+                ),
+                tone,
+            ),
         ]);
     }
     let (own, short) = (key.namespace.as_str(), key.short());

@@ -6,6 +6,7 @@ mod names;
 use kube::api::DynamicObject;
 use serde_json::json;
 
+use crate::api::names::{MANUAL_SLOTS, PARENT_SLOTS};
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
@@ -104,6 +105,12 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
         let worker = family.worker.as_str();
         let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
         limits::merge(server, &family.target, &family.object, patch).await?;
+        // A manual scale would outlast an override that equals the previous assignment.
+        if let Some(own) = object.filter(is_scaled) {
+            let annotations = json!({MANUAL_SLOTS: null});
+            let patch = json!({"metadata": {"annotations": annotations}, "spec": {"slots": slots}});
+            limits::merge(server, target, &own, patch).await?;
+        }
         let slots = counted(slots);
         return output::print_line(&format!(
             "worker {worker} of {} now has {slots} (spec.perWorker.overrides)",
@@ -121,6 +128,13 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
     let unused = named_slots::unused_note(&translate::limit(target.kind, changed));
     output::print_notes(unused.as_slice());
     Ok(())
+}
+
+/// Returns whether a user has set the slots of a worker's limit.
+fn is_scaled(worker: &DynamicObject) -> bool {
+    let annotations = kube::ResourceExt::annotations(worker);
+    let slots = worker.data["spec"]["slots"].to_string();
+    annotations.contains_key(MANUAL_SLOTS) || annotations.get(PARENT_SLOTS) != Some(&slots)
 }
 
 /// Describes the new slot count and its effect on current holders.

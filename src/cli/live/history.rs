@@ -64,16 +64,20 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
     let mut samples: BTreeMap<LimitKey, Sample> = all.collect();
     let families = limits.iter().filter(|it| is_family(it));
     let families: BTreeSet<&LimitKey> = families.map(|it| &it.key).collect();
+    let mut waiting: BTreeMap<LimitKey, u64> = BTreeMap::new();
     for worker in limits {
         let family = worker.key.parent().map(|it| it.0);
         let family = family.filter(|it| families.contains(it));
-        let Some(sum) = family.and_then(|it| samples.get_mut(&it)) else {
+        let Some((sum, family)) = family.and_then(|it| Some((samples.get_mut(&it)?, it))) else {
             continue;
         };
         let one = sample(worker, now);
         sum.in_use = sum.in_use.saturating_add(one.in_use);
         sum.slots = sum.slots.saturating_add(one.slots);
-        sum.waiting = sum.waiting.saturating_add(one.waiting);
+        // The family's own count includes its workers, unless an older controller wrote it.
+        let waiting = waiting.entry(family).or_default();
+        *waiting = waiting.saturating_add(one.waiting);
+        sum.waiting = sum.waiting.max(*waiting);
     }
     samples
 }
@@ -144,6 +148,6 @@ mod tests {
             let one = history.get(&limits[at].key)[0];
             (one.in_use, one.slots, one.waiting)
         };
-        assert_eq!([numbers(0), numbers(1)], [(3, 5, 3), (2, 2, 1)]);
+        assert_eq!([numbers(0), numbers(1)], [(3, 5, 2), (2, 2, 1)]);
     }
 }

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
 use super::rates::unavailable;
+use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Tone, printable};
 use crate::cli::query::rows;
@@ -22,6 +23,9 @@ pub(in crate::cli) struct LiveLimitRow {
     /// The name of a hashed lock, escaped for display.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) lock_name: Option<String>,
+    /// The key with the original name of its worker, if that differs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) worker_key: Option<String>,
     /// The total slots, summed over all workers for a family. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
@@ -38,9 +42,10 @@ pub(in crate::cli) struct LiveLimitRow {
 }
 
 impl LiveLimitRow {
-    /// Returns the name of a hashed lock, or else the key.
+    /// Returns the name of a hashed lock or worker, or else the key.
     pub(in crate::cli) fn displayed_key(&self) -> &str {
-        self.lock_name.as_ref().unwrap_or(&self.key)
+        let name = self.lock_name.as_ref().or(self.worker_key.as_ref());
+        name.unwrap_or(&self.key)
     }
 }
 
@@ -100,6 +105,7 @@ pub(super) fn limit_row(
     LiveLimitRow {
         kind: row.kind,
         namespace: row.namespace,
+        worker_key: Some(worker::with_names(&row.key)).filter(|it| *it != row.key),
         key: row.key,
         lock_name: snapshot
             .cluster

@@ -9,6 +9,7 @@ use super::live_snapshot::LiveSnapshot;
 use super::rates::unavailable;
 use super::request_row::{self, RequestRow};
 use crate::api::key::quoted;
+use crate::api::worker;
 use crate::cli::query::explain::{self, Explanation, State};
 use crate::cli::query::request::RequestInfo;
 use crate::ledger::{LimitKey, LimitKind, Reason};
@@ -82,7 +83,7 @@ fn shortfall(
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
     let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
     let name = snapshot.cluster.lock_names.get(&key);
-    let name = name.map_or_else(|| key.text(), |it| quoted(&it));
+    let name = name.map_or_else(|| worker::with_names(&key.text()), |it| quoted(&it));
     let name = match key.namespace == read.view.namespace {
         true => name,
         false => format!("{}/{name}", key.namespace),

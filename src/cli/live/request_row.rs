@@ -6,6 +6,7 @@
 use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
+use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::overtaking::Overtakable;
 use crate::cli::query::request::RequestInfo;
@@ -190,7 +191,7 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
 
 /// Formats the per-worker limit and the priority of a waiter, and who can overtake it, if notable.
 fn note(waiter: &Waiter, limit: &LimitKey, overtakable: Option<String>) -> Option<String> {
-    let worker = (waiter.limit != *limit).then(|| waiter.limit.text());
+    let worker = (waiter.limit != *limit).then(|| worker::with_names(&waiter.limit.text()));
     let priority = (waiter.priority != 0).then(|| format!("priority {}", waiter.priority));
     let overtakable = overtakable.map(|it| format!("can be overtaken {it}"));
     let notes: Vec<String> = worker

@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::limit_row::{LiveLimitRow, limit_row, workers};
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
+use crate::api::worker;
 use crate::cli::args::kind;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::workload::Workload;
@@ -75,7 +76,8 @@ fn query_forms(text: &str) -> Vec<String> {
 
 fn names_of_limit(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<String> {
     let key = &limit.key;
-    let names = std::iter::once(key.text()).chain(snapshot.cluster.lock_names.get(key));
+    let names = [worker::with_names(&key.text()), key.text()].into_iter();
+    let names = names.chain(snapshot.cluster.lock_names.get(key));
     let prefixes = [key.namespace.as_str(), key.kind.word()];
     let prefixed = names.flat_map(|name| prefixes.map(|prefix| format!("{prefix}/{name}")));
     prefixed.collect()

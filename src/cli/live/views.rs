@@ -190,7 +190,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     for worker in own {
         let mut worker_holders = request_row::holders(snapshot, worker);
         for holder in &mut worker_holders {
-            let note = worker.key.text();
+            let note = crate::api::worker::with_names(&worker.key.text());
             holder.note.get_or_insert(note);
         }
         holders.extend(worker_holders);

@@ -82,7 +82,8 @@ pub(in crate::cli) fn mode(mode: Mode) -> &'static str {
 /// as in `lock/production`.
 pub(in crate::cli) fn short(kind: &str, name: &str) -> String {
     match kind {
-        "limit" | "pod" => name.to_owned(),
+        "limit" => crate::api::worker::with_names(name),
+        "pod" => name.to_owned(),
         _ => format!("{kind}/{name}"),
     }
 }

@@ -14,6 +14,7 @@ use crate::ledger::{LimitKey, LimitKind, LimitObject, Name};
 pub(in crate::cli) struct Family {
     pub(in crate::cli) target: LimitKey,
     pub(in crate::cli) object: DynamicObject,
+    /// The worker's name, as in pod labels and the family's spec.
     pub(in crate::cli) worker: Name,
 }
 
@@ -37,7 +38,7 @@ pub(in crate::cli) async fn family(
     Ok(family.map(|object| Family {
         target,
         object,
-        worker,
+        worker: Name::from(&*crate::api::worker::name(worker.as_str())),
     }))
 }
 

@@ -10,7 +10,7 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
 use crate::api::key::quoted;
-use crate::api::names;
+use crate::api::{names, worker};
 use crate::cli::args::lock_name;
 use crate::ledger::LimitKey;
 
@@ -58,15 +58,15 @@ impl LockNames {
     pub(in crate::cli) fn label(&self, key: &LimitKey) -> String {
         match self.0.get(key) {
             Some(name) => format!("lock {} in namespace {}", quoted(name), key.namespace),
-            None => key.to_string(),
+            None => worker::with_names(&key.to_string()),
         }
     }
 
-    /// Replaces the hashed locks in one of the ledger's messages with their labels, for display.
+    /// Replaces the hashed locks and workers in one of the ledger's messages with their names.
     pub(in crate::cli) fn substitute(&self, message: &str) -> String {
         let replace =
             |text: String, key: &LimitKey| text.replace(&key.to_string(), &self.label(key));
-        self.0.keys().fold(message.to_owned(), replace)
+        self.0.keys().fold(worker::with_names(message), replace)
     }
 }
 

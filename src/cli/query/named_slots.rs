@@ -93,7 +93,7 @@ fn partition_paused(limit: &LimitObject) -> (Vec<PausedName>, Vec<PausedName>) {
         let (worker, name) = split_paused_key(key.as_str());
         PausedName {
             name: name.to_owned(),
-            worker: worker.map(str::to_owned),
+            worker: worker.map(|it| crate::api::worker::name(it).into_owned()),
             reason: reason.to_string(),
         }
     });

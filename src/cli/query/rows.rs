@@ -28,6 +28,9 @@ pub(in crate::cli) struct LimitRow {
     /// Name with which a lock was created on demand. Only if the key is its hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) lock_name: Option<String>,
+    /// Name of the worker, as in pod labels. Only for a worker's limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) worker: Option<String>,
     /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
@@ -139,12 +142,14 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         (_, Parsed::Broken(error)) => format!("status: {error}"),
         _ => "no controller has reconciled it yet".to_owned(),
     };
+    let parent = limit.key.parent().filter(|_| limit.owner.is_some());
     LimitRow {
         kind: limit.key.kind.word(),
         namespace: limit.key.namespace.to_string(),
         key: limit.key.text(),
         name: limit.key.name.to_string(),
         lock_name: None,
+        worker: parent.map(|(_, it)| crate::api::worker::name(it.as_str()).into_owned()),
         slots: spec
             .filter(|_| limit.key.kind == LimitKind::Limit)
             .map(|spec| spec.capacity),
@@ -155,7 +160,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         paused_names: named_slots::paused(limit),
         unused_names: named_slots::unused(limit),
         per_worker: spec.is_some_and(|spec| spec.family.is_some()),
-        in_use: used(limit),
+        in_use: family_total(limit).unwrap_or_else(|| used(limit)),
         outside: limit.counted_outside().map(|outside| outside.units),
         waiting: status.map_or(0, |it| it.waiting),
         mode: spec.map(|spec| format::mode(spec.mode)),
@@ -163,6 +168,13 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
         message: ready.map_or(broken, |it| it.message.to_string()),
     }
+}
+
+/// Returns the usage of all workers, if the limit is a family.
+fn family_total(limit: &LimitObject) -> Option<u64> {
+    limit.spec.read()?.family.as_ref()?;
+    let status = limit.status.read()?;
+    status.taken.or(u64::try_from(status.in_use).ok())
 }
 
 /// Like [`limit`], with the name of a hashed lock.
@@ -268,6 +280,7 @@ impl LimitRow {
     /// there is none.
     pub(in crate::cli) fn state(&self) -> (String, Tone) {
         let more = self.slots.and_then(|slots| self.in_use.checked_sub(slots));
+        let more = more.filter(|_| !self.per_worker);
         match (self.mode, self.ready) {
             (Some("Paused"), _) => ("Paused".to_owned(), Tone::Notable),
             (Some("Disabled"), _) => ("Disabled: pods start immediately".to_owned(), Tone::Faint),

@@ -6,7 +6,8 @@
 //! `charts/sluice/templates/admission/job-*.yaml` implement the same rule, and
 //! `tests/cases/jobs.yaml` is run against both.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::json;
@@ -61,6 +62,7 @@ struct TemplateWire {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct TemplateMetaWire {
+    labels: BTreeMap<String, String>,
     annotations: BTreeMap<String, String>,
 }
 
@@ -192,7 +194,8 @@ impl JobWire {
 
 /// Converts a Job to a request. `own_priority` is the priority from its pods' PriorityClass.
 pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> RequestView {
-    let view = from_metadata(&wire.metadata, own_priority, priority_max);
+    let mut view = from_metadata(&wire.metadata, own_priority, priority_max);
+    inherit_labels(&mut view, &wire.spec.template.metadata.labels);
     let is_left_alone = wire.left_alone().is_some();
     let has_grant_record = wire.metadata.annotations.contains_key(names::GRANTED);
     let suspended = wire.spec.suspend;
@@ -239,6 +242,20 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
         }),
         ..view
     }
+}
+
+/// Adds the labels that only the pod template has, so that they can select a worker.
+fn inherit_labels(view: &mut RequestView, template: &BTreeMap<String, String>) {
+    let (labels, mut inherited) = (Arc::make_mut(&mut view.labels), BTreeSet::new());
+    for (label, value) in template {
+        labels
+            .entry(label.as_str().into())
+            .or_insert_with_key(|label| {
+                inherited.insert(label.clone());
+                value.as_str().into()
+            });
+    }
+    view.worker_labels = super::pod::worker_labels(labels, inherited);
 }
 
 const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably: move the annotations to spec.template.metadata";

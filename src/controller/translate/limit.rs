@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
-use crate::api::{ConcurrencyLimitSpecExtension, LockSpecExtension, names};
+use crate::api::{ConcurrencyLimitSpecExtension, LockSpecExtension, names, worker};
 use crate::convert::{limit_spec, lock_spec, with_startup, with_terminating_timeout};
 use crate::ledger::{
     ExternalUsage, LimitKey, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
@@ -66,18 +66,25 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
         Err(why) => (None, Some(why)),
     };
     let readable = |spec| usage_error.map_or(spec, |why| Parsed::Broken(why.into()));
+    let spec = readable(to_parsed(read_spec(kind, spec)));
+    let unmatched_setting = spec.read().and_then(|spec| {
+        let family = spec.family.as_ref()?;
+        let overrides = family.overrides.keys().map(Name::as_str);
+        worker::unmatched_setting(&meta.name, family.label.as_str(), overrides).map(Arc::from)
+    });
     LimitObject {
         key: LimitKey::new(kind, namespace.clone(), meta.name.as_str().into()),
         uid: meta.uid.as_str().into(),
         version: version(&meta.resource_version),
         generation: meta.generation,
         deleting: meta.deletion_timestamp.is_some(),
-        spec: readable(to_parsed(read_spec(kind, spec))),
+        spec,
         status: to_parsed(status::read(kind, status, &namespace).map(Arc::new)),
         owner: owner(&meta),
         released: released(&meta),
         set_aside: quarantine_reason(&meta),
         outside,
+        unmatched_setting,
     }
 }
 
@@ -128,6 +135,7 @@ fn owner(meta: &MetaWire) -> Option<Owner> {
         uid: uid.into(),
         generation,
         units: annotation(names::PARENT_SLOTS).and_then(|text| text.parse().ok()),
+        manual_units: annotation(names::MANUAL_SLOTS).and_then(|text| text.parse().ok()),
     })
 }
 
@@ -232,6 +240,7 @@ mod tests {
             uid: "u".into(),
             generation: 3,
             units: 2,
+            manual_units: None,
         };
         let key = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu--w".into());
         let manifest = child_manifest(&key, &family, &spec);
@@ -243,6 +252,7 @@ mod tests {
                 uid: "u".into(),
                 generation: 3,
                 units: Some(2),
+                manual_units: None,
             })
         );
     }

@@ -91,8 +91,13 @@ pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
         (names::IF_MISSING, &text.if_missing),
     ];
     let annotations = annotations.map(|(key, value)| (annotation_path(key), value));
-    let labels = opening.labels.iter();
-    let labels = labels.map(|(key, value)| (metadata_path("labels", key.as_str()), value));
+    let labels = opening.labels.iter().flat_map(|(key, value)| {
+        let own = metadata_path("labels", key.as_str());
+        match opening.inherited_labels.contains(key) {
+            true => vec![(format!("/spec/template{own}"), value), (own, &None)],
+            false => vec![(own, value)],
+        }
+    });
     let all = annotations.into_iter().chain(labels);
     all.map(|(path, value)| test(&path, optional(value.as_ref())))
         .collect()

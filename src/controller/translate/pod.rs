@@ -1,6 +1,6 @@
 //! Converts a pod to a request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,11 +12,12 @@ use super::pod_wire::{GateWire, PodWire};
 use super::status::micros;
 use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as ApiLease};
 use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout, RequestSpec};
+use crate::api::worker;
 use crate::api::{names, request};
 use crate::convert::slot_names;
 use crate::ledger::{
     Amount, Ask, Attempt, Gates, Granted, GrantedLease, LimitKey, LimitKind, Mention, Micros, Name,
-    ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
+    ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version, WorkerLabels,
 };
 
 /// Converts a pod to a request. `priority_max` is the highest priority that an annotation can
@@ -64,7 +65,7 @@ pub(super) fn from_metadata(
         ),
         Err(bad) => Ask::Bad(bad.to_string().into()),
     };
-    let finalizers = meta.finalizers.iter();
+    let (labels, finalizers) = (labels(meta), meta.finalizers.iter());
     RequestView {
         uid: meta.uid.as_str().into(),
         name: meta.name.as_str().into(),
@@ -72,7 +73,8 @@ pub(super) fn from_metadata(
         arrival: arrival(meta.creation_timestamp.as_ref()),
         priority: effective_priority(own_priority, requested, priority_max),
         ask,
-        labels: Arc::new(labels(meta)),
+        worker_labels: worker_labels(&labels, BTreeSet::new()),
+        labels: Arc::new(labels),
         managed: is_managed(&meta.labels),
         attempt: attempt(text.attempt.as_ref()),
         text: Arc::new(text),
@@ -124,6 +126,23 @@ fn labels(meta: &MetaWire) -> BTreeMap<Name, Name> {
     let pair =
         |(key, value): (&String, &String)| (Name::from(key.as_str()), Name::from(value.as_str()));
     meta.labels.iter().map(pair).collect()
+}
+
+/// Maps every label value that is not a key segment, because a family can use any label.
+pub(super) fn worker_labels(
+    labels: &BTreeMap<Name, Name>,
+    inherited: BTreeSet<Name>,
+) -> Option<Arc<WorkerLabels>> {
+    let segments = labels.iter().filter_map(|(label, value)| {
+        let segment = worker::segment(value.as_str()).ok()?;
+        (segment != value.as_str()).then(|| (label.clone(), Name::from(&*segment)))
+    });
+    let segments = segments.collect();
+    let labels = WorkerLabels {
+        segments,
+        inherited,
+    };
+    (labels != WorkerLabels::default()).then(|| Arc::new(labels))
 }
 
 /// Returns whether `labels` include the managed label, which makes the controller watch the object.

@@ -53,6 +53,7 @@ fn lease(limit: &str, slot_names: Option<[&str; 2]>) -> GrantedLease {
 /// Returns the annotations that the gate-opening patch adds.
 fn annotations_of(leases: &[GrantedLease]) -> Value {
     let opening = OpenGate {
+        inherited_labels: Vec::new(),
         text: Arc::default(),
         labels: Vec::new(),
         attempt: Attempt::Number(0),
@@ -93,6 +94,7 @@ fn worker_spec(family: &Value, worker: &str) -> Value {
         uid: "u".into(),
         generation: 1,
         units: 4,
+        manual_units: None,
     };
     let manifest = child_manifest(&key(&format!("gpu--{worker}")), &owner, &spec);
     let again = limit(

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::super::transport::PatchOperation;
-use super::patch::{add, annotation_path, test, without_nulls};
-use crate::api::{names, slot_names};
+use super::patch::{add, annotation_path, remove, test, without_nulls};
+use crate::api::{names, slot_names, worker};
 use crate::convert::api_decay;
 use crate::ledger::{
     Admits, FamilyRef, LimitKey, LimitSpec, Mode, Name, NamedSlots, Operator, Order, ReleasePolicy,
@@ -13,7 +13,7 @@ use crate::ledger::{
 
 /// Returns the manifest for a new derived limit.
 pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) -> Value {
-    let metadata = json!({
+    let mut metadata = json!({
         "name": limit.name.as_str(),
         "namespace": limit.namespace.as_str(),
         "annotations": {
@@ -22,6 +22,13 @@ pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) ->
         },
         "ownerReferences": owners(family),
     });
+    // The label lets kubectl display and select a worker by its original name.
+    let name = limit
+        .parent()
+        .map(|(_, it)| worker::name(it.as_str()).into_owned());
+    if let Some(name) = name.filter(|it| it.len() <= worker::MAX_LABEL_LENGTH) {
+        metadata["labels"] = json!({names::WORKER: name});
+    }
     json!({
         "apiVersion": names::API_VERSION,
         "kind": "ConcurrencyLimit",
@@ -64,6 +71,13 @@ pub fn child_patch(
         ),
         add("/spec", spec_json(spec)),
     ];
+    // `remove` fails if the annotation is absent, so it is always added first.
+    let manual = annotation_path(names::MANUAL_SLOTS);
+    let units = family.manual_units.unwrap_or_default();
+    operations.push(add(&manual, json!(units.to_string())));
+    if family.manual_units.is_none() {
+        operations.push(remove(&manual));
+    }
     if is_lost {
         operations.push(add("/metadata/ownerReferences", owners(family)));
     }

@@ -43,7 +43,11 @@ pub(super) fn claim_mentions(namespace: &str, spec: &Value) -> Result<Vec<Mentio
 fn claim_limit(namespace: &str, entry: &Value) -> Option<Mention> {
     let key = entry.get("limit")?.as_str()?;
     let slots = entry.get("slots").map_or(Some(1), Value::as_i64)?;
-    let key = match entry.get("worker").and_then(Value::as_str) {
+    let key = match entry
+        .get("worker")
+        .and_then(Value::as_str)
+        .map(super::worker::segment)
+    {
         Some(worker) => format!("{key}:{worker}"),
         None => key.to_owned(),
     };

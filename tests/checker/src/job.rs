@@ -27,6 +27,12 @@ pub(super) fn as_pod(job: &Value) -> Value {
     if !is_whole && let Some(fields) = metadata.as_object_mut() {
         fields.remove("annotations");
     }
+    let inherited = spec["template"]["metadata"]["labels"].as_object();
+    for (key, value) in inherited.into_iter().flatten() {
+        if metadata["labels"].get(key).is_none() {
+            metadata["labels"][key] = value.clone();
+        }
+    }
     let has = |kind: &str| {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         conditions.any(|it| it["type"] == kind && it["status"] == "True")

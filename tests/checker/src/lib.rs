@@ -77,6 +77,7 @@ mod transcript;
 mod version;
 mod violation;
 mod waiters;
+mod worker;
 mod write;
 
 pub use assumptions::Assumptions;

@@ -99,7 +99,8 @@ fn serving(
             )),
         };
     };
-    if !is_segment(worker) {
+    let worker = super::worker::segment(worker);
+    if !is_segment(&worker) {
         return Err(format!(
             "label {label}={worker} names no worker of family {named}"
         ));

@@ -70,7 +70,10 @@ impl Limit {
     /// apply in addition to those for all workers.
     pub(super) fn paused_in_service(&self, worker: Option<&str>) -> BTreeSet<&String> {
         let is_paused = |name: &&String| {
-            let for_worker = |worker| self.paused_names.contains(&format!("{worker}:{name}"));
+            let for_worker = |worker: &str| {
+                let mut pauses = self.paused_names.iter().filter_map(|it| it.split_once(':'));
+                pauses.any(|it| it.1 == *name && super::worker::segment(it.0) == worker)
+            };
             self.paused_names.contains(*name) || worker.is_some_and(for_worker)
         };
         self.names_in_service().filter(is_paused).collect()

@@ -186,6 +186,7 @@ async fn controller_monitors_every_required_policy() {
                 "sluice-hint",
                 "sluice-claim-hint",
                 "sluice-edit-hint",
+                "sluice-family-hint",
                 "sluice-job-hint",
                 "sluice-limit-hint",
                 "sluice-lock-hint",

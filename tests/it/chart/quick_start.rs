@@ -19,7 +19,7 @@ pub(super) async fn run_documented_commands(ns: &TestNamespace) {
         let printed = shell.run(&line).await;
         check_documented_state(ns, &shell, &line, &printed).await;
     }
-    shell.run("kubectl delete job simulate").await;
+    shell.run("kubectl delete job simulate compile").await;
     ns.holders("matlab", []).await;
 }
 
@@ -32,6 +32,8 @@ async fn check_documented_state(ns: &TestNamespace, shell: &Shell, line: &str, p
     } else {
         if line.starts_with("sluice why") {
             assert!(printed.contains("is full"), "{line}: {printed}");
+        } else if line.ends_with("examples/workers.yaml") {
+            ns.used("build--worker-1", 2, 1).await;
         } else if line.starts_with("sluice lock") {
             assert!(printed.contains("only one of us"), "{line}: {printed}");
         } else if line.starts_with("kubectl get events") {

@@ -12,6 +12,7 @@ mod earlier_client;
 mod holds;
 mod named_slots;
 mod startup;
+mod workers;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -180,7 +180,7 @@ async fn examples_work_as_documented() {
     fixture.end("finance-export").await;
     fixture.sluice("create lock/deploy");
     let namespace = fixture.namespace();
-    fixture.sluice(&format!("lock deploy -n {namespace} --holder demo -- true"));
+    fixture.sluice("lock deploy --holder demo -- true");
     let log = log_with(&fixture, 4).await;
 
     let page = read_repository_file(PAGE);

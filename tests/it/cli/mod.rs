@@ -41,6 +41,7 @@ mod transparency;
 mod ui;
 mod unhealthy;
 mod why;
+mod workers_page;
 
 use serde_json::Value;
 

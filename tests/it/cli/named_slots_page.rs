@@ -22,7 +22,7 @@ fn manifests() -> [String; 3] {
 
 /// Applies a manifest with the gate and label that admission would add. The shared control plane
 /// has no admission policies.
-async fn apply_gated(fixture: &Fixture, manifest: &str) {
+pub(super) async fn apply_gated(fixture: &Fixture, manifest: &str) {
     let mut object: Value = serde_yaml::from_str(manifest).unwrap();
     let pod = match object["kind"] == "Pod" {
         true => &mut object,

@@ -68,7 +68,8 @@ async fn wide_output_displays_names_paused_names_and_reasons() {
 
     let wide = kubectl(plane, &namespace, "get climit -o wide");
     let rows = words(&wide);
-    let header = "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE NAMES PAUSED-NAMES REASON";
+    let header =
+        "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE NAMES PAUSED-NAMES REASON WORKER";
     assert_eq!(rows[0].join(" "), header, "{wide}");
     let cells = [
         "98",

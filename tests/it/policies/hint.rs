@@ -485,3 +485,33 @@ async fn capped_priority_causes_a_warning() {
     let text = stderr("-10");
     assert!(!text.contains("warning:"), "{text}");
 }
+
+#[tokio::test]
+async fn unmatched_family_setting_has_the_same_warning_as_its_event() {
+    let cluster = policy_cluster("hint-family").await;
+    let warnings = |label: &str, worker: &str| {
+        let mut family =
+            limit(&json!({"perWorker": {"podLabel": label, "overrides": {worker: 1}}}));
+        family["metadata"]["name"] = "gpu".into();
+        let expected = sluice::api::worker::unmatched_setting("gpu", label, [worker]);
+        (cluster.apply_warnings(&family), expected)
+    };
+    for (label, worker) in [
+        ("customer", "gpu:worker-1"),
+        ("customer", "gpu--w1"),
+        ("customer", "big co"),
+        ("my label", "w"),
+        ("Example.com/worker", "w"),
+        ("a/b/c", "w"),
+        ("kubernetes.io/hostname", "w"),
+    ] {
+        eventually("the warning", async || match warnings(label, worker) {
+            (text, Some(expected)) if text.contains(&expected) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await;
+    }
+    for (label, worker) in [("Customer_ID", "big_co"), ("a--b.c/node", "gke--X")] {
+        assert_eq!(warnings(label, worker), (String::new(), None));
+    }
+}

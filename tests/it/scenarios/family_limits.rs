@@ -11,9 +11,9 @@ async fn pod_without_a_worker_waits_with_an_event() {
     fixture.family("build", 9).await;
     fixture.pod("none").slots("build").create().await;
     fixture
-        .pod("upper")
+        .pod("empty")
         .slots("build")
-        .worker("Worker_1")
+        .worker("")
         .create()
         .await;
     fixture
@@ -28,11 +28,8 @@ async fn pod_without_a_worker_waits_with_an_event() {
         message.contains("sluice.dev/worker") && message.contains("missing"),
         "{message}"
     );
-    let message = fixture.event("upper", "WorkerUnknown").await;
-    assert!(
-        message.contains("Worker_1") && message.contains("lowercase"),
-        "{message}"
-    );
+    let message = fixture.event("empty", "WorkerUnknown").await;
+    assert!(message.contains("sluice.dev/worker is empty"), "{message}");
     fixture.is_gated("none").await;
     fixture
         .edit(
@@ -107,7 +104,11 @@ async fn worker_limit_creation_failure_is_reported() {
     });
     let message = "every object needs the label team";
     fixture
-        .policy(creations, "has(object.metadata.labels)", message)
+        .policy(
+            creations,
+            "has(object.metadata.labels) && has(object.metadata.labels.team)",
+            message,
+        )
         .await;
     let limit = |name: &str, labels: Value| {
         let metadata = json!({"name": name, "labels": labels});

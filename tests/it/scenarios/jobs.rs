@@ -384,3 +384,30 @@ async fn newer_job_supersedes_a_waiting_one() {
     complete(&fixture, "new").await;
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn worker_label_comes_from_the_job_or_its_template() {
+    let fixture = Fixture::new("job-worker").await;
+    fixture
+        .limit_with("gpu", json!({"mode": "Paused", "perWorker": {}}))
+        .await;
+    for name in ["inherits", "overrides"] {
+        job(&fixture, name, slots("gpu"), |spec| {
+            spec["template"] = fixture.pod("").ungated().worker("Worker-3").template();
+        })
+        .await;
+    }
+    fixture.kubectl("label job overrides sluice.dev/worker=own");
+    fixture.edit_limit("gpu", json!({"mode": "Active"})).await;
+    for (name, limit) in [
+        ("inherits", "gpu--worker-3-716j0c1"),
+        ("overrides", "gpu--own"),
+    ] {
+        started(&fixture, name).await;
+        fixture.holders(limit, [name]).await;
+    }
+    for name in ["inherits", "overrides"] {
+        delete(&fixture, name, PropagationPolicy::Background).await;
+    }
+    fixture.finish().await;
+}

@@ -38,4 +38,5 @@ mod startup;
 mod termination;
 mod timeouts;
 mod unguarded;
+mod workers;
 mod writes;

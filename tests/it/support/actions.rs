@@ -324,10 +324,15 @@ impl TestNamespace {
 
     /// Returns a `sluice` command for this namespace, unless the line contains `--all`.
     pub(crate) fn sluice_here(&self, line: &str) -> Command {
-        let mut command = self.sluice_command(line);
-        if !words(line).contains(&"--all") {
+        let (options, program) = line.split_at(line.find(" -- ").unwrap_or(line.len()));
+        let mut command = self.sluice_command(options);
+        if !words(options)
+            .iter()
+            .any(|it| matches!(*it, "--all" | "-n"))
+        {
             command.args(["--namespace", self.namespace()]);
         }
+        command.args(words(program));
         command
     }
 

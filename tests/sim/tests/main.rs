@@ -4,5 +4,6 @@
 
 mod bugs;
 mod contract;
+mod fleet;
 mod history;
 mod seeds;

@@ -37,7 +37,7 @@ spec:
   - name: badWorkers
     expression: >-
       variables.slots.filter(s, has(s.worker) && !(
-        s.worker.matches('^{{ include "sluice.grammar.segment" . }}$')
+        s.worker.matches('^{{ include "sluice.grammar.worker" . }}$')
         && s.limit.substring(s.limit.lastIndexOf('/') + 1).replace(':', '--').size() + 2 + s.worker.size() <= 253))
         .map(s, s.worker)
   - name: badLocks
@@ -67,7 +67,7 @@ spec:
   - expression: variables.badWorkers.size() == 0
     messageExpression: >-
       'spec.slots: worker ' + {{ include "sluice.grammar.quoted" "variables.badWorkers[0]" }}
-      + ' is not of the form worker-1. Use a-z and 0-9, separated by a single "-" or ".". The limit and worker names'
+      + ' is not of the form worker-1. Use a valid label value. The limit and worker names'
       + ' together are limited to 253 characters'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-

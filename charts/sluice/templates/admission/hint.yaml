@@ -123,7 +123,9 @@ spec:
       + ' slot, write ' + variables.oneSlot[0] + '=1'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
-      'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
+      'label ' + variables.labelled[0] + (variables.labelled[0] in [{{ include "sluice.keys.request" . }}]
+        ? ' has no effect: use annotations to request slots and locks'
+        : ' has a prefix that is reserved for Sluice: use annotations to request slots and locks, and sluice.dev/worker or your own prefix for perWorker.podLabel')
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
       || variables.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'

@@ -4,7 +4,7 @@
 # - Reapplying a manifest with `suspend: false`, as Helm and Argo CD do, leaves a waiting Job suspended. To start it
 #   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
 # - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
-# - Editing the request or a label raises the attempt, as the "attempt" policy does for pods.
+# - Editing the request or a label, also of the pod template, raises the attempt, as the "attempt" policy does for pods.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -42,6 +42,7 @@ spec:
       {{ include "sluice.job.again" . }}
       || !object.spec.?suspend.orValue(false)
       || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
   variables:
@@ -50,6 +51,7 @@ spec:
   - name: edited
     expression: >-
       variables.waited && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k]))
   - name: attempt

@@ -40,6 +40,7 @@ spec:
   - name: edited
     expression: >-
       object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
       || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            variables.annotations[?k] != variables.oldAnnotations[?k])
   - name: oldAttempt
@@ -91,6 +92,8 @@ spec:
   - expression: >-
       !variables.waited || !variables.edited || variables.raised || variables.bypasses
       || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
+         && oldObject.spec.template.?metadata.?labels.orValue({}).all(k,
+              object.spec.template.?metadata.?labels[?k] == oldObject.spec.template.?metadata.?labels[?k])
          && object.metadata.?labels.orValue({}).all(k, !k.startsWith('sluice.dev/') || k in oldObject.metadata.?labels.orValue({}))
          && [{{ include "sluice.keys.grantInputs" . }}].all(k,
               variables.annotations[?k] == variables.oldAnnotations[?k])

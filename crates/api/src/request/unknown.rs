@@ -13,7 +13,7 @@ use crate::names;
 pub struct UnknownAnnotation {
     /// The key, quoted.
     key: String,
-    /// The request annotation that was probably intended.
+    /// The request annotation or label that was probably intended.
     intended: Option<&'static str>,
 }
 
@@ -25,6 +25,7 @@ pub fn unknown_annotation(annotations: &BTreeMap<String, String>) -> Option<Unkn
     annotations.keys().find_map(|key| {
         let intended = match key.strip_prefix(names::PREFIX) {
             Some(_) if is_known(key) => return None,
+            Some(_) if key == names::WORKER => Some("a label with that key"),
             Some(name) => with_name_like(&names::REQUEST_ANNOTATIONS, name),
             None => Some(with_similar_prefix(key)?),
         };

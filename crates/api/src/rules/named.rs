@@ -60,9 +60,12 @@ macro_rules! is_name {
 macro_rules! is_paused_key {
     () => {
         concat!(
-            "(k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:)?",
+            // The longer pattern would exceed the cost limit on keys that are too long for a label value.
+            "((k.size() > 127 ? k.matches('^[a-z0-9]+([-.][a-z0-9]+)*:",
             name!(),
-            "$') && !k.matches('^[^:]{254}|[^:]{64}$'))"
+            "$') : k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?",
+            name!(),
+            "$')) && !k.matches('^[^:]{254}|[^:]{64}$'))"
         )
     };
 }

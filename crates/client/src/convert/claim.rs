@@ -154,7 +154,7 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
         let name = match &entry.worker {
             Some(worker) => key
                 .key
-                .child(worker)
+                .child(&super::limit::segment(worker))
                 .map_err(|why| format!("spec.slots: worker of limit {}: {why}", entry.limit))?,
             None => key.key,
         };

@@ -1,11 +1,13 @@
 //! Converts the spec of a limit or lock to the ledger's spec.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use sluice_api::rules::STARTUP_ALONE;
+use sluice_api::slot_names::split_paused_key;
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
 use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec, Startup};
 use sluice_core::{
@@ -17,9 +19,12 @@ use sluice_core::{
 pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     let names = named_slots(&spec)?;
     let family = spec.per_worker.map(|per_worker| {
-        let overrides = per_worker.overrides.into_iter().map(|(worker, slots)| {
+        // If a worker is listed by both its segment and its name, the name comes last and applies.
+        let mut overrides = Vec::from_iter(per_worker.overrides);
+        overrides.sort_by_cached_key(|(worker, _)| segment(worker) != *worker);
+        let overrides = overrides.into_iter().map(|(worker, slots)| {
             let slots = non_negative("spec.perWorker.overrides", slots)?;
-            Ok((Name::from(worker), slots))
+            Ok((Name::from(&*segment(&worker)), slots))
         });
         Ok::<_, String>(FamilySpec {
             label: per_worker.pod_label.into(),
@@ -107,13 +112,24 @@ pub fn with_startup(spec: LimitSpec, startup: Option<Startup>) -> Result<LimitSp
     })
 }
 
+/// Returns the key segment of a worker. An invalid name is unchanged, and matches no worker.
+pub(super) fn segment(worker: &str) -> Cow<'_, str> {
+    sluice_api::worker::segment(worker).unwrap_or(worker.into())
+}
+
 fn named_slots(spec: &ConcurrencyLimitSpec) -> Result<Option<Arc<NamedSlots>>, String> {
     let Some(names) = spec.checked_names().map_err(|why| why.to_string())? else {
         return Ok(None);
     };
     let list = names.names().iter().map(|name| name.as_str().into());
     let paused = spec.paused_names.iter();
-    let paused = paused.map(|(key, reason)| (key.as_str().into(), reason.as_str().into()));
+    let paused = paused.map(|(key, reason)| {
+        let key = match split_paused_key(key) {
+            (Some(worker), name) => format!("{}:{name}", segment(worker)).into(),
+            (None, name) => name.into(),
+        };
+        (key, reason.as_str().into())
+    });
     Ok(Some(Arc::new(NamedSlots::new(list).with_paused(paused))))
 }
 

@@ -244,7 +244,12 @@ fn detail(
     }
     let paused = |index| names.get(index).and_then(NameStatus::paused);
     let parts = statuses.iter().enumerate();
-    let parts = parts.filter_map(|(index, limit)| status(limit, paused(index)));
+    let parts = parts.filter_map(|(index, limit)| match reported {
+        None if may_be_pending_worker(limit) => {
+            Some(format!("{} has not been created yet", limit.what))
+        }
+        _ => status(limit, paused(index)),
+    });
     let mut parts: Vec<String> = parts.collect();
     let has_paused_names = names.iter().any(|it| it.paused().is_some());
     if is_controller_absent(waited, statuses, has_paused_names) {
@@ -287,7 +292,14 @@ fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
     let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
     let for_capacity = reason.is_capacity() || reason == Reason::SlotTimeout;
     statuses.iter().all(is_read)
+        && (reason == Reason::LimitNotFound || !statuses.iter().any(may_be_pending_worker))
         && (statuses.iter().any(stops) || for_capacity && statuses.iter().any(is_full))
+}
+
+/// Returns whether a missing limit has the key of a worker. Only the controller knows why it has not
+/// created that limit.
+fn may_be_pending_worker(status: &LimitStatus) -> bool {
+    status.missing && status.key().contains(':')
 }
 
 fn status(status: &LimitStatus, paused_names: Option<&str>) -> Option<String> {

@@ -288,6 +288,8 @@ pub struct OpenGate {
     pub text: Arc<RequestText>,
     /// The worker labels that the grant was based on. The patch tests that they are unchanged.
     pub labels: Vec<(Name, Option<Name>)>,
+    /// The labels that a whole Job has only in its pod template.
+    pub inherited_labels: Vec<Name>,
     /// The attempt being granted.
     pub attempt: Attempt,
     /// The granted leases.
@@ -360,6 +362,8 @@ pub struct FamilyRef {
     /// The units that the family assigns to this worker. The spec differs if a user has overridden
     /// them.
     pub units: Units,
+    /// The units that a user has set on this worker's limit.
+    pub manual_units: Option<Units>,
 }
 
 /// A Kubernetes event.

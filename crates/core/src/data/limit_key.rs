@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use super::ids::Name;
@@ -86,6 +86,20 @@ impl LimitKey {
     pub fn child(&self, worker: &Name) -> Self {
         let name = format!("{}{SEGMENT_SEPARATOR}{worker}", self.name);
         Self::new(self.kind, self.namespace.clone(), name.into())
+    }
+
+    /// Returns a range that contains the keys of all workers of this family.
+    pub(crate) fn worker_range(&self) -> Range<Self> {
+        // `~` sorts after all characters of a key.
+        self.child(&"".into())..self.child(&"~".into())
+    }
+
+    /// Returns the last segment of a key in the [`worker_range`](Self::worker_range) of `family`,
+    /// unless the key has further segments.
+    pub(crate) fn worker_in(&self, family: &Self) -> Option<&str> {
+        let rest = self.name.as_str().strip_prefix(family.name.as_str())?;
+        let worker = rest.strip_prefix(SEGMENT_SEPARATOR)?;
+        (!worker.contains(SEGMENT_SEPARATOR)).then_some(worker)
     }
 
     /// Returns the family and the worker, if this key has the form of a derived limit's key.

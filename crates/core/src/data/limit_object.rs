@@ -60,6 +60,8 @@ pub struct LimitObject {
     pub set_aside: Option<Arc<str>>,
     /// The reported usage outside Sluice, if any.
     pub outside: Option<ExternalUsage>,
+    /// For a family, a warning about an override or pod label that matches no pod.
+    pub unmatched_setting: Option<Arc<str>>,
 }
 
 impl LimitObject {
@@ -104,6 +106,8 @@ pub struct Owner {
     pub generation: i64,
     /// The units that the family assigned to this worker in that generation, if known.
     pub units: Option<Units>,
+    /// The units that a user has set, as last recorded by a controller.
+    pub manual_units: Option<Units>,
 }
 
 impl Owner {
@@ -252,7 +256,7 @@ pub struct Level {
 pub struct FamilySpec {
     /// The pod label that identifies the worker.
     pub label: Name,
-    /// Slot counts for individual workers. All other workers get the family's count.
+    /// Slot counts for individual workers, by key segment. All other workers get the family's count.
     pub overrides: BTreeMap<Name, u32>,
     /// The maximum number of derived limits.
     pub workers_max: usize,

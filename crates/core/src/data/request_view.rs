@@ -36,6 +36,8 @@ pub struct RequestView {
     pub text: Arc<RequestText>,
     /// All labels, because a family may use any of them as its worker label.
     pub labels: Arc<BTreeMap<Name, Name>>,
+    /// How `labels` select workers, or `None` if each is the object's own and a valid key segment.
+    pub worker_labels: Option<Arc<WorkerLabels>>,
     /// Whether the object has the label that the watch selects.
     pub managed: bool,
     /// The attempt, or `None` if the annotation is invalid.
@@ -60,6 +62,15 @@ pub struct RequestView {
     pub job: Option<JobView>,
     /// A warning about a misspelt annotation key of a pod.
     pub unknown_annotation: Option<Name>,
+}
+
+/// The exceptions among the labels of a request.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct WorkerLabels {
+    /// The key segment for each label whose value is not one.
+    pub segments: BTreeMap<Name, Name>,
+    /// The labels that a whole Job has only in its pod template.
+    pub inherited: BTreeSet<Name>,
 }
 
 /// The raw annotations of a request. A field is `None` if its annotation is absent.
@@ -236,6 +247,7 @@ impl RequestView {
             ask,
             text: Arc::clone(&TEXT),
             labels: Arc::clone(&LABELS),
+            worker_labels: None,
             managed: true,
             attempt: Some(Attempt::Number(0)),
             gates: Gates {
@@ -254,6 +266,13 @@ impl RequestView {
         }
     }
 
+    /// Returns the key segment of the worker that a label selects.
+    pub(crate) fn worker(&self, label: &Name) -> Option<&Name> {
+        let mapped = self.worker_labels.as_ref();
+        let mapped = mapped.and_then(|it| it.segments.get(label));
+        mapped.or_else(|| self.labels.get(label))
+    }
+
     /// Returns the estimated memory needed to track the request, in kilobytes.
     pub(crate) fn weight(&self) -> usize {
         let mentions = match &self.ask {
@@ -266,7 +285,8 @@ impl RequestView {
             .flatten();
         let claim = self.claim.iter();
         let holder = claim.flat_map(|claim| claim.description.iter().chain(&claim.user));
-        let labels = self.labels.iter();
+        let segments = self.worker_labels.iter().flat_map(|it| &it.segments);
+        let labels = self.labels.iter().chain(segments);
         let bytes = |text: &Name| text.as_str().len();
         let bytes = labels
             .map(|(label, value)| bytes(label).saturating_add(bytes(value)))
@@ -279,7 +299,7 @@ impl RequestView {
     /// Discards the request's contents to save memory, and marks it invalid with `message`.
     pub(crate) fn discard_contents(&mut self, message: String) {
         self.ask = Ask::Bad(message.into());
-        self.labels = Arc::default();
+        (self.labels, self.worker_labels) = (Arc::default(), None);
         if let Some(claim) = &mut self.claim {
             (claim.description, claim.user) = (None, None);
         }

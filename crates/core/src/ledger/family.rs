@@ -1,29 +1,20 @@
 //! Limit families, which have one limit per worker (docs/internals/design.md, section 6).
 //!
-//! A worker is first registered in the family's status by compare-and-swap, so that `maxWorkers`
-//! holds across all controllers. Its limit is then created, kept in sync with the family's spec,
-//! and deleted once idle (`limit/worker.rs`). In every other respect a worker limit is an ordinary
-//! limit: it shares the code for recounts, grants and accounting.
-
-use std::collections::BTreeSet;
+//! A worker is first registered in the family's status (`worker_admission.rs`). Its limit is then
+//! created, kept in sync with the family's spec, and deleted once idle (`limit/worker.rs`). In every
+//! other respect a worker limit is an ordinary limit: it shares the code for recounts, grants and
+//! accounting.
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::{Effect, FamilyRef, LimitKey, Name, Span, Uid};
-use crate::limit::{ChildAction, DesiredWorker, StaleReason};
+use crate::data::{Effect, FamilyRef, LimitKey, LimitState, Span, Uid, sum};
+use crate::limit::{ChildAction, DesiredWorker, FamilyTotals, Limit, StaleReason};
+use crate::messages::EventMessage;
 
 /// Idle timeout of a worker limit whose family no longer exists.
 const ORPHAN_IDLE_TIMEOUT: Span = Span::seconds(600);
 
 impl Ledger {
-    /// Records that a request needs the limit of this worker.
-    pub(super) fn want_worker(&mut self, family: &LimitKey, worker: &Name) {
-        let limit = self.context.limits.get_mut(family);
-        if limit.is_some_and(|limit| limit.want_worker(worker)) {
-            self.work_queue.write(family);
-        }
-    }
-
     /// Enqueues a changed limit. For a worker limit, also enqueues the family, whose status may
     /// change with it.
     pub(super) fn enqueue_limit(&mut self, key: &LimitKey) {
@@ -42,41 +33,40 @@ impl Ledger {
         self.work_queue.requests(holders);
     }
 
-    /// Returns the workers to list in a family's status, or `None` if the limit is not a family.
-    ///
-    /// Registered workers that are still needed take precedence over new ones.
-    pub(super) fn desired_workers(&self, key: &LimitKey) -> Option<BTreeSet<Name>> {
-        let limit = self.context.limits.get(key)?;
-        let family = limit.spec()?.family.as_ref()?;
-        let mut workers = limit.status()?.workers.clone();
-        // The cache may lag, so a worker is unregistered only after a live read has confirmed that
-        // its limit does not exist.
-        workers.retain(|worker| {
-            let key = key.child(worker);
-            let limit = self.context.limits.get(&key);
-            !limit.is_some_and(|limit| limit.is_absent()) || self.is_worker_needed(&key)
+    /// Returns the totals to display in a family's status, or `None` if the limit is not a family.
+    pub(super) fn family_totals(&mut self, key: &LimitKey) -> Option<FamilyTotals> {
+        let (limits, now) = (&self.context.limits, self.context.now.tick);
+        limits.family(key)?;
+        let family = limits.get(key)?;
+        if let Some((totals, expiry)) = family.cached_totals(now) {
+            self.work_queue.wake(expiry, Timer::Limit(key.clone()));
+            return Some(totals);
+        }
+        let is_own = |(worker, limit): &(&LimitKey, &Limit)| {
+            !limit.exists() || limits.may_be_worker_of(worker, key)
+        };
+        let members = || limits.workers(key).filter(is_own).chain([(key, family)]);
+        let statuses =
+            || members().filter_map(|(member, it)| it.status().filter(|_| member != key));
+        // A holder from before the limit became a family can also have a lease on its worker.
+        let earlier = family.status()?.entries().filter(|lease| {
+            let mut workers = limits.workers(key);
+            workers.all(|(_, worker)| worker.lease(&lease.uid).is_none())
         });
-        if limit.is_deleting() {
-            return Some(workers);
-        }
-        for worker in limit.workers_wanted() {
-            if workers.len() < family.workers_max && self.is_worker_needed(&key.child(worker)) {
-                workers.insert(worker.clone());
-            }
-        }
-        Some(workers)
-    }
-
-    /// Returns `true` if the worker limit may exist or requests are waiting for it.
-    fn is_worker_needed(&self, key: &LimitKey) -> bool {
-        let limit = self.context.limits.get(key);
-        limit.is_some_and(|limit| limit.may_exist()) || self.context.queues.is_wanted(key)
+        let earlier = sum(earlier.map(|lease| lease.amount.held()));
+        let waiting = members().map(|(member, _)| self.context.queues.waiting(member));
+        let totals = FamilyTotals {
+            held: sum(statuses().map(LimitState::held).chain([earlier])),
+            taken: sum(statuses().filter_map(|it| it.taken).chain([earlier])),
+            waiting: waiting.fold(0, usize::saturating_add),
+        };
+        self.context.limits.get_mut(key)?.record_totals(totals, now);
+        Some(totals)
     }
 
     /// Creates missing limits for registered workers, and updates specs that have drifted from the
     /// family's.
     pub(super) fn reconcile_workers(&mut self, key: &LimitKey) {
-        self.drop_unwanted_workers(key);
         let Some(limit) = self.context.limits.get(key) else {
             return;
         };
@@ -91,6 +81,7 @@ impl Ledger {
             uid: object.uid.clone(),
             generation: object.generation,
             units: spec.capacity,
+            manual_units: None,
         };
         let spec = spec.clone();
         let status = limit.status();
@@ -112,24 +103,18 @@ impl Ledger {
             }
             self.apply_child_action(&worker_key, action);
         }
+        self.evict_idle_workers(key);
+        self.emit_unmatched_setting(key);
     }
 
-    fn drop_unwanted_workers(&mut self, key: &LimitKey) {
-        let Some(limit) = self.context.limits.get(key) else {
-            return;
-        };
-        for worker in limit.workers_wanted().clone() {
-            // A request that is being aborted leaves its queue briefly, but still names the limit.
-            let worker_key = key.child(&worker);
-            let limit = self.context.limits.get(&worker_key);
-            let named = limit.is_some_and(|limit| !limit.named_by().is_empty());
-            if !named
-                && !self.is_worker_needed(&worker_key)
-                && let Some(limit) = self.context.limits.get_mut(key)
-            {
-                limit.drop_worker(&worker);
-                self.context.limits.remove_if_unused(&worker_key);
-            }
+    /// Emits one event per generation about an override or pod label that matches no pod.
+    fn emit_unmatched_setting(&mut self, key: &LimitKey) {
+        let limit = self.context.limits.get(key);
+        if let Some(warning) = limit.and_then(Limit::unreported_setting).map(str::to_owned)
+            && self.emit_for_limit(key, EventMessage::UnmatchedSetting(warning))
+            && let Some(limit) = self.context.limits.get_mut(key)
+        {
+            limit.mark_setting_reported();
         }
     }
 
@@ -142,15 +127,28 @@ impl Ledger {
         let waited_for = self.context.queues.is_wanted(key);
         let now = self.context.now.tick;
         if let Some(limit) = self.context.limits.get_mut(key) {
+            let was_idle = limit.idle_since().is_some();
             let action = limit.delete_if_idle(waited_for, idle_timeout, now);
+            if limit.idle_since().is_some() != was_idle
+                && let Some((family, _)) = self.context.limits.parent_family(key)
+            {
+                self.work_queue.write(&family);
+            }
             self.apply_child_action(key, action);
         }
     }
 
-    fn apply_child_action(&mut self, key: &LimitKey, action: ChildAction) {
+    /// Applies the next action of a worker limit.
+    pub(super) fn apply_child_action(&mut self, key: &LimitKey, action: ChildAction) {
         match action {
             ChildAction::Nothing => {}
             ChildAction::Write(write) => self.work_queue.effect(Effect::WriteChild(write)),
+            ChildAction::Revert(write) => {
+                self.work_queue.effect(Effect::WriteChild(write));
+                if let Some((family, _)) = key.parent() {
+                    self.emit_for_limit(key, EventMessage::EditReverted(family));
+                }
+            }
             ChildAction::Read => self.work_queue.write(key),
             ChildAction::ReadFamily => {
                 if let Some((family, _)) = key.parent()

@@ -363,7 +363,8 @@ fn names_limit(view: &RequestView, wants: &ParsedRequest, key: &LimitKey) -> boo
     wants.mentions.iter().any(|mention| {
         mention.limit == *key
             || family.as_ref().is_some_and(|(parent, worker)| {
-                mention.limit == *parent && view.labels.values().any(|value| value == worker)
+                let mut labels = view.labels.keys();
+                mention.limit == *parent && labels.any(|label| view.worker(label) == Some(worker))
             })
     })
 }

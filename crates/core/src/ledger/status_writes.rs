@@ -41,6 +41,7 @@ impl Ledger {
             return;
         };
         let workers = self.desired_workers(key);
+        let totals = workers.as_ref().and_then(|_| self.family_totals(key));
         let context = WriteContext {
             now: self.context.now,
             latest: self.context.latest,
@@ -52,6 +53,7 @@ impl Ledger {
             guards_missing: self.guards_missing.as_ref(),
             crds_lacking: self.crds_lacking.as_ref(),
             workers,
+            totals,
         };
         let Some(limit) = self.context.limits.get_mut(key) else {
             return;

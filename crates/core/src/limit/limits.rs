@@ -122,8 +122,8 @@ impl Limits {
         &'a self,
         family: &'a LimitKey,
     ) -> impl Iterator<Item = (&'a LimitKey, &'a Limit)> {
-        let is_worker = |key: &LimitKey| key.parent().is_some_and(|(parent, _)| parent == *family);
-        self.0.iter().filter(move |(key, _)| is_worker(key))
+        let range = self.0.range(family.worker_range());
+        range.filter(move |(key, _)| key.worker_in(family).is_some())
     }
 
     /// Tells a worker limit whether its family has slot names.
@@ -139,13 +139,13 @@ impl Limits {
     /// changed.
     pub(crate) fn propagate_family_names(&mut self, family: &LimitKey) -> Vec<LimitKey> {
         let has_names = self.get(family).is_some_and(Limit::is_named_family);
-        // Every worker key starts with the family's name and the separator, and `~` sorts after all
-        // characters of a key.
-        let range = family.child(&"".into())..family.child(&"~".into());
-        let changed = self.0.range_mut(range).filter_map(|(key, limit)| {
-            let is_worker = key.parent().is_some_and(|(parent, _)| parent == *family);
-            (is_worker && limit.set_family_has_names(has_names)).then(|| key.clone())
-        });
+        let changed = self
+            .0
+            .range_mut(family.worker_range())
+            .filter_map(|(key, limit)| {
+                let is_worker = key.worker_in(family).is_some();
+                (is_worker && limit.set_family_has_names(has_names)).then(|| key.clone())
+            });
         changed.collect()
     }
 
@@ -160,7 +160,8 @@ impl Limits {
             .get(family)
             .and_then(|limit| Some(&limit.status()?.workers));
         let max = self.family(family).map_or(0, |spec| spec.workers_max);
-        let full = reserved.is_some_and(|all| !all.contains(worker) && all.len() >= max);
+        let full = reserved.is_some_and(|all| !all.contains(worker) && all.len() >= max)
+            && !self.get(family).is_some_and(Limit::can_replace_workers);
         match self.get(key).and_then(|limit| limit.last_rejection.clone()) {
             _ if full => Cause::TooManyWorkers(family.clone()),
             Some(message) => Cause::ChildRefused(key.clone(), message),

@@ -18,6 +18,7 @@
 //! | `name_usage.rs` | usage totals of slot names |
 //! | `share.rs` | per-namespace bounds |
 //! | `quarantine.rs` | why a limit has stopped granting |
+//! | `family.rs` | what the leader caches about a family |
 //! | `worker.rs` | creating, updating and deleting worker limits |
 //!
 //! Slots are never counted from memory alone. `held` indexes a status that came from the server,
@@ -29,12 +30,13 @@ use std::sync::Arc;
 use crate::data::bounds::{BATCH_CHANGES_MAX, LEASES_MAX};
 use crate::data::{
     Batch, ExternalUsage, HolderKind, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode,
-    Name, Tick, Token, Uid, Units, Version,
+    Tick, Token, Uid, Units, Version,
 };
 use crate::messages::Conditions;
 
 mod accounting;
 mod audit;
+mod family;
 mod limits;
 mod live_read;
 mod name_usage;
@@ -56,11 +58,12 @@ pub(crate) use audit::Violation;
 pub(crate) use limits::Limits;
 pub(crate) use live_read::StaleReason;
 pub(crate) use values::{
-    Applied, ChildAction, ConfirmedState, DesiredWorker, LimitDelta, NewLease, NextWrite,
-    ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
+    Applied, ChildAction, ConfirmedState, DesiredWorker, FamilyTotals, LimitDelta, NewLease,
+    NextWrite, ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
 };
 
 use accounting::{PendingRelease, Usage};
+use family::FamilyState;
 use live_read::LiveRead;
 use rate::LeakyBucket;
 use worker::WorkerState;
@@ -131,8 +134,8 @@ pub(crate) struct Limit {
     family_quarantine: Option<Arc<str>>,
     /// Whether this is a worker limit whose family has or had slot names.
     family_has_names: bool,
-    /// For a family, the workers whose limits are needed.
-    workers_wanted: BTreeSet<Name>,
+    /// State used only by families.
+    family: FamilyState,
     /// Requests to reconcile when this limit changes.
     named_by: BTreeSet<Uid>,
     /// Removal deadlines for the leases of vanished holders that are known only through those
@@ -176,7 +179,7 @@ impl Limit {
             worker: WorkerState::default(),
             family_quarantine: None,
             family_has_names: false,
-            workers_wanted: BTreeSet::new(),
+            family: FamilyState::default(),
             named_by: BTreeSet::new(),
             settling: BTreeMap::new(),
             settling_written_at: None,

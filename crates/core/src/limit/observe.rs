@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::family::FamilyState;
 use super::names::has_names;
 use super::{Limit, LimitDelta, RecountPhase, Tombstone};
 use crate::data::{
@@ -126,6 +127,10 @@ impl Limit {
         if let Some(write) = &self.in_flight {
             delta.adopted = self.new_adoptions(write, status);
         }
+        if let Some(previous) = self.status() {
+            let unregistered = previous.workers.difference(&status.workers);
+            delta.unregistered.extend(unregistered.cloned());
+        }
         let mut held = BTreeMap::new();
         for lease in status.entries() {
             if !self.held.contains_key(&lease.uid) {
@@ -179,6 +184,7 @@ impl Limit {
         self.rejections = 0;
         self.last_rejection = None;
         self.worker.idle_since = None;
+        self.family = FamilyState::default();
     }
 
     /// Handles the deletion of the object. `tombstone` is its final state, if that was observed.
@@ -206,7 +212,7 @@ impl Limit {
     pub(super) fn is_unused(&self) -> bool {
         self.cached.is_none()
             && self.named_by.is_empty()
-            && self.tombstone.is_none()
+            && self.tombstone.iter().all(|it| it.holders.is_empty())
             && !self.read.is_in_flight()
             && !self.worker.is_being_written
     }

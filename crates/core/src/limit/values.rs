@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::data::{
     Attempt, ChildWrite, Epoch, Lease, LimitObject, LimitSpec, Micros, Name, Now, ReusePurpose,
-    StatusWrite, Tick, Token, Uid,
+    StatusWrite, Tick, Token, Uid, Units,
 };
 use crate::messages::NameConflict;
 
@@ -17,6 +17,15 @@ pub(crate) struct DesiredWorker {
     pub(crate) is_overridden: bool,
     /// Whether requests are waiting for the limit.
     pub(crate) waited_for: bool,
+}
+
+/// The sums over the workers of a family.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct FamilyTotals {
+    pub(crate) held: Units,
+    /// The units that are held, or consumed and not yet refilled.
+    pub(crate) taken: Units,
+    pub(crate) waiting: usize,
 }
 
 /// A lease to be written.
@@ -108,6 +117,8 @@ pub(crate) struct WriteContext<'a> {
     pub(crate) crds_lacking: Option<&'a Arc<str>>,
     /// For a family, the workers that have or should have a limit.
     pub(crate) workers: Option<BTreeSet<Name>>,
+    /// For a family, the counts to display in place of its own.
+    pub(crate) totals: Option<FamilyTotals>,
 }
 
 /// The result of polling a limit for its next write.
@@ -169,6 +180,8 @@ pub(crate) struct LimitDelta {
     pub(crate) shrunk: Vec<Uid>,
     /// Requests whose leases changed or will no longer be written.
     pub(crate) changed: Vec<Uid>,
+    /// Workers that a family no longer lists.
+    pub(crate) unregistered: Vec<Name>,
     /// Whether the object was created, replaced or deleted.
     pub(crate) is_replaced: bool,
     /// Whether requests that name this limit may now resolve to a different limit.
@@ -210,6 +223,8 @@ pub(crate) enum ConfirmedState {
 pub(crate) enum ChildAction {
     Nothing,
     Write(Box<ChildWrite>),
+    /// Like `Write`, but the write reverts a user's edit.
+    Revert(Box<ChildWrite>),
     /// Do a live read of the worker limit.
     Read,
     /// Do a live read of the family, whose cached version may be stale.

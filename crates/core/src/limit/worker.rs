@@ -4,11 +4,9 @@
 //! `ledger/family.rs` decides which workers have a limit, and this module reconciles each one. In
 //! every other respect a worker limit is an ordinary limit.
 
-use std::collections::BTreeSet;
-
 use super::names::constrain_worker_spec;
 use super::{ChildAction, DesiredWorker, Limit, StaleReason};
-use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Name, Owner, Span, Tick, Uid, Version};
+use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Owner, Span, Tick, Uid, Units, Version};
 
 /// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -36,14 +34,47 @@ impl Limit {
         owner.is_some()
     }
 
-    /// Returns `true` if a user has overridden the slots of this worker limit.
-    fn has_own_slots(&self) -> bool {
-        let owner = self
-            .cached
-            .as_ref()
-            .and_then(|cached| cached.owner.as_ref());
-        let assigned = owner.and_then(|owner| owner.units);
-        assigned.is_some() && assigned != self.spec().map(|spec| spec.capacity)
+    /// Returns the slot count that a user has set on this worker limit. `assigned` is the count
+    /// that the family assigned at the last update, if known.
+    fn manual_units(&self, assigned: Option<Units>) -> Option<Units> {
+        let (spec, owner) = (self.spec()?, self.object()?.owner.as_ref()?);
+        let names = spec.names.as_ref().map_or(Units::MAX, |it| it.count());
+        // The record is outdated if a user has scaled the limit again.
+        let recorded = owner.manual_units;
+        let recorded = recorded.filter(|units| names.min(*units) == spec.capacity);
+        recorded.or((assigned? != spec.capacity).then_some(spec.capacity))
+    }
+
+    /// Returns `true` if deleting this worker limit would lose a manual slot count, a quarantine or
+    /// reported external usage.
+    fn has_user_state(&self, owner: &Owner) -> bool {
+        self.manual_units(owner.units).is_some()
+            || self.object().is_some_and(|it| it.set_aside.is_some())
+            || self.outside().is_some_and(|it| it.units > 0)
+    }
+
+    /// Returns since when this limit could have been deleted without losing anything.
+    pub(crate) fn idle_since(&self) -> Option<Tick> {
+        self.worker.idle_since
+    }
+
+    /// Returns `true` if this controller's deletion of the limit is in flight.
+    pub(crate) fn is_deletion_in_flight(&self) -> bool {
+        self.worker.deleting.is_some()
+    }
+
+    /// Returns `true` if the last write was rejected or timed out, and its backoff has not elapsed.
+    pub(crate) fn is_backing_off(&self, now: Tick) -> bool {
+        self.read.is_needed() && self.no_write_before(now).is_some()
+    }
+
+    /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
+    pub(crate) fn evict(&mut self, now: Tick) -> ChildAction {
+        // The deletion would conflict. The response enqueues the family again.
+        if self.in_flight.is_some() || self.read.is_in_flight() || self.read.is_needed() {
+            return ChildAction::Nothing;
+        }
+        self.delete_if_idle(false, Span(0), now)
     }
 
     /// Returns `true` if this worker limit is being created, updated or deleted.
@@ -74,11 +105,6 @@ impl Limit {
         desired: DesiredWorker,
         now: Tick,
     ) -> ChildAction {
-        let DesiredWorker {
-            mut spec,
-            is_overridden,
-            waited_for,
-        } = desired;
         let undecided = self.read.is_in_flight() || self.read.is_needed();
         if self.worker.is_being_written || undecided {
             return ChildAction::Nothing;
@@ -86,62 +112,72 @@ impl Limit {
         if let Some(at) = self.no_write_before(now) {
             return ChildAction::Wait(at);
         }
-        let limit = self.key.clone();
         let family = FamilyRef {
-            units: spec.capacity,
+            units: desired.spec.capacity,
             ..family.clone()
         };
-        let write = match &self.cached {
-            None if !waited_for && self.worker.is_absent => return ChildAction::Nothing,
-            None if !waited_for => {
-                self.mark_stale(StaleReason::WorkerRegistered);
-                return ChildAction::Read;
-            }
-            None => ChildWrite::Create {
-                limit,
+        let action = match &self.cached {
+            None if desired.waited_for => ChildAction::Write(Box::new(ChildWrite::Create {
+                limit: self.key.clone(),
                 family,
-                spec,
-            },
-            Some(cached) => {
-                let owner = cached.owner.as_ref();
-                let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_orphaned();
-                let Some(owner) = owner.filter(is_own) else {
-                    return ChildAction::Nothing;
-                };
-                let is_ahead = !owner.is_orphaned() && owner.generation > family.generation;
-                if is_ahead && self.worker.family_read_for != Some(cached.version) {
-                    // Either an update of the family has not been observed yet, or the family was
-                    // restored from a backup. A live read distinguishes the two.
-                    self.worker.family_read_for = Some(cached.version);
-                    return ChildAction::ReadFamily;
-                }
-                let is_current = !owner.is_orphaned() && owner.generation == family.generation;
-                let assigned = owner.units.or(is_current.then_some(family.units));
-                let own = cached.spec.read().map(|it| it.capacity);
-                let own = own.filter(|own| assigned.is_some_and(|assigned| assigned != *own));
-                let is_newer = is_overridden && assigned != Some(family.units);
-                if let Some(own) = own.filter(|_| !is_newer) {
-                    spec.capacity = own;
-                }
-                constrain_worker_spec(&mut spec, cached.spec.read());
-                let is_recorded = spec.capacity == family.units || owner.units.is_some();
-                let is_same = is_current && is_recorded && cached.spec.read() == Some(&spec);
-                if cached.deleting || is_same {
-                    return ChildAction::Nothing;
-                }
-                ChildWrite::Update {
-                    limit,
-                    uid: cached.uid.clone(),
-                    version: cached.version,
-                    is_lost: owner.is_orphaned(),
-                    family,
-                    spec,
-                }
+                spec: desired.spec,
+            })),
+            None if self.worker.is_absent => ChildAction::Nothing,
+            None => {
+                self.mark_stale(StaleReason::WorkerRegistered);
+                ChildAction::Read
             }
+            Some(_) => self
+                .update_worker(family, desired)
+                .unwrap_or(ChildAction::Nothing),
         };
-        self.worker.is_being_written = true;
-        self.worker.is_absent = false;
-        ChildAction::Write(Box::new(write))
+        if let ChildAction::Write(_) | ChildAction::Revert(_) = action {
+            self.worker.is_being_written = true;
+            self.worker.is_absent = false;
+        }
+        action
+    }
+
+    /// Returns the action that brings an existing worker limit up to date, if it needs one.
+    fn update_worker(
+        &mut self,
+        mut family: FamilyRef,
+        desired: DesiredWorker,
+    ) -> Option<ChildAction> {
+        let cached = self.cached.as_ref()?;
+        let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_orphaned();
+        let owner = cached.owner.as_ref().filter(is_own)?;
+        let is_ahead = !owner.is_orphaned() && owner.generation > family.generation;
+        if is_ahead && self.worker.family_read_for != Some(cached.version) {
+            // Either an update of the family has not been observed yet, or the family was restored
+            // from a backup. A live read distinguishes the two.
+            self.worker.family_read_for = Some(cached.version);
+            return Some(ChildAction::ReadFamily);
+        }
+        let is_current = !owner.is_orphaned() && owner.generation == family.generation;
+        let assigned = owner.units.or(is_current.then_some(family.units));
+        let has_new_override = desired.is_overridden && assigned != Some(family.units);
+        family.manual_units = self.manual_units(assigned).filter(|_| !has_new_override);
+        let mut spec = desired.spec;
+        spec.capacity = family.manual_units.unwrap_or(family.units);
+        constrain_worker_spec(&mut spec, cached.spec.read());
+        let differs = cached.spec.read() != Some(&spec);
+        if cached.deleting || is_current && !differs && owner.manual_units == family.manual_units {
+            return None;
+        }
+        let is_edited = differs && is_current && assigned == Some(family.units);
+        let write = Box::new(ChildWrite::Update {
+            limit: self.key.clone(),
+            uid: cached.uid.clone(),
+            version: cached.version,
+            is_lost: owner.is_orphaned(),
+            family,
+            spec,
+        });
+        Some(match is_edited {
+            true => ChildAction::Revert(write),
+            false => ChildAction::Write(write),
+        })
     }
 
     /// Deletes a worker limit that has had no holders or waiting requests for `after`, or a lock
@@ -169,8 +205,9 @@ impl Limit {
             || cached.deleting;
         let idle = cached.spec.read().and_then(|spec| spec.idle);
         let after = match &cached.owner {
-            // A recreated limit would lose the slot count that a user has set.
-            Some(owner) => Some(after).filter(|_| !owner.is_orphaned() && !self.has_own_slots()),
+            Some(owner) => {
+                Some(after).filter(|_| !owner.is_orphaned() && !self.has_user_state(owner))
+            }
             // An operator may want to inspect a paused or quarantined lock.
             None => idle.filter(|_| self.still_grants()),
         };
@@ -196,12 +233,12 @@ impl Limit {
     /// deleted.
     pub(crate) fn on_worker_written(&mut self, outcome: &ChildOutcome, now: Tick) -> bool {
         self.worker.is_being_written = false;
+        let deleted = self.worker.deleting.take();
         match outcome {
             ChildOutcome::Written(_) => false,
             // If the uids differ, the watch has already delivered the deletion, and possibly a new
             // incarnation.
             ChildOutcome::Deleted => {
-                let deleted = self.worker.deleting.take();
                 self.cached.as_ref().map(|cached| &cached.uid) == deleted.as_ref()
             }
             ChildOutcome::Unknown => {
@@ -215,22 +252,6 @@ impl Limit {
                 false
             }
         }
-    }
-
-    /// Records that a request needs this family's limit for `worker`. Returns `true` if it was not
-    /// already needed.
-    pub(crate) fn want_worker(&mut self, worker: &Name) -> bool {
-        self.workers_wanted.insert(worker.clone())
-    }
-
-    /// Returns the workers of this family whose limits are needed.
-    pub(crate) fn workers_wanted(&self) -> &BTreeSet<Name> {
-        &self.workers_wanted
-    }
-
-    /// Records that this family's limit for `worker` is no longer needed.
-    pub(crate) fn drop_worker(&mut self, worker: &Name) {
-        self.workers_wanted.remove(worker);
     }
 }
 

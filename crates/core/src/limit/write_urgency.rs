@@ -36,7 +36,11 @@ impl Limit {
             return WriteUrgency::Nothing;
         };
         let now = context.now.tick;
-        let diff = StatusDiff::between(base, next);
+        let mut diff = StatusDiff::between(base, next);
+        // A family's `taken` changes without its level.
+        if diff == StatusDiff::Nothing && context.totals.is_some() && base.taken != next.taken {
+            diff = StatusDiff::Cosmetic;
+        }
         let is_used = next.level.is_some() || base.level.is_some();
         let crosses_zero = next.waiting == 0 || base.waiting == 0;
         let ours = base

@@ -59,7 +59,7 @@ pub enum Cause {
     Quarantined(LimitKey),
     /// The limit's status cannot store another lease.
     LeasesFull(LimitKey),
-    /// The pod's worker label is missing, or its value is not valid in a key.
+    /// The pod's worker label is missing, empty or too long.
     WorkerUnknown(LimitKey, Name, Arc<str>),
     /// The family has reached its maximum number of workers.
     TooManyWorkers(LimitKey),
@@ -254,7 +254,7 @@ impl Cause {
                 format!("{limit} has separate slots for each worker, but the pod's label {label} {why}")
             }
             Self::TooManyWorkers(limit) => {
-                format!("{limit} has reached its maximum number of workers (spec.perWorker.maxWorkers)")
+                format!("{limit} has reached its maximum number of workers (spec.perWorker.maxWorkers); wait until one is idle, or raise the maximum")
             }
             Self::ChildPending(limit) => format!("{limit} is being created"),
             Self::ChildRefused(limit, why) => format!(

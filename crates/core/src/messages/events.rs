@@ -44,6 +44,10 @@ pub(crate) enum EventMessage {
     ImplausibleToken(LimitKey, Token),
     /// An adopted holder has a slot name that another holder has too.
     NameConflict(NameConflict),
+    /// A setting of a family matches no pod, as this message explains.
+    UnmatchedSetting(String),
+    /// A user's edit of a worker limit of this family was reverted.
+    EditReverted(LimitKey),
     /// A limit was deleted while it had this many holders.
     GoneWhileHeld(usize),
     /// A restored backup reverted a limit to an older version.
@@ -86,6 +90,8 @@ impl EventMessage {
             Self::FreedByOperator(_) => ("ForcedRelease", true),
             Self::ImplausibleToken(..) => ("TokenDisbelieved", true),
             Self::NameConflict(_) => ("NameConflict", true),
+            Self::UnmatchedSetting(_) => ("UnmatchedSetting", true),
+            Self::EditReverted(_) => ("EditReverted", true),
             Self::GoneWhileHeld(_) => ("GoneWhileHeld", true),
             Self::BackupRestored => ("BackupRestored", true),
             Self::Quarantined(_) => ("Quarantined", true),
@@ -96,7 +102,10 @@ impl EventMessage {
     /// Returns the event's message.
     pub(crate) fn note(self) -> String {
         match self {
-            Self::Waiting(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) | Self::UnknownAnnotation(note) => note,
+            Self::Waiting(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) | Self::UnknownAnnotation(note) | Self::UnmatchedSetting(note) => note,
+            Self::EditReverted(family) => format!(
+                "reverted an edit, because every field except spec.slots follows {family}; edit that limit instead. To pause only this worker, set its spec.slots to 0"
+            ),
             Self::ManyWaiting(key, waiting) => format!(
                 "{waiting} pods and claims are waiting for {key}; events for some of them were suppressed"
             ),

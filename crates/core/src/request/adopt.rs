@@ -105,8 +105,7 @@ impl Request {
             // A pod that references a worker's limit directly does not use the label.
             Some(_) if !references(&family) => return None,
             Some(spec) => {
-                let label = self.view.labels.get(&spec.label);
-                let worker = worker_of(&family, &spec.label, label);
+                let worker = worker_of(&family, &spec.label, &self.view);
                 family.child(&worker.ok()?)
             }
         };

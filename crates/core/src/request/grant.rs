@@ -355,9 +355,11 @@ impl Request {
             })
         } else {
             let adds_finalizer = needs_proof && !self.view.finalizer;
+            let inherited = self.view.worker_labels.iter().flat_map(|it| &it.inherited);
             RequestAction::OpenGate(Box::new(OpenGate {
                 text: Arc::clone(&plan.text),
                 labels: plan.labels.clone(),
+                inherited_labels: inherited.cloned().collect(),
                 attempt,
                 leases,
                 finalizers: adds_finalizer.then(|| Arc::clone(&self.view.finalizers)),

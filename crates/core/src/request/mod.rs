@@ -240,6 +240,7 @@ impl Request {
             claim: (lease.kind == HolderKind::Claim).then_some(claim),
             job: (lease.kind == HolderKind::Job).then(JobView::default),
             unknown_annotation: None,
+            worker_labels: None,
         };
         Self {
             presence: Presence::unresolved(),

@@ -31,16 +31,7 @@ pub(crate) struct Resolved {
     labels: Vec<(Name, Option<Name>)>,
     /// Limits whose creation, deletion or conversion to a family changes the result.
     pub(super) referenced: BTreeSet<LimitKey>,
-    /// The derived limits that must exist, as pairs of family and worker.
-    workers: Vec<(LimitKey, Name)>,
 }
-
-/// The shape, the referenced limits, and the required workers with their families.
-type ResolvedParts = (
-    Result<Shape, Cause>,
-    BTreeSet<LimitKey>,
-    Vec<(LimitKey, Name)>,
-);
 
 impl Resolved {
     /// Returns the demand on each limit that could be resolved. A running pod counts in those
@@ -49,9 +40,9 @@ impl Resolved {
         self.shape.map_or(self.partial_demand, |shape| shape.demand)
     }
 
-    /// Returns the parts that the ledger needs.
-    pub(crate) fn into_parts(self) -> ResolvedParts {
-        (self.shape, self.referenced, self.workers)
+    /// Returns the shape and the referenced limits.
+    pub(crate) fn into_parts(self) -> (Result<Shape, Cause>, BTreeSet<LimitKey>) {
+        (self.shape, self.referenced)
     }
 }
 
@@ -94,7 +85,6 @@ pub(super) fn resolve(view: &RequestView, context: &Context) -> Resolved {
         partial_demand: BTreeMap::new(),
         labels: Vec::new(),
         referenced: BTreeSet::new(),
-        workers: Vec::new(),
     };
     resolved.shape = match &view.ask {
         Ask::Bad(message) => Err(Cause::BadAnnotation(Arc::clone(message))),
@@ -179,9 +169,9 @@ impl Resolved {
         let spec = context.limits.get(referenced).and_then(Limit::spec);
         if let Some(family) = spec.and_then(|spec| spec.family.as_ref()) {
             let value = view.labels.get(&family.label).cloned();
-            let worker = worker_of(referenced, &family.label, value.as_ref());
+            let worker = worker_of(referenced, &family.label, view);
             self.labels.push((family.label.clone(), value));
-            return self.worker_limit(referenced, worker?, context);
+            return self.worker_limit(referenced, &worker?, context);
         }
         if spec.is_none()
             && let Some((parent, worker)) = referenced.parent()
@@ -191,7 +181,7 @@ impl Resolved {
                 if !context.serves(&parent, &view.namespace) {
                     return Err(Cause::Forbidden(parent));
                 }
-                return self.worker_limit(&parent, worker, context);
+                return self.worker_limit(&parent, &worker, context);
             }
         }
         Ok(referenced.clone())
@@ -200,12 +190,11 @@ impl Resolved {
     fn worker_limit(
         &mut self,
         family: &LimitKey,
-        worker: Name,
+        worker: &Name,
         context: &Context,
     ) -> Result<LimitKey, Cause> {
-        let key = family.child(&worker);
+        let key = family.child(worker);
         self.referenced.insert(key.clone());
-        self.workers.push((family.clone(), worker));
         let is_name_taken = context.limits.existing(&key).is_some()
             && !context.limits.may_be_worker_of(&key, family);
         if is_name_taken {
@@ -215,54 +204,26 @@ impl Resolved {
     }
 }
 
+/// Returns the key segment of the worker that a request selects with `label`.
 pub(super) fn worker_of(
     family: &LimitKey,
     label: &Name,
-    value: Option<&Name>,
+    view: &RequestView,
 ) -> Result<Name, Cause> {
     let unknown =
         |message: &str| Cause::WorkerUnknown(family.clone(), label.clone(), message.into());
-    let Some(value) = value else {
+    let Some((value, worker)) = view.labels.get(label).zip(view.worker(label)) else {
         return Err(unknown("is missing"));
     };
-    if !is_segment(value.as_str()) {
-        return Err(unknown(&format!(
-            "has the value {value:?}, which is not valid in a key: expected lowercase letters and digits, separated by a single '-' or '.'"
-        )));
+    // An empty value usually comes from an unset variable, so unrelated pods would share a limit.
+    if value.as_str().is_empty() {
+        return Err(unknown("is empty"));
     }
-    let length = family.child(value).name.as_str().len();
+    let length = family.child(worker).name.as_str().len();
     if length > OBJECT_NAME_BYTES_MAX {
         return Err(unknown(&format!(
             "has the value {value:?}, which would make the name of the worker's limit {length} characters long; the maximum is {OBJECT_NAME_BYTES_MAX}"
         )));
     }
-    Ok(value.clone())
-}
-
-/// Returns `true` if `text` is a valid key segment: `[a-z0-9]+([-.][a-z0-9]+)*`.
-fn is_segment(text: &str) -> bool {
-    let is_alphanumeric = |part: &str| {
-        !part.is_empty()
-            && part
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
-    };
-    text.split(['-', '.']).all(is_alphanumeric)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_segment;
-
-    #[test]
-    fn only_valid_segments_are_accepted() {
-        for good in ["a", "worker-1", "10.0.0.1", "x.y-z"] {
-            assert!(is_segment(good), "{good}");
-        }
-        for bad in [
-            "", "A", "a_b", "-a", "a-", "a--b", "a..b", "a.-b", "a/b", "é",
-        ] {
-            assert!(!is_segment(bad), "{bad}");
-        }
-    }
+    Ok(worker.clone())
 }

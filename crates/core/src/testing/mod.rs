@@ -88,6 +88,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
         claim: None,
         job: None,
         unknown_annotation: None,
+        worker_labels: None,
     }
 }
 

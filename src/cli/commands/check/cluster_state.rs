@@ -89,6 +89,7 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     let (limits, unguarded) = (limits(&found), found.iter().find_map(unguarded));
     let mut findings = vec![limits];
     findings.extend(super::aftermath::disabled(&found));
+    findings.extend(super::families::unmatched_settings(&found));
     findings.extend(super::holders::stuck(context, &found).await);
     findings.extend(super::services::blocking(context, &found).await);
     findings.extend(pods(context, found, &holders).await);

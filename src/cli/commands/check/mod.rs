@@ -9,6 +9,7 @@ mod admission;
 mod aftermath;
 mod cluster_state;
 mod deployment;
+mod families;
 mod finding;
 mod holders;
 mod placement;

@@ -65,7 +65,7 @@ async fn denial_names_the_invalid_claim_entry() {
         (limit("gpu--w1"), "spec.slots: limit \"gpu--w1\""),
         (limit("A/gpu"), "spec.slots: limit \"A/gpu\""),
         (limit(&long), "spec.slots: limit \"xxx"),
-        (worker("gpu", "W1"), "spec.slots: worker \"W1\""),
+        (worker("gpu", "_w"), "spec.slots: worker \"_w\""),
         (worker("gpu", "a:b"), "spec.slots: worker \"a:b\""),
         (worker(&half, &half), "spec.slots: worker \"xxx"),
         (lock("Deploy"), "spec.locks: lock \"Deploy\""),

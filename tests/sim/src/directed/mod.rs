@@ -8,6 +8,7 @@
 mod cache;
 mod claim;
 mod clones;
+pub mod fleet;
 mod holds;
 mod late;
 mod slot_names;

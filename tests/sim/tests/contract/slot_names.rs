@@ -105,6 +105,7 @@ pub(crate) async fn worker_limit_stores_and_validates_names(backend: &impl Backe
         uid: parent.uid.clone(),
         generation: parent.generation,
         units: 2,
+        manual_units: None,
     };
     let spec = |capacity, paused| {
         let mut spec = LimitSpec {

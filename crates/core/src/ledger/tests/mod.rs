@@ -27,3 +27,4 @@ mod startup;
 mod stuck_holders;
 mod terminating;
 mod wait_events;
+mod workers;

@@ -67,7 +67,7 @@ setInterval(() => document.querySelectorAll("time").forEach(node => {
 const path = it => `${it.namespace}/${it.key ?? it.name}`;
 const link = it => `#/${it.kind}/${path(it)}`;
 /** A lock's name is a user's text, so its writing direction must not affect its neighbours. */
-const named = it => [h("span.faint", {}, `${it.namespace}/`), it.lockName ? h("bdi", {}, it.lockName) : it.key ?? it.name];
+const named = it => [h("span.faint", {}, `${it.namespace}/`), it.lockName ? h("bdi", {}, it.lockName) : it.workerKey ?? it.key ?? it.name];
 const command = text => h("span.command", {}, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
 
 /** Text in which commands between backticks can be copied, and times are those of this place. A user's text, quoted as ("..."), stays as it is. */

@@ -115,6 +115,7 @@ pub(crate) fn open_gate_of(view: &RequestView) -> RequestPatch {
         slot_names: None,
     };
     let open_gate = OpenGate {
+        inherited_labels: Vec::new(),
         text: view.text.clone(),
         labels: vec![],
         attempt: view.attempt.unwrap(),

@@ -1,0 +1,58 @@
+{{- if .Values.admission.guards }}
+# Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, and about a
+# change to the mode of a worker's limit, which the controller reverts. It denies nothing, so existing manifests apply.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ include "sluice.fullname" . }}-family-hint
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [sluice.dev]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [concurrencylimits]
+  matchConditions:
+  - name: written-by-a-user
+    expression: >-
+      request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
+      && {{ include "sluice.serves" . }}
+  variables:
+  - name: label
+    expression: object.spec.?perWorker.?podLabel.orValue('sluice.dev/worker')
+  - name: unmatched
+    expression: >-
+      object.spec.?perWorker.?overrides.orValue({}).filter(worker, worker.size() > 253
+        || !worker.matches('^{{ include "sluice.grammar.worker" . }}$') || worker.startsWith(object.metadata.name + '--'))
+  validations:
+  - expression: "!format.qualifiedName().validate(variables.label).hasValue()"
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + {{ include "sluice.grammar.quoted" "variables.label" }}
+      + ' is not a valid label key, so no pod has it; use a key such as customer or example.com/worker'
+  - expression: >-
+      !['kubernetes.io/hostname', 'node.kubernetes.io/', 'topology.kubernetes.io/'].exists(it, variables.label.startsWith(it))
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + {{ include "sluice.grammar.quoted" "variables.label" }}
+      + " is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
+  - expression: variables.unmatched.size() == 0
+    messageExpression: >-
+      'spec.perWorker.overrides key ' + {{ include "sluice.grammar.quoted" "variables.unmatched[0]" }}
+      + " is not a worker's name; use only the value of the pod label, such as worker-1"
+  - expression: >-
+      request.operation == 'CREATE' || object.spec.mode == oldObject.spec.mode
+      || !('sluice.dev/parent-generation' in object.metadata.?annotations.orValue({}))
+    message: >-
+      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
+      spec.slots to 0
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ include "sluice.fullname" . }}-family-hint
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  policyName: {{ include "sluice.fullname" . }}-family-hint
+  validationActions: [Warn]
+{{- end }}

@@ -1,0 +1,248 @@
+//! Worker names, and their mapping to the last segment of a key.
+//!
+//! A name that is a valid segment maps to itself. Any other label value maps to a readable stem, a
+//! hash, and the bits that the stem omits: the case of its letters, and its punctuation. The bits
+//! make the mapping reversible, so two such values never collide, and a key is enough to display
+//! the name. The hash distinguishes a mapped segment from an ordinary one.
+//!
+//! Object names and grant records store the result, so the mapping must never change.
+
+use std::borrow::Cow;
+
+use crate::key::{is_segment, quoted};
+
+/// The maximum length of a label value, and of a label key without its prefix.
+pub const MAX_LABEL_LENGTH: usize = 63;
+/// The maximum length of the prefix of a label key.
+const MAX_PREFIX_LENGTH: usize = 253;
+/// The maximum length of the segment for a label value.
+pub const MAX_MAPPED_LENGTH: usize = 108;
+const DIGIT_BITS: usize = 5;
+const RADIX: u32 = 1 << DIGIT_BITS;
+const HASH_BITS: usize = 30;
+/// The code of each punctuation character. Two zero bits terminate a run.
+const PUNCTUATION: [(char, [bool; 2]); 3] = [
+    ('-', [true, false]),
+    ('_', [false, true]),
+    ('.', [true, true]),
+];
+/// Prefixes of labels that nodes have. A pod has no node while it is waiting.
+const NODE_LABELS: [&str; 3] = [
+    "kubernetes.io/hostname",
+    "node.kubernetes.io/",
+    "topology.kubernetes.io/",
+];
+
+/// The error for a worker name that is neither a label value nor a key segment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected 1 to {MAX_LABEL_LENGTH} letters, digits, '-', '_' and '.', starting and ending with a letter or digit"
+)]
+#[non_exhaustive]
+pub struct BadWorker;
+
+/// Returns the key segment for a worker name. The result is borrowed if it equals the name.
+///
+/// # Examples
+///
+/// ```
+/// use sluice_api::worker;
+///
+/// assert_eq!(worker::segment("worker-1")?, "worker-1");
+/// assert_eq!(worker::segment("big_co")?, "big-co-4322f781");
+/// assert_eq!(worker::name("big-co-4322f781"), "big_co");
+/// # Ok::<(), worker::BadWorker>(())
+/// ```
+pub fn segment(name: &str) -> Result<Cow<'_, str>, BadWorker> {
+    if is_segment(name) {
+        return Ok(name.into());
+    }
+    let encoded = is_label_value(name).then(|| encode(name).into());
+    encoded.ok_or(BadWorker)
+}
+
+/// Returns the worker name for a key segment: the inverse of [`segment`].
+pub fn name(mapped: &str) -> Cow<'_, str> {
+    let is_original = |name: &String| segment(name).is_ok_and(|it| it == mapped);
+    let original = decode(mapped).filter(is_original);
+    original.map_or(mapped.into(), Cow::Owned)
+}
+
+/// Replaces the mapped segments of the keys in `text` with their worker names, for display.
+#[doc(hidden)]
+pub fn with_names(text: &str) -> String {
+    let mut parts = text.split(':');
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |done, part| {
+        let mut words = part.split(|it| !matches!(it, 'a'..='z' | '0'..='9' | '-' | '.'));
+        let word = words.next().unwrap_or_default().trim_end_matches('.');
+        let (word, rest) = part.split_at(word.len());
+        done + ":" + &name(word) + rest
+    })
+}
+
+/// Returns a warning about the first setting of a family that matches no pod. `family` is its
+/// object name. The `family-hint` admission policy has the same rules.
+#[doc(hidden)]
+pub fn unmatched_setting<'a>(
+    family: &str,
+    pod_label: &str,
+    overrides: impl IntoIterator<Item = &'a str>,
+) -> Option<String> {
+    let label = quoted(pod_label);
+    if !is_label_key(pod_label) {
+        return Some(format!(
+            "spec.perWorker.podLabel {label} is not a valid label key, so no pod has it; use a key such as customer or example.com/worker"
+        ));
+    }
+    if NODE_LABELS.iter().any(|it| pod_label.starts_with(it)) {
+        return Some(format!(
+            "spec.perWorker.podLabel {label} is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
+        ));
+    }
+    let object_prefix = format!("{family}--");
+    let mut workers = overrides.into_iter().map(name);
+    let worker = workers.find(|it| segment(it).is_err() || it.starts_with(&object_prefix))?;
+    Some(format!(
+        "spec.perWorker.overrides key {} is not a worker's name; use only the value of the pod label, such as worker-1",
+        quoted(&worker)
+    ))
+}
+
+fn is_label_value(text: &str) -> bool {
+    let is_alphanumeric = |it: char| it.is_ascii_alphanumeric();
+    text.len() <= MAX_LABEL_LENGTH
+        && text.starts_with(is_alphanumeric)
+        && text.ends_with(is_alphanumeric)
+        && text
+            .chars()
+            .all(|it| is_alphanumeric(it) || code_of(it).is_some())
+}
+
+fn is_label_key(text: &str) -> bool {
+    let Some((prefix, name)) = text.split_once('/') else {
+        return is_label_value(text);
+    };
+    let is_dns_label = |part: &str| {
+        let is_valid = |it| matches!(it, 'a'..='z' | '0'..='9' | '-');
+        !part.is_empty() && part.trim_matches('-') == part && part.chars().all(is_valid)
+    };
+    prefix.len() <= MAX_PREFIX_LENGTH && prefix.split('.').all(is_dns_label) && is_label_value(name)
+}
+
+fn code_of(punctuation: char) -> Option<[bool; 2]> {
+    let found = PUNCTUATION.iter().find(|it| it.0 == punctuation);
+    found.map(|it| it.1)
+}
+
+/// Encodes a label value. After the hash, each letter and separator of the stem has a bit that is
+/// set if the original differs. For a separator, the codes of the original run follow.
+fn encode(name: &str) -> String {
+    // FNV-1a. Uniqueness does not depend on the hash, so it need not resist collisions.
+    let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    });
+    let mut bits: Vec<bool> = (0..HASH_BITS).map(|at| hash >> at & 1 == 1).collect();
+    let (mut stem, mut run) = (String::new(), String::new());
+    for character in name.chars() {
+        if !character.is_ascii_alphanumeric() {
+            run.push(character);
+            continue;
+        }
+        if matches!(run.as_str(), "-" | ".") {
+            stem.push_str(&run);
+            bits.push(false);
+        } else if !run.is_empty() {
+            stem.push('-');
+            bits.push(true);
+            bits.extend(run.chars().filter_map(code_of).flatten().chain([false; 2]));
+        }
+        run.clear();
+        stem.push(character.to_ascii_lowercase());
+        if character.is_ascii_alphabetic() {
+            bits.push(character.is_ascii_uppercase());
+        }
+    }
+    let value = |bits: &[bool]| bits.iter().rfold(0, |sum, bit| sum << 1 | u32::from(*bit));
+    let digits = bits.chunks(DIGIT_BITS).map(value);
+    let suffix: String = digits
+        .filter_map(|it| char::from_digit(it, RADIX))
+        .collect();
+    format!("{stem}-{}", suffix.trim_end_matches('0'))
+}
+
+/// Decodes a segment as if it were mapped. Does not verify the hash.
+fn decode(mapped: &str) -> Option<String> {
+    let (stem, suffix) = mapped.rsplit_once('-')?;
+    let digits = suffix.chars().filter_map(|it| it.to_digit(RADIX));
+    let bits = digits.flat_map(|digit| (0..DIGIT_BITS).map(move |at| digit >> at & 1 == 1));
+    let mut bits = bits.skip(HASH_BITS);
+    let mut next = || bits.next().unwrap_or(false);
+    let mut name = String::new();
+    for character in stem.chars() {
+        if character.is_ascii_digit() || !next() {
+            name.push(character);
+        } else if character.is_ascii_alphabetic() {
+            name.push(character.to_ascii_uppercase());
+        } else {
+            name.extend(std::iter::from_fn(|| {
+                let code = [next(), next()];
+                PUNCTUATION.iter().find(|it| it.1 == code).map(|it| it.0)
+            }));
+        }
+    }
+    Some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn stored_segments_never_change() {
+        for (worker, expected) in [
+            ("worker-1", "worker-1"),
+            ("10.0.0.1", "10.0.0.1"),
+            ("big_co", "big-co-4322f781"),
+            ("Worker-3", "worker-3-716j0c1"),
+            ("gke-prod-pool--1a2b.x", "gke-prod-pool-1a2b.x-72rsjr00o2"),
+        ] {
+            assert_eq!(segment(worker).unwrap(), expected);
+            assert_eq!(name(expected), worker);
+        }
+    }
+
+    #[test]
+    fn name_must_be_a_label_value_or_a_segment() {
+        for worker in ["", "a:b", "a/b", "a b", "_a", "a-", "é", &"A".repeat(64)] {
+            assert_eq!(segment(worker), Err(BadWorker), "{worker}");
+        }
+        assert_eq!(segment(&"a".repeat(200)).unwrap().len(), 200);
+        let longest = format!("{}A", "A_".repeat(31));
+        assert_eq!(segment(&longest).unwrap().len(), MAX_MAPPED_LENGTH);
+    }
+
+    #[test]
+    fn message_displays_names_in_keys_but_not_in_object_names() {
+        let text = "é: gpu:big-co-4322f781. gpu:worker-1=2, gpu--big-co-4322f781:";
+        let expected = "é: gpu:big_co. gpu:worker-1=2, gpu--big-co-4322f781:";
+        assert_eq!(with_names(text), expected);
+    }
+
+    proptest! {
+        #[test]
+        fn every_label_value_round_trips(value in "[aZ0]([-_.abAZ09]{0,61}[aZ0])?") {
+            let mapped = segment(&value).unwrap();
+            prop_assert!(is_segment(&mapped) && mapped.len() <= MAX_MAPPED_LENGTH);
+            prop_assert_eq!(name(&mapped), value.as_str());
+        }
+
+        #[test]
+        fn other_strings_are_displayed_unchanged(text in "[a-z:.é ]{0,9}-[0-9a-v]{0,12}") {
+            prop_assert_eq!(name(&text), text.as_str());
+            prop_assert_eq!(with_names(&text), text);
+        }
+    }
+}

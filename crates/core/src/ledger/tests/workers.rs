@@ -1,0 +1,201 @@
+//! Tests the admission and eviction of workers, manual sizes, and the totals of a family.
+
+use std::sync::Arc;
+
+use crate::testing::harness::Harness;
+use crate::testing::helpers::{create, edit, harness_with_specs, is_gate_open, status, terminate};
+use crate::testing::server::{Change, limit};
+use crate::testing::{claim, limit_spec, pod, set_names};
+use crate::*;
+
+/// Returns a cluster with the family `gpu`, whose workers have three slots.
+fn family(workers_max: usize) -> Harness {
+    let family = Some(FamilySpec {
+        label: "worker".into(),
+        overrides: [].into(),
+        workers_max,
+        idle: Span::seconds(600),
+    });
+    harness_with_specs([(
+        "gpu",
+        LimitSpec {
+            family,
+            ..limit_spec(3)
+        },
+    )])
+}
+
+fn submit(harness: &mut Harness, worker: &str, priority: i32) -> Uid {
+    let mut view = pod(&format!("{worker}-{}", harness.server.version), "gpu");
+    view.labels = Arc::new([("worker".into(), worker.into())].into());
+    let uid = create(harness, RequestView { priority, ..view });
+    harness.settle(1);
+    uid
+}
+
+fn finish(harness: &mut Harness, uid: &Uid) {
+    assert!(is_gate_open(harness, uid), "{uid}");
+    terminate(harness, uid);
+    harness.settle(1);
+}
+
+fn run(harness: &mut Harness, worker: &str) {
+    let uid = submit(harness, worker, 0);
+    finish(harness, &uid);
+}
+
+fn workers(harness: &Harness) -> Vec<&str> {
+    status(harness, "gpu")
+        .workers
+        .iter()
+        .map(Name::as_str)
+        .collect()
+}
+
+/// Scales a limit, and returns the resulting slots of the worker `w`.
+fn scale(harness: &mut Harness, name: &str, slots: Units) -> Option<Units> {
+    edit(harness, name, |spec| spec.capacity = slots);
+    harness.settle(6);
+    status(harness, "gpu--w").slots
+}
+
+#[test]
+fn new_worker_replaces_only_the_longest_idle() {
+    let mut harness = family(3);
+    for worker in ["a", "b", "c", "a", "d"] {
+        run(&mut harness, worker);
+    }
+    assert_eq!(workers(&harness), ["a", "c", "d"]);
+    edit(&mut harness, "gpu", |it| {
+        it.family.as_mut().unwrap().workers_max = 1
+    });
+    run(&mut harness, "e");
+    assert_eq!(workers(&harness), ["e"]);
+}
+
+#[test]
+fn waiting_workers_are_admitted_by_priority_and_age() {
+    let mut harness = family(1);
+    let arrivals = [("first", 0), ("z", 0), ("y", 0), ("urgent", 5), ("a", 0)];
+    let [first, z, y, urgent, a] = arrivals.map(|it| submit(&mut harness, it.0, it.1));
+    for uid in [first, urgent, z, y, a] {
+        finish(&mut harness, &uid);
+    }
+}
+
+#[test]
+fn single_attempt_waits_for_an_eviction_but_not_for_an_active_worker() {
+    let mut harness = family(1);
+    run(&mut harness, "idle");
+    for (name, phase) in [("a", ClaimPhase::Granted), ("b", ClaimPhase::TimedOut)] {
+        let mut view = claim(name, &format!("gpu:{name}"));
+        if let Ask::Wants(wants) = &mut view.ask {
+            wants.timeout = Some(Span(0));
+        }
+        let uid = create(&mut harness, view);
+        harness.settle(1);
+        assert_eq!(
+            harness.server.pods[&uid].claim.as_ref().unwrap().phase,
+            phase
+        );
+    }
+}
+
+#[test]
+fn worker_with_state_is_not_deleted() {
+    let states: [fn(&mut Harness, bool); 4] = [
+        |it, is_set| edit(it, "gpu--w", |spec| spec.capacity = 3 - u64::from(is_set)),
+        |it, is_set| it.server.set_quarantine(&limit("gpu--w"), is_set),
+        |it, is_set| it.server.report(&limit("gpu--w"), Some(u64::from(is_set))),
+        |it, is_set| {
+            let period = Span::seconds(if is_set { 86_400 } else { 1 });
+            edit(it, "gpu", |spec| {
+                spec.decay = Some(Decay { slots: 1, period })
+            });
+        },
+    ];
+    for (index, set) in states.into_iter().enumerate() {
+        let mut harness = family(1);
+        let holder = submit(&mut harness, "w", 0);
+        set(&mut harness, true);
+        let waiter = submit(&mut harness, "new", 0);
+        finish(&mut harness, &holder);
+        harness.settle(700);
+        assert_eq!(workers(&harness), ["w"], "state {index}");
+        set(&mut harness, false);
+        harness.settle(10);
+        assert!(is_gate_open(&harness, &waiter), "state {index}");
+    }
+}
+
+#[test]
+fn evicted_workers_leave_no_state() {
+    let mut harness = family(2);
+    for number in 0..30 {
+        run(&mut harness, &format!("w{number}"));
+    }
+    for uid in harness.server.pods.clone().keys() {
+        harness.server.delete_pod(uid);
+    }
+    harness.settle(700);
+    let known = harness.controllers[0].ledger.context.limits.keys();
+    assert_eq!(known.collect::<Vec<_>>(), [&limit("gpu")]);
+}
+
+#[test]
+fn manual_scale_survives_changes_of_the_family() {
+    for manual in [0, 1, 4] {
+        let mut harness = family(1);
+        run(&mut harness, "w");
+        scale(&mut harness, "gpu--w", manual);
+        for slots in [manual, 2, 0, 1] {
+            assert_eq!(scale(&mut harness, "gpu", slots), Some(manual));
+            harness.crash(0);
+        }
+        for (names, count) in [("a", 1), ("a,b,c,d", 4)] {
+            edit(&mut harness, "gpu", |spec| set_names(spec, names));
+            assert_eq!(scale(&mut harness, "gpu", 1), Some(manual.min(count)));
+        }
+        // Scaling the worker to the family's count makes it follow the family again.
+        scale(&mut harness, "gpu", 2);
+        scale(&mut harness, "gpu--w", 2);
+        assert_eq!(scale(&mut harness, "gpu", 3), Some(3));
+        assert!(!harness.events.iter().any(|it| it.contains("EditReverted")));
+    }
+}
+
+#[test]
+fn totals_are_written_at_a_bounded_rate() {
+    let mut harness = family(2);
+    for worker in ["a", "a", "a", "a", "b", "c"] {
+        submit(&mut harness, worker, 0);
+    }
+    let start = harness.server.log.len();
+    for number in 0..200 {
+        create(&mut harness, pod(&format!("p{number}"), "gpu:b"));
+        harness.advance(50);
+        harness.drain();
+    }
+    harness.settle(10);
+    let family = status(&harness, "gpu");
+    assert_eq!((family.in_use, family.waiting), (6, 200));
+    let changes = harness.server.log[start..].iter().map(|it| &it.change);
+    let writes =
+        changes.filter(|it| matches!(it, Change::Limit { key, .. } if *key == limit("gpu")));
+    assert!(writes.count() <= 6);
+}
+
+#[test]
+fn total_of_a_rate_follows_the_refill() {
+    let mut harness = family(2);
+    let period = Span::seconds(60);
+    edit(&mut harness, "gpu", |it| {
+        it.decay = Some(Decay { slots: 1, period })
+    });
+    run(&mut harness, "a");
+    run(&mut harness, "b");
+    for (seconds, taken) in [(10, 2), (70, 0)] {
+        harness.settle(seconds);
+        assert_eq!(status(&harness, "gpu").taken, Some(taken));
+    }
+}

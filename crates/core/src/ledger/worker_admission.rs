@@ -1,0 +1,138 @@
+//! Enforces `maxWorkers`: admits waiting workers in queue order, and evicts the least recently used.
+//!
+//! A worker is registered in its family's status by compare-and-swap, so that the maximum holds
+//! across all controllers. Tested in `tests/workers.rs`.
+
+use std::collections::BTreeSet;
+
+use super::Ledger;
+use crate::data::{LimitKey, Name, Tick};
+use crate::limit::Limit;
+use crate::queue::Rank;
+
+/// The position of a worker that is not registered. Lower is admitted first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Position<'a> {
+    /// Its limit already exists, for example after a restore.
+    Existing,
+    /// This is its first request.
+    Queued(&'a Rank),
+    /// None of its requests can be granted yet.
+    Ineligible,
+}
+
+/// The result of planning evictions.
+struct Evictions {
+    workers: Vec<LimitKey>,
+    /// Whether idle workers suffice for all waiting ones, or for the next if none is waiting.
+    suffice: bool,
+}
+
+impl Ledger {
+    /// Returns the workers to list in a family's status, or `None` if the limit is not a family.
+    ///
+    /// Registered workers that are still needed take precedence over new ones.
+    pub(super) fn desired_workers(&self, key: &LimitKey) -> Option<BTreeSet<Name>> {
+        let limit = self.context.limits.get(key)?;
+        let family = limit.spec()?.family.as_ref()?;
+        let mut workers = limit.status()?.workers.clone();
+        // The cache may lag, so a worker is unregistered only after a live read has confirmed that
+        // its limit does not exist.
+        workers.retain(|worker| {
+            let key = key.child(worker);
+            let limit = self.context.limits.get(&key);
+            limit.is_none_or(|it| !it.is_absent() || it.may_exist())
+                || self.context.queues.is_wanted(&key)
+        });
+        let free = family.workers_max.saturating_sub(workers.len());
+        if free > 0 && !limit.is_deleting() {
+            let mut waiting: Vec<_> = self.unregistered_workers(key, &workers).collect();
+            if waiting.len() > free {
+                waiting.select_nth_unstable(free);
+            }
+            let admitted = waiting.into_iter().take(free);
+            let admitted = admitted.filter_map(|(_, worker)| worker.worker_in(key));
+            let admitted: Vec<Name> = admitted.map(Name::from).collect();
+            workers.extend(admitted);
+        }
+        Some(workers)
+    }
+
+    /// Returns the workers that need an entry in the family's status, and have none.
+    fn unregistered_workers<'a>(
+        &'a self,
+        family: &'a LimitKey,
+        registered: &'a BTreeSet<Name>,
+    ) -> impl Iterator<Item = (Position<'a>, &'a LimitKey)> {
+        let (limits, queues) = (&self.context.limits, &self.context.queues);
+        limits.workers(family).filter_map(move |(key, limit)| {
+            if registered.contains(key.worker_in(family)?) {
+                return None;
+            }
+            let position = match queues.first_rank(key) {
+                _ if limit.exists() => limits
+                    .may_be_worker_of(key, family)
+                    .then_some(Position::Existing),
+                Some(rank) => Some(Position::Queued(rank)),
+                None => queues.is_wanted(key).then_some(Position::Ineligible),
+            };
+            Some((position?, key))
+        })
+    }
+
+    /// Deletes the limits of as many idle workers as the waiting workers need.
+    pub(super) fn evict_idle_workers(&mut self, family: &LimitKey) {
+        let Some(evictions) = self.plan_evictions(family) else {
+            return;
+        };
+        for key in evictions.workers {
+            if let Some(limit) = self.context.limits.get_mut(&key) {
+                let action = limit.evict(self.context.now.tick);
+                self.apply_child_action(&key, action);
+            }
+        }
+        let limit = self.context.limits.get_mut(family);
+        if limit.is_some_and(|it| it.set_can_replace_workers(evictions.suffice)) {
+            // A pass updates the limit that is recorded as blocking each request.
+            let workers = self.context.limits.workers(family);
+            for (key, _) in workers.filter(|(_, limit)| !limit.exists()) {
+                self.work_queue.pass(key);
+            }
+        }
+    }
+
+    fn plan_evictions(&self, family: &LimitKey) -> Option<Evictions> {
+        let (limits, now) = (&self.context.limits, self.context.now.tick);
+        let max = limits.family(family)?.workers_max;
+        let registered = &limits.get(family)?.status()?.workers;
+        let mut active = 0_usize;
+        let mut idle: Vec<(Tick, LimitKey)> = Vec::new();
+        for key in registered.iter().map(|worker| family.child(worker)) {
+            let is_wanted = self.context.queues.is_wanted(&key);
+            let limit = limits
+                .existing(&key)
+                .filter(|it| !it.is_deletion_in_flight());
+            // A limit whose deletion fails must not block the eviction of the others.
+            let evictable = limit.filter(|it| !is_wanted && !it.is_backing_off(now));
+            if let Some(since) = evictable.and_then(Limit::idle_since) {
+                idle.push((since, key));
+            } else if is_wanted || limit.is_some() {
+                active = active.saturating_add(1);
+            }
+        }
+        let available = max.saturating_sub(active);
+        // Stop counting early, because thousands of workers may be waiting.
+        let waiting = self.unregistered_workers(family, registered);
+        let waiting = waiting.take(available.saturating_add(1)).count();
+        let retained = match waiting.min(available) {
+            0 => idle.len(),
+            admitted => available.saturating_sub(admitted),
+        };
+        idle.sort_unstable();
+        idle.truncate(idle.len().saturating_sub(retained));
+        Some(Evictions {
+            workers: idle.into_iter().map(|(_, key)| key).collect(),
+            suffice: waiting.max(1) <= available,
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! Applies the manifests and runs the commands in docs/workers.md.
+
+use serde_json::{Value, json};
+
+use super::named_slots_page::apply_gated;
+use crate::support::{Fixture, Shell, read_repository_file};
+
+/// Returns the page's code blocks in a language, split at `separator`. There must be exactly `N`
+/// parts, so that none is untested.
+fn code<const N: usize>(language: &str, separator: &str) -> [String; N] {
+    let (page, start) = (
+        read_repository_file("docs/workers.md"),
+        format!("```{language}\n"),
+    );
+    let blocks = page.split(&start).skip(1);
+    let parts = blocks.flat_map(|it| it.split("\n```").next().unwrap().split(separator));
+    Vec::from_iter(parts.map(str::to_owned)).try_into().unwrap()
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn page_behaves_as_documented() {
+    let [gpu, train, process, exports, preview, extended, step] = code("yaml", "\n---\n");
+    let [
+        run,
+        get,
+        select,
+        scale,
+        drain,
+        applied,
+        drained,
+        restore,
+        advertise,
+    ] = code("sh", "\n");
+    let fixture = Fixture::new("workers-page").await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    shell.install("run-model", "sluice holders gpu");
+    for family in [gpu, exports, preview] {
+        fixture.apply(&family).await;
+    }
+    apply_gated(&fixture, &train).await;
+    fixture.granted("train").await;
+    fixture.holders("gpu--worker-1", ["train"]).await;
+    fixture.used("gpu", 1, 0).await;
+
+    // The test's nodes run no containers, so the shell runs their commands.
+    for manifest in [&process, &extended, &step] {
+        shell
+            .run(&format!(
+                "kubectl apply --dry-run=server -f - <<'END'\n{manifest}\nEND"
+            ))
+            .await;
+    }
+    let step: Value = serde_yaml::from_str(&step).unwrap();
+    let step = step["spec"]["containers"][0]["command"][2]
+        .as_str()
+        .unwrap();
+    for (variable, command) in [("SLUICE_WORKER", &*run), ("NODE", step)] {
+        let holders = shell
+            .run(&format!("export {variable}=gke--{variable}; {command}"))
+            .await;
+        assert!(holders.contains(&format!("gke--{variable}")), "{holders}");
+    }
+    let node = "NODE=$(kubectl get node -o jsonpath='{.items[0].metadata.name}')";
+    let node = shell
+        .run(&format!("{node}; {advertise} --dry-run=server -o json"))
+        .await;
+    let node: Value = serde_json::from_str(&node).unwrap();
+    assert_eq!(node["status"]["capacity"]["example.com/build"], json!("2"));
+
+    for (family, label, slots) in [("exports", "customer", 5), ("preview", "branch", 1)] {
+        for index in 0..=slots {
+            let pod = fixture.pod(&format!("{family}-{index}")).slots(family);
+            pod.label(label, "big_co").create().await;
+        }
+        fixture.used(family, slots, 1).await;
+    }
+    for command in [get, select] {
+        assert!(shell.run(&command).await.contains("big_co"), "{command}");
+    }
+
+    for command in [scale, drain, applied] {
+        shell.run(&command).await;
+    }
+    fixture
+        .pod("next")
+        .slots("gpu")
+        .worker("worker-1")
+        .create()
+        .await;
+    fixture.delete("train").await;
+    fixture.used("gpu--worker-1", 0, 1).await;
+    shell.run(&drained).await;
+    shell.run(&restore).await;
+    fixture.granted("next").await;
+    fixture.finish().await;
+}
