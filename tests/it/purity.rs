@@ -13,7 +13,7 @@ use crate::support::tools::{run_to_exit, words};
 
 /// Returns the dependency tree of a package, one crate per line.
 fn crates_of(package: &str, arguments: &[&str]) -> String {
-    let tree = "tree --offline --edges normal,build --prefix none --package";
+    let tree = "tree --locked --edges normal,build --prefix none --package";
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(words(tree)).arg(package).args(arguments);
     let (code, tree, stderr) = run_to_exit(cargo.current_dir(repository()));

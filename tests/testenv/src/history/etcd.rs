@@ -149,6 +149,8 @@ fn create_request(prefix: &str, from: i64) -> Value {
         "key": BASE64.encode(prefix),
         "range_end": BASE64.encode(end_of(prefix)),
         "start_revision": from.to_string(),
+        // The gateway of etcd 3.4 rejects messages over 4 MiB.
+        "fragment": true,
     }})
 }
 
