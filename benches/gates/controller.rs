@@ -86,7 +86,7 @@ impl Controller {
                 .envs(environment.iter().copied());
             command
         };
-        let log = log_path(stage, namespace);
+        let log = log_path(stage, namespace.split(',').next().unwrap_or_default());
         Ok(Self(ControllerProcess::spawn(&log, command)?))
     }
 

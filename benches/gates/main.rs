@@ -19,6 +19,7 @@
 //! | `f` | creating and updating unrelated pods, with and without Sluice's admission policies |
 //! | `p` | creating unrelated pods, with pod rules |
 //! | `q` | the same as `f` with trivial match conditions, which leaves the fixed cost of each policy |
+//! | `r` | the CPU time of idle watches, with 1 and 50 listed namespaces, against an API server without a controller |
 //!
 //! Everything is a ratio between interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
@@ -30,6 +31,7 @@ mod floor;
 mod handoff;
 mod history;
 mod hostile;
+mod idle;
 mod lease;
 mod load;
 mod names;
@@ -54,8 +56,8 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Parts of this benchmark; (e) is `cargo bench --bench ledger`.
-const PARTS: [&str; 16] = [
-    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q",
+const PARTS: [&str; 17] = [
+    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r",
 ];
 
 #[tokio::main]
@@ -81,6 +83,7 @@ async fn main() -> ExitCode {
         "o" => history::run(stage, report).await,
         "p" => creation::run_with_rules(stage, report).await,
         "q" => creation::run_floor(stage, report).await,
+        "r" => idle::run(stage, report).await,
         _ => statuses::run(stage, report).await,
     })
     .await

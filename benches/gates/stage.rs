@@ -66,7 +66,7 @@ impl Stage {
         options: Options,
         definitions: impl IntoIterator<Item = CustomResourceDefinition>,
     ) -> Result<Self> {
-        let plane = ControlPlane::start(options.pinned()).await?;
+        let plane = ControlPlane::start(options.pinned().fsync()).await?;
         plane.apply_crds(&Vec::from_iter(definitions)).await?;
         let client = plane.client();
         // Connect now, so that no measurement includes the TLS handshake.

@@ -95,7 +95,8 @@ controller:
     limits: {memory: 256Mi}
   # -- PriorityClass of the controller's pods, for example system-cluster-critical.
   priorityClassName: ""
-  nodeSelector: {}
+  nodeSelector:
+    kubernetes.io/os: linux
   tolerations: []
   affinity: {}
   podAnnotations: {}
@@ -182,7 +183,7 @@ networkPolicy:
 
 flowSchema:
   # -- Use a separate FlowSchema for the controller's reads, status writes and pod patches, so that other clients
-  # of the API server cannot delay them. Events are not included.
+  # of the API server cannot delay them. Events are not included. Its Lease uses the level leader-election.
   enabled: true
   priorityLevel: workload-high
   matchingPrecedence: 1000

@@ -197,13 +197,25 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
                 process::signals::block_forwarded();
             }
-            let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
+            let runtime = runtime().map_err(CliError::Runtime)?;
             let result = runtime.block_on(dispatch_async(command));
             // Don't join the threads: one may be blocked on stdin forever.
             runtime.shutdown_background();
             result
         }
     }
+}
+
+/// Builds the runtime. One task owns the ledger, so a thread for each core of a large node would
+/// only add memory and contention.
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    const WORKER_THREADS_MAX: usize = 4;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        builder.worker_threads(cores.min(WORKER_THREADS_MAX));
+    }
+    builder.enable_all().build()
 }
 
 async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {

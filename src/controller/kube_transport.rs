@@ -1,6 +1,6 @@
 //! The [`Transport`] implementation for a real API server.
 //!
-//! Requests are never retried: the client's retry layer is disabled in `client::connect`. Every
+//! A failed request is never retried; `client::connect` only hedges one that has no response. Every
 //! call has a timeout, and status codes are mapped to [`Failure`] in one place.
 
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tracing::warn;
 
-use super::connectivity::Connectivity;
 use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
     Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
@@ -51,7 +50,6 @@ pub struct KubeTransport {
     clock: ServerClock,
     priority_max: Option<i32>,
     priorities: Priorities,
-    connectivity: Connectivity,
 }
 
 impl KubeTransport {
@@ -62,7 +60,6 @@ impl KubeTransport {
             clock,
             priority_max,
             priorities: Priorities::default(),
-            connectivity: Connectivity::new(),
         }
     }
 
@@ -89,12 +86,7 @@ impl KubeTransport {
         let is_patch = method == Method::PATCH;
         let content_type = if is_patch { JSON_PATCH } else { JSON };
         let request = apiserver::call(&self.client, method, path, content_type, body);
-        let in_flight = self.connectivity.sending();
-        let response = within(REQUEST_TIMEOUT, request).await;
-        if matches!(response, Ok(Ok(_) | Err(kube::Error::Api(_)))) {
-            in_flight.responded();
-        }
-        response
+        within(REQUEST_TIMEOUT, request).await
     }
 
     /// Sends a request and parses the response as an object of `kind`.
@@ -259,19 +251,18 @@ impl Transport for KubeTransport {
     }
 
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched> {
-        let (this, namespace) = (self.clone(), namespace.cloned());
-        self.connectivity.restart_after_outage(move || match kind {
-            Kind::Pod => this.watch_pods(this.api(kind, namespace.as_ref())),
-            Kind::Job => this.watch_jobs(this.api(kind, namespace.as_ref())),
-            Kind::Claim => this.watch_claims(this.api(kind, namespace.as_ref())),
-            Kind::Limit | Kind::Lock => this.watch_limits(kind, this.api(kind, namespace.as_ref())),
+        match kind {
+            Kind::Pod => self.watch_pods(self.api(kind, namespace)),
+            Kind::Job => self.watch_jobs(self.api(kind, namespace)),
+            Kind::Claim => self.watch_claims(self.api(kind, namespace)),
+            Kind::Limit | Kind::Lock => self.watch_limits(kind, self.api(kind, namespace)),
             Kind::Namespace => {
-                let events = lists::watch_newest(this.api(kind, None), Config::default());
+                let events = lists::watch_newest(self.api(kind, None), Config::default());
                 watched(events, |object| Ok(wire::namespace(object)))
             }
             // Nodes and policies are read on demand, and the Lease has a separate watch.
             Kind::Node | Kind::Policy | Kind::Lease => futures::stream::pending().boxed(),
-        })
+        }
     }
 
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {
@@ -418,9 +409,7 @@ impl Transport for KubeTransport {
         let api: Api<DynamicObject> = self.api(Kind::Lease, at.namespace.as_ref());
         // The controller's role only grants access to this one Lease.
         let config = Config::default().fields(&format!("metadata.name={}", at.name));
-        self.connectivity.restart_after_outage(move || {
-            lease_events(lists::watch_newest(api.clone(), config.clone()))
-        })
+        lease_events(lists::watch_newest(api, config))
     }
 
     fn server_micros(&self) -> u64 {

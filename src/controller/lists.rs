@@ -8,79 +8,49 @@
 
 use std::time::Duration;
 
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kube::Api;
-use kube::api::{ApiResource, ListParams, WatchEvent, WatchParams};
-use kube::core::DynamicResourceScope;
-use kube::runtime::watcher;
-use kube::runtime::watcher::{Config, Error, Event};
-use serde::de::DeserializeOwned;
+use kube::api::{ListParams, WatchEvent, WatchParams};
+use kube::runtime::watcher::{self, Config, Error, Event};
 use tracing::debug;
 
+use super::short_watch;
 use super::transport::Failure;
 use super::watch_backoff::with_backoff;
-use super::wire::{after_retry_delay, within};
+pub(crate) use super::wire::Listable;
+use super::wire::{after_retry_delay, responds_within};
 
-/// Timeout for the next page or item of a list.
+/// Timeout for the next page of a list.
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Objects per page. An object can be 1.5 MB, and a full page must fit in memory.
 pub(super) const PAGE_SIZE: u32 = 50;
-/// Server-side timeout of one watch request, after which the watch resumes with a new request.
-const WATCH_TIMEOUT_SECONDS: u32 = 60;
+/// Timeout for the next item of a streaming list. A slower server gets paginated lists instead.
+const ITEM_TIMEOUT: Duration = Duration::from_secs(8);
 /// The annotation on the bookmark that ends a streaming list.
 const LIST_END: &str = "k8s.io/initial-events-end";
 
-/// A resource type that can be listed and watched.
-pub(crate) trait Listable:
-    kube::Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>
-    + Clone
-    + DeserializeOwned
-    + std::fmt::Debug
-    + Send
-    + 'static
-{
+/// An item of a list.
+enum Listed<K> {
+    /// The list starts, or starts again with pagination.
+    Start,
+    Object(K),
+    /// The list is complete at this version.
+    End(String),
 }
 
-impl<K> Listable for K where
-    K: kube::Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>
-        + Clone
-        + DeserializeOwned
-        + std::fmt::Debug
-        + Send
-        + 'static
-{
-}
+/// A list, which ends with [`Listed::End`] or an error.
+type Listing<K> = BoxStream<'static, kube::Result<Listed<K>>>;
 
-/// Lists all objects, then watches for changes.
-///
-/// The list may be slightly stale, so an object that is missing from it needs a live read before it
-/// counts as deleted.
+/// Lists all objects, then watches for changes. Only the selectors of the `Config` apply.
 pub(super) fn watch<K: Listable>(
     api: Api<K>,
     selector: Config,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    let config = selector.clone().timeout(WATCH_TIMEOUT_SECONDS);
-    let streamed = watcher(api.clone(), config.streaming_lists());
-    let mut is_listing = false;
-    let streamed = with_backoff(streamed).take_while(move |event| {
-        let keep_streaming = match event {
-            // The previous list was interrupted and this one may be too, for example by the watch
-            // timeout. Fall back to pagination.
-            Ok(Event::Init) => !std::mem::replace(&mut is_listing, true),
-            Err(Error::WatchStartFailed(error)) => !is_unsupported(error),
-            Ok(Event::InitDone) => {
-                is_listing = false;
-                true
-            }
-            Ok(Event::InitApply(_) | Event::Apply(_) | Event::Delete(_)) | Err(_) => true,
-        };
-        std::future::ready(keep_streaming)
-    });
-    streamed.chain(watch_newest(api, selector)).boxed()
+    list_and_watch(api, selector, streamed)
 }
 
-/// Like [`watch`], but starts with a paginated list that is as consistent as a read from etcd.
+/// Like [`watch`], but starts with a paginated list.
 pub(super) fn watch_newest<K: Listable>(
     api: Api<K>,
     selector: Config,
@@ -97,87 +67,132 @@ pub(crate) fn watch_pages<K: Listable>(
     selector: Config,
     page_size: u32,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    let config = selector.timeout(WATCH_TIMEOUT_SECONDS).page_size(page_size);
-    with_backoff(watcher(api, config)).boxed()
+    list_and_watch(api, selector, move |api, selector| {
+        paginated(api, selector, page_size)
+    })
 }
 
-/// Returns whether `error` means that streaming lists are unsupported or disabled.
-fn is_unsupported(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if matches!(status.code, 400 | 422))
+/// kube's watcher cannot do this, because it has one timeout for a streaming list and its watches.
+fn list_and_watch<K: Listable>(
+    api: Api<K>,
+    selector: Config,
+    list: impl Fn(Api<K>, &Config) -> Listing<K> + Send + 'static,
+) -> BoxStream<'static, watcher::Result<Event<K>>> {
+    let (watched, params) = (api.clone(), watch_params(&selector, WatchParams::default()));
+    let lists = stream::repeat_with(move || list(api.clone(), &selector)).flatten();
+    let events = lists.flat_map(move |listed| {
+        let (event, version) = match listed {
+            Ok(Listed::Start) => (Ok(Event::Init), None),
+            Ok(Listed::Object(object)) => (Ok(Event::InitApply(object)), None),
+            Ok(Listed::End(version)) => (Ok(Event::InitDone), Some(version)),
+            Err(error) => (Err(Error::InitialListFailed(error)), None),
+        };
+        let changes =
+            version.map(|it| short_watch::changes(watched.clone(), params.clone(), it).boxed());
+        stream::iter([event]).chain(stream::iter(changes).flatten())
+    });
+    with_backoff(events.boxed()).boxed()
+}
+
+fn watch_params(selector: &Config, params: WatchParams) -> WatchParams {
+    WatchParams {
+        label_selector: selector.label_selector.clone(),
+        field_selector: selector.field_selector.clone(),
+        ..params
+    }
 }
 
 /// Lists all objects, as consistently as a read from etcd. `read` extracts the part of each object
 /// to retain.
-///
-/// Falls back to pagination if the stream fails, as client-go does. Some servers accept streaming
-/// lists but cannot serve them, for example with etcd older than 3.5.13, and this can surface as
-/// any kind of error.
 pub(super) async fn list<K: Listable, T: Send>(
     api: &Api<K>,
     labels: Option<&str>,
     read: impl Fn(K) -> Option<T> + Send + Sync,
 ) -> Result<Vec<T>, Failure> {
-    match list_stream(api, labels, &read).await {
-        Err(Failure::Unknown(why) | Failure::Refused(why) | Failure::Invalid(why)) => {
-            debug!(%why, "streaming list failed; falling back to pagination");
-            list_pages(api, labels, &read).await
+    let selector = labels.map_or_else(Config::default, |it| Config::default().labels(it));
+    let (mut items, mut listed) = (streamed(api.clone(), &selector), Vec::new());
+    while let Some(item) = items.next().await {
+        match item {
+            Ok(Listed::Start) => listed.clear(),
+            Ok(Listed::Object(object)) => listed.extend(read(object)),
+            Ok(Listed::End(_)) => return Ok(listed),
+            Err(error) => return Err(after_retry_delay(error).await),
         }
-        listed => listed,
     }
+    Err(Failure::Unknown("the list ended early".to_owned()))
 }
 
-async fn list_stream<K: Listable, T: Send>(
-    api: &Api<K>,
-    labels: Option<&str>,
-    read: &(impl Fn(K) -> Option<T> + Send + Sync),
-) -> Result<Vec<T>, Failure> {
-    // Omitting resourceVersion requests a consistent list.
-    let mut params = WatchParams::streaming_lists();
-    params.label_selector = labels.map(str::to_owned);
-    let mut listed = Vec::new();
-    let mut events = match within(LIST_TIMEOUT, api.watch(&params, "")).await? {
-        Ok(events) => events.boxed(),
-        Err(error) => return Err(after_retry_delay(error).await),
-    };
+/// Streams a list, and falls back to pagination if that fails, as client-go does. Some servers accept
+/// streaming lists but cannot serve them, for example with etcd older than 3.5.13, and this can
+/// surface as any kind of error.
+fn streamed<K: Listable>(api: Api<K>, selector: &Config) -> Listing<K> {
+    let mut fallback = Some(paginated(api.clone(), selector, PAGE_SIZE));
+    let params = watch_params(selector, WatchParams::streaming_lists());
+    // Omitting resourceVersion requests a consistent list, which a server without etcd cannot serve.
+    let events = stream::once(async move { api.watch(&params, "").await.map(|it| it.boxed()) });
+    let items = stream::try_unfold(Some(events.try_flatten().boxed()), |events| async {
+        let Some(mut events) = events else {
+            return Ok(None);
+        };
+        let item = next_item(&mut events).await?;
+        let events = matches!(item, Listed::Object(_)).then_some(events);
+        Ok(Some((item, events)))
+    });
+    let items = items.enumerate().flat_map(move |(index, item)| match item {
+        Err(why) if !matches!(&why, kube::Error::Api(it) if matches!(it.code, 404 | 429)) => {
+            debug!(%why, "streaming list failed; falling back to pagination");
+            // Without an object to discard, the list need not start again.
+            stream::iter(fallback.take())
+                .flatten()
+                .skip(usize::from(index == 0))
+                .left_stream()
+        }
+        item => stream::iter([item]).right_stream(),
+    });
+    stream::iter([Ok(Listed::Start)]).chain(items).boxed()
+}
+
+async fn next_item<K: Listable>(
+    events: &mut BoxStream<'static, kube::Result<WatchEvent<K>>>,
+) -> kube::Result<Listed<K>> {
     loop {
-        match within(LIST_TIMEOUT, events.try_next()).await? {
-            Ok(Some(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
-                listed.extend(read(object));
+        return match responds_within(ITEM_TIMEOUT, events.try_next()).await? {
+            Some(WatchEvent::Added(object) | WatchEvent::Modified(object)) => {
+                Ok(Listed::Object(object))
             }
-            Ok(Some(WatchEvent::Bookmark(mark)))
+            Some(WatchEvent::Bookmark(mark))
                 if mark.metadata.annotations.contains_key(LIST_END) =>
             {
-                return Ok(listed);
+                Ok(Listed::End(mark.metadata.resource_version))
             }
-            Ok(Some(WatchEvent::Bookmark(_) | WatchEvent::Deleted(_))) => {}
-            Ok(Some(WatchEvent::Error(status))) => {
-                return Err(after_retry_delay(kube::Error::Api(status.boxed())).await);
-            }
-            Ok(None) => return Err(Failure::Unknown("the list stream ended early".to_owned())),
-            Err(error) => return Err(after_retry_delay(error).await),
-        }
+            Some(WatchEvent::Bookmark(_) | WatchEvent::Deleted(_)) => continue,
+            Some(WatchEvent::Error(status)) => Err(kube::Error::Api(status.boxed())),
+            None => Err(kube::Error::Service("the list stream ended early".into())),
+        };
     }
 }
 
-async fn list_pages<K: Listable, T: Send>(
-    api: &Api<K>,
-    labels: Option<&str>,
-    read: &(impl Fn(K) -> Option<T> + Send + Sync),
-) -> Result<Vec<T>, Failure> {
-    let mut params = ListParams::default().limit(PAGE_SIZE);
-    params.label_selector = labels.map(str::to_owned);
-    let mut listed = Vec::new();
-    loop {
-        let page = match within(LIST_TIMEOUT, api.list(&params)).await? {
-            Ok(page) => page,
-            Err(error) => return Err(after_retry_delay(error).await),
+fn paginated<K: Listable>(api: Api<K>, selector: &Config, page_size: u32) -> Listing<K> {
+    let first = ListParams {
+        label_selector: selector.label_selector.clone(),
+        field_selector: selector.field_selector.clone(),
+        ..ListParams::default().limit(page_size)
+    };
+    let pages = stream::try_unfold(Some((api, first)), |next| async {
+        let Some((api, params)) = next else {
+            return kube::Result::Ok(None);
         };
-        listed.extend(page.items.into_iter().filter_map(read));
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(listed),
-        }
-    }
+        let page = responds_within(LIST_TIMEOUT, api.list(&params)).await?;
+        let token = page.metadata.continue_.filter(|token| !token.is_empty());
+        let next = token.map(|it| (api, params.continue_token(&it)));
+        let version = page.metadata.resource_version.unwrap_or_default();
+        let end = next.is_none().then_some(Listed::End(version));
+        let items = page.items.into_iter().map(Listed::Object).chain(end);
+        Ok::<_, kube::Error>(Some((stream::iter(items.map(Ok)), next)))
+    });
+    stream::iter([Ok(Listed::Start)])
+        .chain(pages.try_flatten())
+        .boxed()
 }
 
 #[cfg(test)]
@@ -264,7 +279,7 @@ mod tests {
         assert_eq!(rendered(&without).await, "[ab]");
         // An interrupted streaming list is not retried.
         let broken = (200, added("a"));
-        let broken = [vec![broken.clone(), broken], pages.to_vec()].concat();
+        let broken = [vec![broken], pages.to_vec()].concat();
         assert_eq!(rendered(&broken).await, "[a[ab]");
     }
 
@@ -296,7 +311,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn watch_uses_paged_list_after_stream_error() {
-        let responses = [failing(), failing(), (200, page("a", ""))];
+        let responses = [failing(), (200, page("a", ""))];
         let mut watch = watch(server(&responses), Config::default());
         let mut listed = Vec::new();
         loop {

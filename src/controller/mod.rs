@@ -15,7 +15,6 @@
 
 mod admission_denials;
 mod config;
-mod connectivity;
 mod crd_check;
 mod driver;
 mod events;
@@ -33,6 +32,7 @@ mod metadata;
 mod metrics;
 mod policy_check;
 mod run;
+mod short_watch;
 mod sweep;
 #[doc(hidden)]
 pub mod translate;

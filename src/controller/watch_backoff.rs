@@ -1,11 +1,12 @@
-//! Exponential backoff for failed watches: short after an outage, longer if the watch is forbidden,
-//! and never shorter than the server's `Retry-After`.
+//! Exponential backoff for failed watches: short after an outage, longer if the watch is forbidden
+//! or throttled.
 
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
 use kube::core::Status;
 use kube::runtime::watcher::{self, Error, Event};
+use tokio::time::Instant;
 
 use crate::apiserver::retry_after;
 use crate::backoff::Backoff;
@@ -17,10 +18,16 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum backoff after a 403, which persists until an operator changes a role.
 const FORBIDDEN_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
+/// Backoff range after a 429 without a delay in its body. kube drops the `Retry-After` header.
+const THROTTLED_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(16));
+/// A watch that reports no error for this long has recovered, even if it has no events.
+const RESET_AFTER: Duration = Duration::from_secs(5);
+
 /// Backoff state of a failing watch. There is no jitter because only one controller is active.
 struct WatchBackoff {
     failed: Backoff,
     forbidden: Backoff,
+    throttled: Backoff,
 }
 
 impl WatchBackoff {
@@ -28,16 +35,21 @@ impl WatchBackoff {
         Self {
             failed: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             forbidden: Backoff::new(BACKOFF_MIN, FORBIDDEN_BACKOFF_MAX),
+            throttled: Backoff::new(THROTTLED_BACKOFF.0, THROTTLED_BACKOFF.1),
         }
     }
 
     fn next_delay(&mut self, error: &Error) -> Duration {
         let status = status(error);
-        if let Some(retry_delay) = status.and_then(retry_after) {
+        if let Some(retry_delay) = status
+            .filter(|it| it.details.is_some())
+            .and_then(retry_after)
+        {
             return retry_delay;
         }
         match status {
             Some(status) if status.code == 403 => self.forbidden.pause(0.5),
+            Some(status) if status.code == 429 => self.throttled.pause(0.5),
             _ => self.failed.pause(0.5),
         }
     }
@@ -53,8 +65,7 @@ fn status(error: &Error) -> Option<&Status> {
     }
 }
 
-/// Adds a delay after each error, which grows until an attempt succeeds. kube's own backoff resets
-/// at the start of every attempt.
+/// Adds a delay after each error, which grows until an attempt succeeds.
 pub(super) fn with_backoff<K: Send>(
     events: impl Stream<Item = watcher::Result<Event<K>>> + Send,
 ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
@@ -63,7 +74,11 @@ pub(super) fn with_backoff<K: Send>(
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
+        let started = Instant::now();
         let event = events.next().await?;
+        if started.elapsed() >= RESET_AFTER {
+            backoff = WatchBackoff::new();
+        }
         let delay = match &event {
             Err(error) => backoff.next_delay(error),
             // A new attempt has started but not yet succeeded, so do not reset the backoff.
@@ -80,7 +95,6 @@ pub(super) fn with_backoff<K: Send>(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -116,6 +130,12 @@ mod tests {
         let forbidden = after_attempts(403).await;
         assert_eq!(forbidden, [100, 200, 400, 800, 1600, 3200, 6400]);
         assert_eq!(after_attempts(429).await, [7000; 7]);
+        let plain = || kube::Error::Api(serde_json::from_value(json!({"code": 429})).unwrap());
+        let throttled = (0..5).map(|_| Err(Error::WatchFailed(plain())));
+        assert_eq!(
+            delays(throttled.collect()).await,
+            [0, 1000, 2000, 4000, 8000]
+        );
         let success = vec![
             failed_with(500),
             failed_with(500),

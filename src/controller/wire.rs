@@ -96,6 +96,38 @@ pub(super) fn watched<K: Send + 'static>(
         .boxed()
 }
 
+/// A resource type that can be listed and watched.
+pub(crate) trait Listable:
+    kube::Resource<DynamicType = ApiResource, Scope = kube::core::DynamicResourceScope>
+    + Clone
+    + serde::de::DeserializeOwned
+    + std::fmt::Debug
+    + Send
+    + 'static
+{
+}
+
+impl<K> Listable for K where
+    K: kube::Resource<DynamicType = ApiResource, Scope = kube::core::DynamicResourceScope>
+        + Clone
+        + serde::de::DeserializeOwned
+        + std::fmt::Debug
+        + Send
+        + 'static
+{
+}
+
+/// Fails a request that has not completed within `timeout`.
+pub(super) async fn responds_within<T>(
+    timeout: Duration,
+    request: impl Future<Output = kube::Result<T>>,
+) -> kube::Result<T> {
+    let timed_out = |_| kube::Error::Service(format!("no response within {timeout:?}").into());
+    tokio::time::timeout(timeout, request)
+        .await
+        .map_err(timed_out)?
+}
+
 /// Parses a Lease from a response.
 pub(super) fn lease(value: Value) -> Result<LeaseObject, Failure> {
     election::read(value).map_err(|unreadable| Failure::Unknown(unreadable.to_string()))

@@ -132,7 +132,7 @@ impl CaInjector {
     ) -> InjectionState {
         let name = &self.settings.configuration;
         match self.write(entry).await {
-            Ok(()) => InjectionState::Published,
+            Ok(state) => state,
             Err(InjectError::Server(kube::Error::Api(status))) if status.is_not_found() => {
                 if previous != Some(InjectionState::Unconfigured) {
                     info!(%name, "MutatingWebhookConfiguration not found; the webhook gates no pods until it is created");
@@ -153,16 +153,20 @@ impl CaInjector {
         }
     }
 
-    async fn write(&self, entry: &BundleEntry) -> Result<(), InjectError> {
+    async fn write(&self, entry: &BundleEntry) -> Result<InjectionState, InjectError> {
         let found = self.configuration().await?;
         let webhooks = found.webhooks.iter().flatten();
         let bundles: Vec<(&str, String)> = webhooks
             .map(|it| (it.name.as_str(), text(&it.client_config.ca_bundle)))
             .collect();
+        // The chart installs an empty configuration together with the mutating policies.
+        if bundles.is_empty() {
+            return Ok(InjectionState::Unconfigured);
+        }
         let all: String = bundles.iter().map(|(_, bundle)| bundle.as_str()).collect();
         let wanted = ca_bundle::merge(&all, entry, self.now());
         if bundles.iter().all(|(_, bundle)| *bundle == wanted) {
-            return Ok(());
+            return Ok(InjectionState::Published);
         }
         let bundle = k8s_openapi::ByteString(wanted.into_bytes());
         let webhooks = bundles
@@ -177,7 +181,7 @@ impl CaInjector {
         let patched = api.patch(&self.settings.configuration, &params, &patch);
         tokio::time::timeout(REQUEST_TIMEOUT, patched).await??;
         info!(name = %self.settings.configuration, "wrote the webhook certificate to caBundle");
-        Ok(())
+        Ok(InjectionState::Published)
     }
 
     async fn configuration(&self) -> Result<MutatingWebhookConfiguration, InjectError> {

@@ -32,7 +32,24 @@ spec:
       verbs: [get, list, watch, patch]
       namespaces: ["*"]
       clusterScope: true
-    # A leader that cannot renew its Lease must step down.
+---
+# A leader that cannot renew its Lease must step down, so renewals must not queue behind its other writes.
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: {{ include "sluice.fullname" . }}-leader-election
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  priorityLevelConfiguration: {name: leader-election}
+  matchingPrecedence: {{ .Values.flowSchema.matchingPrecedence }}
+  distinguisherMethod: {type: ByUser}
+  rules:
+  - subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: {{ include "sluice.serviceAccountName" . | toYaml }}
+        namespace: {{ toYaml .Release.Namespace }}
+    resourceRules:
     - apiGroups: [coordination.k8s.io]
       resources: [leases]
       verbs: [get, list, watch, create, update]

@@ -23,7 +23,8 @@ Examples:
 
 Deletes the admission policy bindings or the webhook configuration that gate pods, for every release
 in the cluster. Then starts all waiting pods and Jobs at once, beyond their limits. Requires cluster
-administrator permissions, but no controller. Limits, locks and their holders are not changed.")]
+administrator permissions, but no controller. Limits, locks and their holders are not changed.
+If Argo CD or Flux manages Sluice, suspend its automatic sync first.")]
 pub(in crate::cli) struct Arguments {
     /// Print what would be deleted, and change nothing.
     #[arg(long)]
@@ -36,6 +37,11 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, _clock) = arguments.connection.open().await?;
     let found = bindings::find(&client).await?;
     let names: BTreeSet<String> = found.iter().map(|it| it.name_any()).collect();
+    if let Some(tool) = found.iter().find_map(gitops_tool) {
+        output::print_stderr(format_args!(
+            "{tool} manages Sluice, and can restore what this command deletes; suspend its automatic sync first"
+        ));
+    }
     if arguments.dry_run {
         let names = Vec::from_iter(names).join(", ");
         return output::print_line(&match names.as_str() {
@@ -53,7 +59,32 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     for line in restore_commands(&found) {
         output::print_line(&line)?;
     }
-    started
+    match bindings::find(&client).await?.first() {
+        Some(restored) if started.is_ok() => Err(CliError::Conflict(format!(
+            "failed to switch Sluice off: {} was recreated, so new pods are gated or denied again; suspend the tool that \
+             applies Sluice's manifests, then run this command again",
+            restored.name_any()
+        ))),
+        _ => started,
+    }
+}
+
+/// Returns the GitOps tool that tracks an object, if any.
+fn gitops_tool(object: &DynamicObject) -> Option<&'static str> {
+    let managers = object
+        .managed_fields()
+        .iter()
+        .filter_map(|it| it.manager.as_ref());
+    let mut marks = object
+        .labels()
+        .keys()
+        .chain(object.annotations().keys())
+        .chain(managers);
+    marks.find_map(|mark| match mark.as_str() {
+        "argocd.argoproj.io/tracking-id" | "argocd-controller" => Some("Argo CD"),
+        "kustomize.toolkit.fluxcd.io/name" | "helm.toolkit.fluxcd.io/name" => Some("Flux"),
+        _ => None,
+    })
 }
 
 /// Describes the requests that only a controller can grant.

@@ -37,8 +37,12 @@ fn batches() -> Vec<Vec<Case>> {
     while let Some((prefix, section)) = pending.pop() {
         for (key, default) in section.as_object().into_iter().flatten() {
             let path = format!("{prefix}{key}");
+            // A map of labels has no fixed keys, even if it has a default.
+            let is_free_form = default
+                .as_object()
+                .is_some_and(|it| it.keys().all(|key| key.contains('/')));
             let (empty, entry) = match default {
-                Value::Object(map) => ("={}", map.is_empty().then_some(".key")),
+                Value::Object(_) => ("={}", is_free_form.then_some(".key")),
                 Value::Array(_) => ("=[]", Some("[0]")),
                 _ => ("=[]", None),
             };
@@ -65,7 +69,7 @@ fn batches() -> Vec<Vec<Case>> {
                     assignment: format!("{path}{input}"),
                 });
             }
-            pending.push((format!("{path}."), default));
+            pending.extend((!is_free_form).then(|| (format!("{path}."), default)));
         }
     }
     batches.into_values().collect()

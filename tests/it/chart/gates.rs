@@ -15,7 +15,7 @@ fn gating_mechanism(objects: &[Value]) -> &str {
     let of_kind = |kind| objects.iter().find(|object| object["kind"] == kind);
     match (
         of_kind("MutatingAdmissionPolicy"),
-        of_kind("MutatingWebhookConfiguration"),
+        of_kind("MutatingWebhookConfiguration").filter(|it| it["webhooks"].is_array()),
     ) {
         (Some(policy), None) => {
             policy["apiVersion"]

@@ -6,12 +6,14 @@ use std::process::Command;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::Api;
+use serde_json::{Value, json};
 use sluice_testenv::{ControlPlane, Options};
 
-use super::helm::Helm;
+use super::helm::{Helm, NAMESPACE, eventually, rendered};
 use super::helm_cluster::wait_until_gating;
-use crate::support::repository;
+use super::render::{NEWEST, find};
 use crate::support::tools::run_to_exit;
+use crate::support::{Shell, repository};
 
 /// For Kubernetes 1.36 and later.
 const NEWER: &str = "install.yaml";
@@ -76,4 +78,82 @@ async fn works_on_an_empty_cluster() {
     let team = plane.namespace("team").await.unwrap();
     let pods: Api<Pod> = Api::namespaced(plane.client(), &team);
     wait_until_gating(&pods).await;
+}
+
+/// `kubectl apply` deletes no objects, and neither does Argo CD by default.
+#[tokio::test]
+#[ignore = "full"]
+async fn policies_replace_the_webhook_without_pruning() {
+    let bare = Options::default()
+        .without_scheduler()
+        .without_controller_manager();
+    let plane = ControlPlane::start(bare).await.unwrap();
+    plane.namespace_named(NAMESPACE).await.unwrap();
+    let team = plane.namespace("team").await.unwrap();
+    let (shell, pods) = (
+        Shell::open(&plane, &team).await,
+        Api::<Pod>::namespaced(plane.client(), &team),
+    );
+    let rules = r#"admission.podRules=[{"name": "shop", "namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "shop"}}, "slots": ["gpu"]}]"#;
+    let webhook = rendered(NEWEST, &[rules, r#"admission.policy="webhook""#]).await;
+    let policies = rendered(NEWEST, &[rules]).await;
+    let file = plane.directory().join("manifest.json");
+    let apply = async |flag: &str, objects: &[Value]| {
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+        std::fs::write(&file, list.to_string()).unwrap();
+        shell
+            .run(&format!("kubectl apply {flag} -f {}", file.display()))
+            .await;
+    };
+    let prints = async |command: &str, expected: &str| {
+        eventually(expected, async || {
+            let output = shell.run(&format!("{command} 2>&1; true")).await;
+            output.contains(expected).then_some(()).ok_or(output)
+        })
+        .await;
+    };
+    let selected = "kubectl run p --image=none -l app=shop --dry-run=server -o yaml";
+    let configuration = [find(&webhook, "MutatingWebhookConfiguration", "sluice-gate").clone()];
+    for flag in ["--server-side --force-conflicts", "--server-side=false"] {
+        apply(flag, &webhook).await;
+        // The controller becomes a field manager when it injects its certificate.
+        let patch =
+            json!([{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "eA=="}]);
+        shell
+            .run(&format!(
+                "kubectl patch mutatingwebhookconfiguration sluice-gate --type=json -p '{patch}'"
+            ))
+            .await;
+        prints(selected, "failed calling webhook").await;
+        apply(flag, &policies).await;
+        prints(selected, "schedulingGates").await;
+        wait_until_gating(&pods).await;
+    }
+    apply("", &configuration).await;
+    prints(
+        "sluice check",
+        "kubectl delete mutatingwebhookconfiguration sluice-gate",
+    )
+    .await;
+
+    // Self-heal restores a binding while `switch-off` is running.
+    let mut binding = [find(
+        &policies,
+        "ValidatingAdmissionPolicyBinding",
+        "sluice-request",
+    )
+    .clone()];
+    binding[0]["metadata"]["annotations"] = json!({"argocd.argoproj.io/tracking-id": "sluice"});
+    apply("", &binding).await;
+    let heal = async {
+        shell
+            .run("kubectl wait --for=delete validatingadmissionpolicybinding/sluice-request")
+            .await;
+        apply("", &binding).await;
+    };
+    let (output, ()) = tokio::join!(shell.run("! sluice switch-off 2>&1"), heal);
+    assert!(
+        output.contains("Argo CD manages") && output.contains("was recreated"),
+        "{output}"
+    );
 }

@@ -153,7 +153,10 @@ async fn every_pod_gets_the_pod_level_values() {
         assert_eq!(metadata["annotations"]["linkerd.io/inject"], "disabled");
         assert_eq!(metadata["labels"]["sidecar.istio.io/inject"], "false");
         assert_eq!(spec["priorityClassName"], "critical");
-        assert_eq!(spec["nodeSelector"], json!({"generation": "5"}));
+        assert_eq!(
+            spec["nodeSelector"],
+            json!({"generation": "5", "kubernetes.io/os": "linux"})
+        );
         assert_eq!(spec["tolerations"][0]["value"], "5");
         assert_eq!(spec["affinity"]["nodeAffinity"], nodes);
         assert_eq!(container["resources"]["limits"]["cpu"], "0.5");

@@ -188,10 +188,6 @@ impl HelmCluster {
             ("GET", "/api/v1/pods?limit=1".to_owned()),
             ("GET", format!("{limits}/locks?limit=1")),
             (
-                "GET",
-                format!("/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases/{RELEASE}"),
-            ),
-            (
                 "PATCH",
                 format!(
                     "{limits}/namespaces/{}/concurrencylimits/gpu/status",
@@ -206,6 +202,12 @@ impl HelmCluster {
         ] {
             assert_eq!(flow_schema(method, &path).await, ours, "{method} {path}");
         }
+        let election = schemas.get("sluice-leader-election").await.unwrap();
+        let lease = format!("/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases/{RELEASE}");
+        assert_eq!(
+            Some(flow_schema("GET", &lease).await),
+            election.metadata.uid
+        );
         let events = format!(
             "/apis/events.k8s.io/v1/namespaces/{}/events/none",
             self.team

@@ -56,7 +56,8 @@ impl HttpProxy {
 
         let faults = Arc::<Mutex<Faults>>::default();
         let shared = Arc::clone(&faults);
-        let listener = Listener::start(move |client| serve(client, upstream, Arc::clone(&shared)));
+        let listener =
+            Listener::start(move |client| serve(client, upstream, Arc::clone(&shared))).unwrap();
         let address = listener.address();
         let config = json!({
             "current-context": "proxy",

@@ -1,6 +1,7 @@
 //! Fault injection tests: controller crashes, competing controllers, API server failures and lost
 //! responses.
 
+mod api_servers;
 mod combined;
 mod crash;
 mod hung;

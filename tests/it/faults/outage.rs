@@ -152,3 +152,16 @@ async fn leadership_is_stable_under_slow_responses() {
     assert!(!fixture.crashed());
     fixture.finish().await;
 }
+
+#[tokio::test]
+#[ignore = "full"]
+async fn silent_watches_resume_although_no_request_fails() {
+    let fixture = Fixture::builder("silent").controllers(0).start().await;
+    let proxy = Proxy::to_server(&fixture);
+    start_behind(&proxy, &fixture, 1).await;
+    proxy.drop_connections().await;
+    fixture.end("a").await;
+    let is_granted = async || !fixture.get("b").await.is_gated();
+    fixture.within(20, "the next grant", is_granted).await;
+    fixture.finish().await;
+}

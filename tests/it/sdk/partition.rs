@@ -114,3 +114,37 @@ async fn pod_bound_claim_survives_a_partition() {
     assert!(fixture.get("w").await.is_bound());
     fixture.finish_with(&holder_log.for_history()).await;
 }
+
+#[tokio::test]
+#[ignore = "full"]
+async fn dropped_connections_cost_neither_a_lease_nor_a_turn() {
+    let fixture = Fixture::with_limit("sdk-dropped", "gpu", 1).await;
+    fixture.lock("free").await;
+    let proxy = Proxy::to_server(&fixture);
+    let holder = client_through(&fixture, &proxy, None).await;
+    let waiter = client_through(&fixture, &proxy, None).await;
+    let held = holder.concurrency("gpu").acquire().await.unwrap();
+    let older = tokio::spawn(waiter.concurrency("gpu").acquire());
+    fixture.waiting("gpu", 1).await;
+    // The newer request would keep the slot.
+    fixture.pod("newer").slots("gpu").create().await;
+    fixture.event("newer", "WaitingForSlots").await;
+
+    proxy.drop_connections().await;
+    let free = holder
+        .request()
+        .lock("free")
+        .timeout(Duration::from_secs(8));
+    free.acquire().await.unwrap().release().await.unwrap();
+    proxy.drop_connections().await;
+    held.release().await.unwrap();
+    fixture
+        .eventually("the older request's grant", async || older.is_finished())
+        .await;
+    let held = older.await.unwrap().unwrap();
+    proxy.drop_connections().await;
+    assert!(tokio::time::timeout(LEASE, held.lost()).await.is_err());
+    fixture.is_gated("newer").await;
+    held.release().await.unwrap();
+    fixture.finish().await;
+}

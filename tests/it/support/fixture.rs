@@ -12,7 +12,6 @@ use sluice_testenv::{ControlPlane, FakeNodes, Options};
 
 use super::control_plane::TestCluster;
 use super::controller::{Controller, ControllerOptions, Fault};
-use super::proxy::Proxy;
 use super::watchdog::Watchdog;
 use super::{LONG_POLL_MILLIS, POLL_MILLIS, TIMEOUT_SECONDS};
 
@@ -228,8 +227,9 @@ impl Fixture {
     }
 
     /// Connects future controllers through this proxy.
-    pub(crate) fn connect_through(&self, proxy: &Proxy) {
-        self.shared.run.borrow_mut().kubeconfig = Some(proxy.kubeconfig(self));
+    pub(crate) fn connect_through(&self, proxy: &sluice_testenv::Proxy) {
+        let kubeconfig = self.plane().admin_kubeconfig_through(&proxy.url()).unwrap();
+        self.shared.run.borrow_mut().kubeconfig = Some(kubeconfig);
     }
 
     /// Waits until all controllers are ready.

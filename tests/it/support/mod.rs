@@ -22,7 +22,6 @@ mod controller;
 mod finish;
 mod fixture;
 mod limit;
-mod listener;
 mod observe;
 mod paths;
 mod pod;
@@ -41,13 +40,13 @@ pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason
 pub(crate) use self::control_plane::crds_are_served;
 pub(crate) use self::controller::Fault;
 pub(crate) use self::fixture::{Fixture, FixtureBuilder, TestNamespace};
-pub(crate) use self::listener::Listener;
 pub(crate) use self::paths::{SLUICE, read_repository_file, repository};
 pub(crate) use self::pod::PodFacts;
 pub(crate) use self::proxy::{Link, Proxy};
 pub(crate) use self::random_load::RandomLoad;
 pub(crate) use self::shell::{Shell, commands};
 pub(crate) use self::slot_names::{name_annotations, rule_message, three_names};
+pub(crate) use sluice_testenv::Listener;
 
 /// The default timeout for waits, in seconds. It is generous even on a busy machine. Performance tests set their own, shorter
 /// bounds.

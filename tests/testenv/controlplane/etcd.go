@@ -11,13 +11,14 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
-// runEtcd serves one etcd member until SIGTERM. Data is not fsynced: a test control plane
+// runEtcd serves one etcd member until SIGTERM. By default data is not fsynced: a test control plane
 // dies with its test, and a power cut is not among the faults it is asked to survive.
 func runEtcd(arguments []string) int {
 	flags := flag.NewFlagSet("etcd", flag.ExitOnError)
 	dataDir := flags.String("data-dir", "", "directory of the member's data")
 	client := flags.String("listen-client-url", "", "URL that clients reach, e.g. http://127.0.0.1:2379")
 	peer := flags.String("listen-peer-url", "", "URL that peers reach (there are none)")
+	fsync := flags.Bool("fsync", false, "sync writes to disk, as in production")
 	if err := flags.Parse(arguments); err != nil {
 		return 2
 	}
@@ -30,7 +31,7 @@ func runEtcd(arguments []string) int {
 
 	config := embed.NewConfig()
 	config.Dir = *dataDir
-	config.UnsafeNoFsync = true
+	config.UnsafeNoFsync = !*fsync
 	config.ListenClientUrls = []url.URL{*clientURL}
 	config.AdvertiseClientUrls = []url.URL{*clientURL}
 	config.ListenPeerUrls = []url.URL{*peerURL}

@@ -50,6 +50,7 @@ impl fmt::Display for Component {
 }
 
 /// The directory, ports and settings of a run, from which the component flags are derived.
+#[derive(Clone)]
 pub(crate) struct Layout {
     pub(crate) directory: PathBuf,
     pub(crate) etcd_port: u16,
@@ -60,6 +61,8 @@ pub(crate) struct Layout {
     pub(crate) emulated_version: Option<String>,
     /// Whether the scheduler and the controller manager keep Kubernetes' default client rate limits.
     pub(crate) default_client_rates: bool,
+    /// Whether etcd syncs its writes to disk.
+    pub(crate) fsync: bool,
 }
 
 impl Layout {
@@ -97,6 +100,7 @@ impl Layout {
             format!("--data-dir={}", self.file("etcd")),
             format!("--listen-client-url={}", self.etcd_url()),
             format!("--listen-peer-url=http://127.0.0.1:{}", self.etcd_peer_port),
+            format!("--fsync={}", self.fsync),
         ]
     }
 
@@ -110,7 +114,7 @@ impl Layout {
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=default={peer}"),
-            "--unsafe-no-fsync".into(),
+            format!("--unsafe-no-fsync={}", !self.fsync),
             "--quota-backend-bytes=8589934592".into(),
         ]
     }

@@ -69,23 +69,27 @@ mod control_plane;
 mod controller_process;
 mod error;
 mod kubeconfig;
+mod listener;
 mod metrics;
 mod page;
 mod pki;
 mod ports;
 mod process;
+mod proxy;
 mod run_dir;
 mod wait;
 
 pub use crate::component::Component;
-pub use crate::control_plane::{ControlPlane, Options, Snapshot};
+pub use crate::control_plane::{ControlPlane, Options, Replica, Replicas, Scheduler, Snapshot};
 pub use crate::controller_process::{Addresses, ControllerProcess};
 pub use crate::error::{Error, Result};
 pub use crate::kubelet::{
     EXIT_CODE, FakeNodes, INIT_EXIT_CODE, INIT_FOR, NodeOptions, REFUSE, RUN_FOR, STOP_AFTER,
 };
+pub use crate::listener::Listener;
 pub use crate::metrics::RequestKind;
 pub use crate::page::Page;
 pub use crate::ports::Ports;
 pub use crate::process::tail;
+pub use crate::proxy::{Link, Proxy};
 pub use crate::wait::{TimedOut, eventually};

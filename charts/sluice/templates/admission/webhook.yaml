@@ -138,4 +138,12 @@ spec:
 # This upgrade replaces the webhook with policies. Helm would delete the Service before the webhook configuration, and pods
 # would be denied in between. The next upgrade deletes it.
 {{ include "sluice.webhook.serviceManifest" . }}
+{{- else if include "sluice.mutates" . }}
+# Empties the configuration from before the cluster supported mutating admission policies. `kubectl apply`, and Argo CD
+# without pruning, delete no objects, and a fail-closed webhook without a server would deny pods.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: {{ include "sluice.webhook.configuration" . }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
 {{- end }}

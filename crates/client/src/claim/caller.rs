@@ -51,6 +51,8 @@ pub(crate) struct Caller {
     had_no_claim: Option<Arc<AtomicBool>>,
     /// While the controller's report is outstanding, the time that replaces `deadline`.
     report_deadline: Option<Instant>,
+    /// When the create of the claim was sent, for as long as it has no response.
+    creating_since: Option<Instant>,
     cancel: Option<CancellationToken>,
     explanation: Option<Explanation>,
     recalled: Option<RecallCallback>,
@@ -77,6 +79,7 @@ impl Caller {
             tried_once: request.tried_once,
             had_no_claim: request.had_no_claim,
             report_deadline: None,
+            creating_since: None,
             cancel: request.cancel,
             explanation: request.explanation,
             recalled: request.on_recall,
@@ -141,6 +144,17 @@ impl Caller {
         self.report_deadline = None;
     }
 
+    /// Records whether the create of the claim is awaiting a response.
+    pub(super) fn set_creating(&mut self, is_creating: bool) {
+        self.creating_since = is_creating.then(Instant::now);
+    }
+
+    /// Returns whether most of the wait was for the API server, so the slots may well be free.
+    fn was_never_queued(&self) -> bool {
+        self.creating_since
+            .is_some_and(|it| it.elapsed() > self.waited() / 2)
+    }
+
     /// Waits for an event. Returns `None` if the caller gives up first.
     pub(super) async fn wait_for<T>(&mut self, event: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -195,7 +209,7 @@ impl Caller {
                 let request = self.plan.summary.clone();
                 self.fail(AcquireError::Cancelled { request });
             }
-            GiveUpReason::TimedOut if self.tried_once => {
+            GiveUpReason::TimedOut if self.tried_once || self.was_never_queued() => {
                 let cause = match self.hold.uid().is_empty() {
                     true => "the API server did not respond",
                     false => explain::NO_CONTROLLER,

@@ -38,8 +38,9 @@ use crate::store::{ClaimVersion, StoreError};
 use sluice_api::claim::{ClaimKind, ClaimPhase};
 use sluice_core::is_missing;
 
-/// Poll interval for a pending claim while the watch is healthy.
-const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// Poll interval for a pending claim while the watch appears healthy. If the watch is silent, the poll
+/// must leave time to confirm a grant, which lapses after 15 seconds.
+const POLL_INTERVAL: Duration = Duration::from_secs(8);
 /// Poll interval for a pending claim while the watch is down.
 const UNWATCHED_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a held claim checks its lease against the clock, since timers stop while the machine

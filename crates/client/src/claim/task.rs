@@ -206,7 +206,10 @@ impl Task {
                     GiveUpReason::GuardDropped(intent) => LifecycleEvent::GuardDropped(intent),
                     _ => LifecycleEvent::GaveUp,
                 },
-                response = next_response(&mut in_flight) => LifecycleEvent::Response(response),
+                response = next_response(&mut in_flight) => {
+                    self.caller.set_creating(false);
+                    LifecycleEvent::Response(response)
+                }
                 updates = next_update(&mut self.updates), if wants_updates => match updates {
                     ClaimUpdate::Version(version) => LifecycleEvent::Watched(version),
                     ClaimUpdate::NeedsRead => LifecycleEvent::MaybeStale,
@@ -439,6 +442,8 @@ impl Task {
             };
             return std::future::ready(taken).boxed();
         }
+        self.caller
+            .set_creating(matches!(request, StoreCall::Create(_)));
         let deletes_own = request == StoreCall::Delete(self.hold.uid());
         if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
             return std::future::ready(Ok(StoreResponse::Done)).boxed();

@@ -1,7 +1,7 @@
 //! Sends single API server requests and classifies their errors. Shared by the controller and the
 //! SDK.
 //!
-//! Nothing is retried here: only the caller knows whether a request is safe to repeat.
+//! Every write must be safe to repeat, because the transport hedges it. An error is never retried here.
 
 use std::time::Duration;
 
@@ -22,6 +22,11 @@ pub const MERGE_PATCH: &str = "application/merge-patch+json";
 
 /// Upper bound on `Retry-After`, in seconds. API servers send up to 32.
 const RETRY_AFTER_MAX_SECONDS: u32 = 60;
+
+/// Marks a write that the transport may repeat while it has no response: a create with a fixed name,
+/// or a write that is idempotent or invalidates its own precondition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repeatable;
 
 /// Sends one request and decodes the response.
 pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
@@ -49,6 +54,7 @@ pub(super) async fn send<B: Serialize + ?Sized>(
     let request = http::Request::builder()
         .method(method)
         .uri(path)
+        .extension(Repeatable)
         .header(http::header::CONTENT_TYPE, content_type)
         .header(http::header::ACCEPT, JSON)
         .body(Body::from(body))

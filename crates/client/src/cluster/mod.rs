@@ -1,5 +1,5 @@
 //! The [`Store`] implementation for a Kubernetes API server. A request that may have been applied
-//! is never retried.
+//! is never reported as rejected.
 //!
 //! Renewals use dedicated connections, unless the caller supplied the kube client. Tested against a
 //! real server in `tests/it/sdk`.
@@ -10,7 +10,7 @@
 //! | `identity`, `host` | the user name that owns the claims; the host name and addresses that they record |
 //! | `warnings` | logs when a priority is lowered |
 //! | `watch`, `limits` | the claim watch; the state of limits and locks |
-//! | `connect`, `server_clock` | connections without retries, and the server's time (shared with the controller) |
+//! | `connect`, `server_clock` | connections, and the server's time (shared with the controller) |
 
 pub mod apiserver;
 pub(crate) mod connect;
@@ -82,7 +82,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects without automatic retries, with dedicated connections for renewals.
+    /// Connects, with dedicated connections for renewals.
     ///
     /// The connections are bound to the current runtime. Blocks if a credential plugin has not run
     /// yet.

@@ -21,15 +21,28 @@ pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> 
     let namespace = served.first().map_or("default", String::as_str);
     let mechanism = release.map_or("", Release::gate_mechanism);
     let port = release.and_then(Release::webhook_port);
+    let response = create_dry_run(context, namespace, "gpu").await;
+    let is_unreachable =
+        matches!(&response, Err(Error::Api(it)) if is_webhook_failure(&it.message));
+    let gates = match release {
+        Some(release) if is_unreachable && port.is_none() => leftover_webhook(release),
+        _ => evaluate_gates(namespace, mechanism, port, response),
+    };
     [
-        evaluate_gates(
-            namespace,
-            mechanism,
-            port,
-            create_dry_run(context, namespace, "gpu").await,
-        ),
+        gates,
         evaluate_guards(create_dry_run(context, namespace, "not a key").await),
     ]
+}
+
+fn leftover_webhook(release: &Release) -> Finding {
+    let name = format!("{}-gate", kube::ResourceExt::name_any(&release.deployment));
+    Finding::failed(
+        "admission",
+        format!(
+            "pods that request slots are denied by the leftover MutatingWebhookConfiguration {name}, which the controller no longer serves"
+        ),
+        format!("run `kubectl delete mutatingwebhookconfiguration {name}`"),
+    )
 }
 
 /// Creates a pod in dry-run mode. The pod meets the `restricted` Pod Security Standard and sets the

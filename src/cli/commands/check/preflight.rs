@@ -54,12 +54,30 @@ pub(super) async fn server(context: &CheckContext) -> Result<Finding, CliError> 
         leading_number(&version.minor),
     );
     let found = format!("Kubernetes {}", version.git_version);
+    if has_namespace_race(&version.git_version) {
+        let found = format!(
+            "{found}, whose admission policies can briefly deny any pod in a new namespace"
+        );
+        return Ok(Finding::warning(
+            "server",
+            found,
+            "upgrade to 1.33.7, 1.34.3 or newer",
+        ));
+    }
     if (major, minor) >= MIN_VERSION {
         return Ok(Finding::ok("server", found));
     }
     let (major, minor) = MIN_VERSION;
     let remedy = format!("Sluice requires {major}.{minor} or newer; upgrade the cluster");
     Ok(Finding::failed("server", found, remedy))
+}
+
+/// Returns whether admission policies of this version read namespaces only from a cache, which can
+/// lag behind another API server.
+fn has_namespace_race(version: &str) -> bool {
+    let parts = version.trim_start_matches('v').split('.');
+    let parts: Vec<u32> = parts.take(3).map(leading_number).collect();
+    matches!(parts[..], [1, 33, 0..7] | [1, 34, 0..3])
 }
 
 /// Parses the leading digits of a version component. Some vendors report `34+`.
@@ -123,6 +141,7 @@ async fn check_permissions(
 ) -> Finding {
     let gates: &[&str] = match gate_mechanism {
         Some(GateMechanism::Policies(_)) => &[
+            "mutatingwebhookconfigurations",
             "mutatingadmissionpolicies",
             "mutatingadmissionpolicybindings",
         ],
@@ -182,5 +201,20 @@ mod tests {
     #[test]
     fn version_numbers_ignore_vendor_suffixes() {
         assert_eq!(["34", "34+", "", "x"].map(leading_number), [34, 34, 0, 0]);
+    }
+
+    #[test]
+    fn namespace_race_depends_on_the_patch_version() {
+        let versions = [
+            "v1.33.6-gke.100",
+            "v1.33.7",
+            "v1.34.2+k3s1",
+            "v1.34.10",
+            "v1.35.0",
+        ];
+        assert_eq!(
+            versions.map(has_namespace_race),
+            [true, false, true, false, false]
+        );
     }
 }

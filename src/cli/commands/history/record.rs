@@ -228,3 +228,14 @@ impl<'de> Visitor<'de> for ScalarVisitor {
         Ok(Scalar::Absent)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Scalar;
+
+    #[test]
+    fn token_written_as_a_float_is_exact() {
+        let token: Scalar<'_> = serde_json::from_str("1801500000000001.0").unwrap();
+        assert_eq!(token.number(), Some(1_801_500_000_000_001));
+    }
+}

@@ -7,6 +7,7 @@
 mod access;
 mod faults;
 mod options;
+mod replicas;
 mod shared;
 mod start;
 mod store;
@@ -18,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use kube::Config;
 
 pub use self::options::Options;
+pub use self::replicas::{Replica, Replicas, Scheduler};
 pub use self::store::Snapshot;
 use crate::assets::Programs;
 use crate::component::{Component, Layout};

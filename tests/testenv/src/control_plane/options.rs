@@ -14,6 +14,7 @@ pub struct Options {
     pub(super) type_checks: bool,
     pub(super) heap: Heap,
     pub(super) default_client_rates: bool,
+    pub(super) fsync: bool,
 }
 
 impl Options {
@@ -64,6 +65,13 @@ impl Options {
     #[must_use]
     pub fn default_client_rates(mut self) -> Self {
         self.default_client_rates = true;
+        self
+    }
+
+    /// Makes etcd sync its writes to disk, as in production.
+    #[must_use]
+    pub fn fsync(mut self) -> Self {
+        self.fsync = true;
         self
     }
 

@@ -43,6 +43,7 @@ impl ControlPlane {
             scheduler_port: ports.take()?,
             emulated_version: options.emulated_version.clone(),
             default_client_rates: options.default_client_rates,
+            fsync: options.fsync,
         };
         let pki = Pki::create(directory.path())?;
         let admin = write_kubeconfigs(&layout, &pki).await?;
@@ -120,7 +121,7 @@ fn processes(
 }
 
 /// Returns the flags that enable mutating admission policies on an older server.
-fn mutating_policies(programs: &Programs) -> Vec<String> {
+pub(super) fn mutating_policies(programs: &Programs) -> Vec<String> {
     match programs {
         Programs::Folder(_, minor) if *minor < SERVES_MUTATING_POLICIES => vec![
             "--feature-gates=MutatingAdmissionPolicy=true".to_owned(),

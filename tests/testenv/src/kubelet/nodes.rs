@@ -27,7 +27,7 @@ pub struct NodeOptions {
     pub memory: String,
     /// The maximum number of pods per node.
     pub pods: u32,
-    /// Labels in addition to `kubernetes.io/hostname`.
+    /// Labels in addition to `kubernetes.io/hostname` and `kubernetes.io/os`.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -119,6 +119,7 @@ impl FakeNodes {
         self.connectivity.set(name, true);
         let mut labels = self.options.labels.clone();
         labels.insert("kubernetes.io/hostname".into(), name.into());
+        labels.insert("kubernetes.io/os".into(), "linux".into());
         // Admission adds the taint not-ready, so no pod is scheduled here before the last line.
         let node = json!({"metadata": {"name": name, "labels": labels}});
         let node: Node = serde_json::from_value(node)

@@ -4,13 +4,16 @@
 //! A 401 means that the server did nothing, so the retry is safe. A client certificate is bound to
 //! a connection: after it rotates, new requests use a new connection pool and in-flight requests
 //! keep the old one.
+//!
+//! Dead connections are handled here for all callers. Reads and [`Repeatable`] writes are hedged,
+//! and a watch never reuses a connection.
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use http::header::AUTHORIZATION;
-use http::{Request, Response, StatusCode};
+use http::header::{AUTHORIZATION, CONNECTION};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use kube::client::{Body, ClientBuilder, DynBody};
 use kube::config::AuthInfo;
 use kube::{Client, Config};
@@ -22,7 +25,9 @@ use tower::util::BoxService;
 use tower::{BoxError, Service as _, ServiceExt as _};
 
 use super::credentials::{AuthMaterial, CachedCredentials, Certificate, Credentials};
+use super::hedge::Hedge;
 use super::static_credentials::impersonation;
+use crate::cluster::apiserver::Repeatable;
 use crate::data::locked;
 
 /// A request that is abandoned after waiting at least this long invalidates its connection pool.
@@ -42,14 +47,19 @@ pub(super) type HttpResponse = Response<Box<DynBody>>;
 /// A connection pool for one client certificate.
 type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, HttpResponse, BoxError>>>;
 
+/// The current connection pool and its certificate.
+type Pool = Mutex<Option<(Option<Certificate>, Connections)>>;
+
 /// Connections to one server as one user.
 pub(crate) struct AuthClient {
     /// The client configuration. Credentials live in `credentials` instead, except those of an auth
     /// provider.
     config: Config,
     credentials: Arc<Credentials>,
-    /// The current connection pool and its certificate.
-    pool: Mutex<Option<(Option<Certificate>, Connections)>>,
+    pool: Pool,
+    /// The pool for watches, which close their connections and share only TLS sessions.
+    watch_pool: Pool,
+    hedge: Hedge,
     /// The runtime that clients are bound to.
     runtime: Handle,
     /// Timeout for receiving the response headers.
@@ -70,13 +80,15 @@ impl AuthClient {
         }
         let auth = Self {
             config,
-            pool: Mutex::new(None),
+            pool: Pool::default(),
+            watch_pool: Pool::default(),
+            hedge: Hedge::new(),
             runtime: Handle::current(),
             response_timeout,
             credentials,
         };
         if let Some(cached) = auth.credentials.last() {
-            auth.connections(&cached.material)?;
+            auth.connections(&auth.pool, &cached.material)?;
         }
         Ok(Arc::new(auth))
     }
@@ -122,17 +134,7 @@ impl AuthClient {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        let connections = self.connections(&cached.material)?;
-        let sent = async {
-            let mut pending = Pending {
-                auth: self,
-                connections: &connections,
-                since: Some(Instant::now()),
-            };
-            let response = send(&connections, request).await;
-            pending.since = None;
-            response
-        };
+        let sent = self.send_hedged(&cached.material, request);
         let Some(within) = self.response_timeout else {
             return sent.await;
         };
@@ -145,14 +147,70 @@ impl AuthClient {
         }
     }
 
+    async fn send_hedged(
+        &self,
+        material: &AuthMaterial,
+        mut request: Request<Body>,
+    ) -> Result<HttpResponse, BoxError> {
+        let mut pool = &self.pool;
+        let mut query = request.uri().query().unwrap_or_default().split('&');
+        if query.any(|it| it == "watch=true") {
+            pool = &self.watch_pool;
+            request
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        let pooled = &self.connections(pool, material)?;
+        let mut pending = Pending {
+            pool,
+            connections: pooled,
+            since: Some(Instant::now()),
+        };
+        // A GET that upgrades its connection can execute a command.
+        let is_read = request.method() == Method::GET
+            && !request.headers().contains_key(http::header::UPGRADE);
+        let is_repeatable = is_read || request.extensions().get::<Repeatable>().is_some();
+        let response = if is_repeatable && request.body().try_clone().is_some() {
+            let attempt = move |is_copy: bool| {
+                let request = clone_request(&request);
+                async move {
+                    let request = request.ok_or("the request body is a stream")?;
+                    if !is_copy {
+                        return send(pooled, request).await;
+                    }
+                    let connections = self.new_connections(material)?;
+                    let response = send(&connections, request).await?;
+                    // The other idle connections are probably dead too.
+                    if let Some((_, current)) = &mut *locked(pool)
+                        && Arc::ptr_eq(current, pooled)
+                    {
+                        *current = connections;
+                    }
+                    Ok(response)
+                }
+            };
+            self.hedge.send(is_read, attempt).await
+        } else {
+            send(pooled, request).await
+        };
+        pending.since = None;
+        response
+    }
+
     /// Returns the connection pool for this certificate.
-    fn connections(&self, material: &AuthMaterial) -> kube::Result<Connections> {
-        let mut pool = locked(&self.pool);
+    fn connections(&self, pool: &Pool, material: &AuthMaterial) -> kube::Result<Connections> {
+        let mut pool = locked(pool);
         if let Some((certificate, connections)) = &*pool
             && *certificate == material.certificate
         {
             return Ok(Arc::clone(connections));
         }
+        let connections = self.new_connections(material)?;
+        *pool = Some((material.certificate.clone(), Arc::clone(&connections)));
+        Ok(connections)
+    }
+
+    fn new_connections(&self, material: &AuthMaterial) -> kube::Result<Connections> {
         let mut config = self.config.clone();
         if let Some(Certificate { certificate, key }) = &material.certificate {
             let user = json!({"client-certificate-data": certificate, "client-key-data": key});
@@ -160,9 +218,7 @@ impl AuthClient {
             config.auth_info.client_certificate_data = user.client_certificate_data;
             config.auth_info.client_key_data = user.client_key_data;
         }
-        let connections = connect(config)?;
-        *pool = Some((material.certificate.clone(), Arc::clone(&connections)));
-        Ok(connections)
+        connect(config)
     }
 }
 
@@ -172,7 +228,7 @@ impl AuthClient {
 /// When a server or load balancer disappears without closing its connections, all idle connections
 /// are dead. Each would otherwise cost another timeout, even after the server has recovered.
 struct Pending<'a> {
-    auth: &'a AuthClient,
+    pool: &'a Pool,
     connections: &'a Connections,
     since: Option<Instant>,
 }
@@ -180,7 +236,7 @@ struct Pending<'a> {
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if self.since.is_some_and(|it| it.elapsed() >= STALE_AFTER) {
-            locked(&self.auth.pool).take_if(|(_, pool)| Arc::ptr_eq(pool, self.connections));
+            locked(self.pool).take_if(|(_, pool)| Arc::ptr_eq(pool, self.connections));
         }
     }
 }

@@ -1,8 +1,9 @@
-//! API server connections without automatic retries.
+//! API server connections, which repeat only requests that are safe to repeat.
 //!
 //! - `kubeconfig`, `client_config`: select the server and the user;
 //! - `credentials`, `static_credentials`, `exec_plugin`: obtain and refresh credentials;
-//! - `auth_client`: authenticates each request.
+//! - `auth_client`: authenticates each request;
+//! - `hedge`: repeats a request that has no response on a new connection.
 //!
 //! kube's default retry layer repeats every method on 429, 503 and 504, so it is disabled. A write
 //! may have been applied even though its response was lost, and only the caller knows whether it is
@@ -12,6 +13,7 @@ mod auth_client;
 mod client_config;
 mod credentials;
 mod exec_plugin;
+mod hedge;
 mod kubeconfig;
 mod static_credentials;
 #[cfg(test)]

@@ -9,23 +9,31 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 
 /// A listener on a free port. Dropping it stops its thread and closes all connections.
-pub(crate) struct Listener {
+pub struct Listener {
     address: SocketAddr,
     _stop: oneshot::Sender<()>,
 }
 
 impl Listener {
     /// Starts listening, and spawns the future that `handle` returns for each connection.
-    pub(crate) fn start<F>(mut handle: impl FnMut(TcpStream) -> F + Send + 'static) -> Self
+    pub fn start<F>(
+        mut handle: impl FnMut(TcpStream) -> F + Send + 'static,
+    ) -> std::io::Result<Self>
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let address = listener.local_addr().unwrap();
+        let listener = std::net::TcpListener::bind(("127.0.0.1", 0))?;
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
         let (stop, mut stopped) = oneshot::channel();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let listener = {
+            let _inside = runtime.enter();
+            TcpListener::from_std(listener)?
+        };
         let accept = async move {
-            let listener = TcpListener::from_std(listener).unwrap();
             loop {
                 tokio::select! {
                     accepted = listener.accept() => if let Ok((client, _)) = accepted {
@@ -35,14 +43,15 @@ impl Listener {
                 }
             }
         };
-        std::thread::spawn(move || super::tools::runtime().block_on(accept));
-        Self {
+        std::thread::spawn(move || runtime.block_on(accept));
+        Ok(Self {
             address,
             _stop: stop,
-        }
+        })
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
+    /// Returns the address that it listens on.
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 }

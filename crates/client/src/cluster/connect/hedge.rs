@@ -1,0 +1,211 @@
+//! Request hedging: repeats a request on a new connection if it has no response after a second.
+//!
+//! A dead connection is indistinguishable from a slow server, so the original stays in flight and
+//! the first success wins. Only one copy of a repeatable write can be applied, and the server then
+//! rejects the others. A rejection therefore counts only if every copy was rejected.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use http::{Response, StatusCode};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
+use tower::BoxError;
+
+use crate::data::locked;
+
+/// The minimum age of a request at each copy. A load balancer may send a copy to the failed server too.
+const COPY_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
+/// How long a slow response postpones copies.
+const LATENCY_WINDOW: Duration = Duration::from_secs(4);
+/// The maximum number of requests that have copies, which bounds the load added to a failing server.
+const HEDGED_MAX: usize = 32;
+
+/// The outcome of a write whose copy was rejected.
+#[derive(Debug, thiserror::Error)]
+#[error("the request got no response, and its retry on a new connection returned {0}")]
+struct OutcomeUnknown(StatusCode);
+
+/// The hedging state of one client.
+pub(super) struct Hedge {
+    permits: Semaphore,
+    /// The highest recent latency, and when it was observed.
+    latency: Mutex<(Duration, Instant)>,
+}
+
+impl Hedge {
+    pub(super) fn new() -> Self {
+        Self {
+            permits: Semaphore::new(HEDGED_MAX),
+            latency: Mutex::new((Duration::ZERO, Instant::now())),
+        }
+    }
+
+    /// Runs `attempt`, and copies of it while none has a response. Its argument is `true` for a copy.
+    pub(super) async fn send<B, F>(
+        &self,
+        is_read: bool,
+        attempt: impl Fn(bool) -> F,
+    ) -> Result<Response<B>, BoxError>
+    where
+        F: Future<Output = Result<Response<B>, BoxError>>,
+    {
+        let started = Instant::now();
+        let start = move |is_copy| {
+            let response = attempt(is_copy);
+            async move { (is_copy, response.await) }
+        };
+        let mut in_flight = FuturesUnordered::from_iter([start(false)]);
+        let mut ages = COPY_AFTER.as_slice();
+        let (mut permit, mut inconclusive, mut is_silent) = (None, None, true);
+        loop {
+            let (age, needs_permit) = (ages.first().copied(), permit.is_none());
+            let copy_due = async {
+                self.wait_until_overdue(started, age?).await;
+                Some(match needs_permit {
+                    true => self.permits.acquire().await.ok(),
+                    false => None,
+                })
+            };
+            let (is_copy, result) = tokio::select! {
+                biased;
+                Some(finished) = in_flight.next() => finished,
+                Some(acquired) = copy_due => {
+                    (permit, ages) = (permit.or(acquired), ages.get(1..).unwrap_or_default());
+                    in_flight.push(start(true));
+                    continue;
+                }
+            };
+            is_silent &= is_copy;
+            let status = result.as_ref().ok().map(Response::status);
+            if status.is_some() && !is_copy {
+                self.record_latency(started.elapsed());
+            }
+            let Some(status) = status.filter(|it| !it.is_server_error()) else {
+                if in_flight.is_empty() {
+                    return result;
+                }
+                inconclusive = Some(result);
+                continue;
+            };
+            let is_throttled = status == StatusCode::TOO_MANY_REQUESTS;
+            if status.is_success() || is_read && !is_throttled {
+                return result;
+            }
+            if in_flight.is_empty() {
+                return inconclusive.unwrap_or(result);
+            }
+            if is_silent && !is_throttled {
+                return Err(OutcomeUnknown(status).into());
+            }
+            ages = &[];
+        }
+    }
+
+    /// Waits until a request has this age, and is twice as old as any recent response was.
+    async fn wait_until_overdue(&self, started: Instant, age: Duration) {
+        let mut due = started + age;
+        loop {
+            sleep_until(due).await;
+            let (latency, observed) = *locked(&self.latency);
+            due = (started + latency * 2).min(observed + LATENCY_WINDOW);
+            if due <= Instant::now() {
+                return;
+            }
+        }
+    }
+
+    fn record_latency(&self, latency: Duration) {
+        let mut highest = locked(&self.latency);
+        if latency >= highest.0 || highest.1.elapsed() >= LATENCY_WINDOW / 2 {
+            *highest = (latency, Instant::now());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// An attempt on a dead connection.
+    const SILENT: (u64, u16) = (3_600_000, RESET);
+    /// The status of an attempt that fails without a response.
+    const RESET: u16 = 0;
+
+    /// Sends a request whose attempts have these latencies and statuses. All must be used. Returns
+    /// the elapsed milliseconds and the status.
+    async fn send(hedge: &Hedge, is_read: bool, attempts: &[(u64, u16)]) -> (u128, u16) {
+        let (started, count) = (Instant::now(), Cell::new(0));
+        let response = hedge.send(is_read, |_| {
+            let (millis, status) = attempts[count.replace(count.get() + 1)];
+            async move {
+                tokio::time::sleep(Duration::from_millis(millis)).await;
+                Ok(Response::builder().status(status).body(())?)
+            }
+        });
+        let status = response.await.map_or(RESET, |it| it.status().as_u16());
+        assert_eq!(count.get(), attempts.len(), "{attempts:?}");
+        (started.elapsed().as_millis(), status)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn write_is_rejected_only_if_no_copy_can_have_been_applied() {
+        for (attempts, expected) in [
+            (&[(10, 409)][..], (10, 409)),
+            (&[(10, RESET)], (10, RESET)),
+            (&[SILENT, (10, 200)], (1_010, 200)),
+            (&[SILENT, SILENT, (10, 200)], (3_010, 200)),
+            (&[SILENT, (10, RESET), (10, 200)], (3_010, 200)),
+            (&[SILENT, (10, 409)], (1_010, RESET)),
+            (&[(9_000, 200), SILENT, SILENT], (9_000, 200)),
+            (&[(9_000, 200), (10, 429)], (9_000, 200)),
+            (&[(2_000, 409), (1_500, 200)], (2_500, 200)),
+            (&[(2_500, 409), (2_500, 409)], (3_500, 409)),
+            (&[(2_000, 409), (10, 504)], (2_000, 504)),
+            (&[(2_000, RESET), (1_500, 422)], (2_500, RESET)),
+        ] {
+            assert_eq!(
+                send(&Hedge::new(), false, attempts).await,
+                expected,
+                "{attempts:?}"
+            );
+        }
+        assert_eq!(
+            send(&Hedge::new(), true, &[SILENT, (10, 404)]).await,
+            (1_010, 404)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_server_gets_no_copies() {
+        let hedge = Hedge::new();
+        for latency in [900, 1_500, 2_500, 2_500] {
+            send(&hedge, false, &[(latency, 200)]).await;
+        }
+        tokio::time::sleep(LATENCY_WINDOW).await;
+        assert_eq!(
+            send(&hedge, false, &[SILENT, (10, 200)]).await,
+            (1_010, 200)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn number_of_copies_is_bounded() {
+        let (hedge, copies) = (Hedge::new(), Cell::new(0));
+        let attempt = |is_copy| {
+            copies.set(copies.get() + usize::from(is_copy));
+            std::future::pending::<Result<Response<()>, _>>()
+        };
+        let requests = futures::future::join_all((0..500).map(|_| hedge.send(true, attempt)));
+        assert!(
+            tokio::time::timeout(Duration::from_secs(60), requests)
+                .await
+                .is_err()
+        );
+        assert_eq!(copies.get(), HEDGED_MAX * COPY_AFTER.len());
+    }
+}
