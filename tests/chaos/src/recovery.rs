@@ -156,6 +156,16 @@ async fn unfinished(fixture: &Fixture) -> Option<String> {
     let Ok(pods) = fixture.small_pods().await else {
         return Some("the server is not responding".into());
     };
+    // The API server deletes a pod in two writes. If it is killed in between, PodGC completes the deletion.
+    let is_half_deleted = |pod: &&k8s_openapi::api::core::v1::Pod| {
+        pod.metadata.deletion_timestamp.is_some() && is_gated(pod) && pod.finalizers().is_empty()
+    };
+    for pod in pods.iter().filter(is_half_deleted) {
+        let _ = fixture
+            .pods()
+            .delete(&pod.name_any(), &Default::default())
+            .await;
+    }
     let names = names_of(&pods, |pod| !is_poison(pod) && !has_ended(pod));
     if !names.is_empty() {
         return Some(format!(
