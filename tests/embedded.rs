@@ -315,3 +315,35 @@ async fn per_minute_limit_holds_after_a_blocked_event_loop() {
     let apart = finished[1] - finished[0];
     assert!(apart > Duration::from_secs(59), "{apart:?}");
 }
+
+/// The burst is 15 slots, and each call names 10 but uses 40.
+#[tokio::test]
+async fn waiting_calls_start_only_after_the_debt_is_paid() {
+    let template = sluice::client::LimitTemplate {
+        decay: Some(sluice::api::Decay {
+            slots: 100,
+            per_seconds: 1,
+        }),
+        ..sluice::client::LimitTemplate::with_slots(15)
+    };
+    let client = Client::embedded([("unused", 1)]).unwrap();
+    let (started, used) = (std::time::Instant::now(), std::cell::Cell::new(0.0));
+    let call = async |_| {
+        let request = client
+            .rate_limit("llm")
+            .occupy(10)
+            .create_if_missing(template.clone());
+        request
+            .timeout(Duration::from_secs(60))
+            .acquire()
+            .await
+            .unwrap();
+        let (earlier, elapsed) = (used.replace(used.get() + 40.0), started.elapsed());
+        assert!(
+            earlier + 10.0 <= 16.0 + 100.0 * elapsed.as_secs_f64(),
+            "{earlier} slots in {elapsed:?}"
+        );
+        client.spent("llm", 30);
+    };
+    futures::future::join_all((0..8).map(call)).await;
+}

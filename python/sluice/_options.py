@@ -32,6 +32,7 @@ class Common(TypedDict, total=False):
 class Taking(Common, total=False):
     """Options of a rate limit request, which holds nothing."""
 
+    create: Spec | None
     n: int
     """An alias for `occupy`."""
 
@@ -84,7 +85,7 @@ def for_rate(occupy: int, options: Taking) -> tuple[int, Common]:
     """Returns the number of slots and the options of `rate_limit()`, which holds nothing and so supports fewer."""
     common: dict[str, Any] = {}
     for name, value in options.items():
-        if name in Common.__annotations__:
+        if name in Common.__annotations__ or name == "create":
             common[name] = value
         elif name in ("lock", "shared") and value:
             raise TypeError(f"rate_limit() cannot take {name}={value!r}: it holds nothing; use concurrency()")

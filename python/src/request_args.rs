@@ -392,6 +392,11 @@ impl RequestArgs {
         let longest = options.waits_indefinitely.then_some(time::LONGEST);
         request = with(request, options.timeout.or(longest), RateLimit::timeout);
         request = with(request, options.max_retries, RateLimit::max_retries);
+        request = with(
+            request,
+            options.create.clone(),
+            RateLimit::create_if_missing,
+        );
         request = with(request, options.holder.as_deref(), RateLimit::holder);
         request = with(request, options.priority, RateLimit::priority);
         request = with(request, explanation, RateLimit::explain);

@@ -33,7 +33,7 @@ def test_next_request_settles_reported_usage(backend: Backend, client: sluice.Cl
 
     async def main() -> None:
         client.spent({"llm": 100, "calls": 1})
-        with pytest.raises(sluice.AcquireTimeout, match="llm=101 "):
+        with pytest.raises(sluice.AcquireTimeout, match="llm=100 "):
             await sluice.arate_limit({"llm": 1, "calls": 1}, timeout=0.3)
         sluice.spent(["llm"], -96)
         waiting = asyncio.create_task(sluice.arate_limit("llm", 4))
@@ -43,7 +43,7 @@ def test_next_request_settles_reported_usage(backend: Backend, client: sluice.Cl
             await waiting
 
     asyncio.run(main())
-    # Neither call consumed anything, so three slots are used and four are owed.
+    # Neither call took its own slots, so three are used and four went to the debt.
     sluice.rate_limit("llm", 3, timeout=TIMEOUT)
     with pytest.raises(sluice.NotFree):
         sluice.rate_limit("llm", wait=False)
@@ -62,10 +62,18 @@ def test_forked_child_inherits_no_debt(backend: Backend, client: sluice.Client) 
 
     run_in_child(child)
     # The parent still owes the slots.
+    sluice.spent("llm", 1)
     with pytest.raises(sluice.AcquireTimeout, match="llm=9 "):
         sluice.rate_limit("llm", timeout=0.5)
-    sluice.spent("llm", -1)
+    sluice.spent("llm", -2)
     sluice.rate_limit("llm", timeout=TIMEOUT)
+
+
+def test_rate_limit_creates_its_limit(backend: Backend, client: sluice.Client) -> None:
+    backend.create({})
+    sluice.rate_limit("api", 2, create="2/h", timeout=TIMEOUT)
+    with pytest.raises(sluice.NotFree):
+        sluice.rate_limit("api", wait=False)
 
 
 def test_spent_rejects_invalid_arguments() -> None:

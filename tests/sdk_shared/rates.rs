@@ -129,7 +129,7 @@ pub(crate) async fn next_request_settles_spent_slots(backend: &impl Backend) {
     client.spent("llm", 100);
     let short = Duration::from_millis(300);
     let late = request(1).timeout(short).acquire().await.unwrap_err();
-    assert!(late.to_string().contains("llm=99 "), "{late}");
+    assert!(late.to_string().contains("llm=98 "), "{late}");
     // The failed request consumed nothing, so the whole debt remains. So do two of the three refunded slots.
     client.spent("llm", -100);
     request(3).acquire().await.unwrap();
@@ -166,8 +166,7 @@ pub(crate) async fn debt_does_not_wait_for_holders(backend: &impl Backend) {
     let holder = client.concurrency("llm").occupy(4).own_claim();
     let holder = holder.acquire().await.unwrap();
     client.spent("llm", 500);
-    let take = client.rate_limit("llm").timeout(TIMEOUT).acquire().await;
-    take.unwrap();
+    let take = tokio::spawn(client.rate_limit("llm").acquire());
     let started = Instant::now();
     while client
         .look("llm")
@@ -181,6 +180,8 @@ pub(crate) async fn debt_does_not_wait_for_holders(backend: &impl Backend) {
         assert!(started.elapsed() < TIMEOUT, "the take was not for 6 slots");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+    assert!(!take.is_finished(), "most of the debt is unpaid");
+    take.abort();
     holder.release().await.unwrap();
     backend.empty("llm").await;
 }

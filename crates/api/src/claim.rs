@@ -64,6 +64,11 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
 
 /// The request of a `SlotClaim`. Immutable, except for `session`, `user`, `copies`, `renew` and
 /// `release`.
+// A doc comment would become part of the CRD.
+#[cfg_attr(
+    doc,
+    doc = "\n**Lacks newer fields.** To replace an object, read it as [`Lossless`](crate::Lossless)."
+)]
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",

@@ -8,6 +8,7 @@
 //! - [`claim`]: the `SlotClaim` kind, through which a process requests slots.
 //! - [`limit`], [`lock`], [`spec`], [`status`], [`conditions`]: the `ConcurrencyLimit` and `Lock`
 //!   kinds.
+//! - [`Lossless`]: replaces an object without dropping the fields that its type lacks.
 //! - [`slot_names`]: the grammar of slot names, and how a holder receives them.
 //! - [`rules`]: the CEL validation rules that the API server enforces.
 //! - [`served`]: detection of outdated CRDs.
@@ -28,6 +29,7 @@ pub mod key;
 pub mod limit;
 mod limit_extension;
 pub mod lock;
+mod lossless;
 pub mod names;
 pub mod rate;
 pub mod request;
@@ -63,6 +65,7 @@ pub use key::{BadKey, Key, QualifiedKey};
 pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker};
 pub use limit_extension::{ConcurrencyLimitSpecExtension, LockSpecExtension, Startup, StartupEnd};
 pub use lock::{Lock, LockSpec};
+pub use lossless::Lossless;
 pub use rate::{BadRate, Rate};
 pub use request::{Amount, BadAnnotation, IfMissing, Mention, MentionKind, OnTimeout, RequestSpec};
 pub use slot_names::{BadSlotNames, SlotNames};

@@ -35,6 +35,11 @@ pub const DEFAULT_SLOTS: i32 = 1;
 pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
 
 /// Desired configuration of a `ConcurrencyLimit`.
+// A doc comment would become part of the CRD.
+#[cfg_attr(
+    doc,
+    doc = "\n**Lacks newer fields.** To replace an object, read it as [`Lossless`](crate::Lossless)."
+)]
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",

@@ -16,6 +16,11 @@ use crate::spec::{
 use crate::status::LockStatus;
 
 /// Desired configuration of a `Lock`.
+// A doc comment would become part of the CRD.
+#[cfg_attr(
+    doc,
+    doc = "\n**Lacks newer fields.** To replace an object, read it as [`Lossless`](crate::Lossless)."
+)]
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",

@@ -7,6 +7,7 @@ use crate::data::{Draft, Health, Keys, LimitStatus, Pod, SeededBug, Wanted, reso
 use crate::engine::{DrainReport, Engine};
 use crate::reuse::{BackOffs, RateDebt, ReuseCache};
 use crate::store::{Pace, Store, explain, find_lock};
+use tokio::sync::Notify;
 
 /// A handle for acquiring slots and locks.
 ///
@@ -31,6 +32,7 @@ pub struct Client {
     reuse_cache: Arc<ReuseCache>,
     defaults: Arc<Defaults>,
     rate_debt: Arc<Mutex<RateDebt>>,
+    debt_changed: Arc<Notify>,
     back_offs: Arc<Mutex<BackOffs>>,
     _last: Arc<LastHandle>,
 }
@@ -63,6 +65,7 @@ impl Client {
             reuse_cache,
             defaults: Arc::new(defaults),
             rate_debt: Arc::default(),
+            debt_changed: Arc::default(),
             back_offs: Arc::default(),
         }
     }
@@ -208,6 +211,11 @@ impl Client {
     /// Returns the client's debts and refunds on rate limits.
     pub(crate) fn rate_debt(&self) -> &Mutex<RateDebt> {
         &self.rate_debt
+    }
+
+    /// Returns the notification for calls that are waiting for a debt to be paid.
+    pub(crate) fn debt_changed(&self) -> &Notify {
+        &self.debt_changed
     }
 
     /// Returns the deadlines of the client's back-offs.

@@ -4,13 +4,14 @@
 //! mistaken for one. Tested by `tests/workloads/src/outage.rs`.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
-use crate::claim::Slots;
+use crate::claim::{REPORT_TIMEOUT, Slots};
+use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable};
 use crate::engine::HealthWatch;
 use crate::request::Request;
@@ -26,7 +27,7 @@ where
     request.draft.if_unavailable = IfUnavailable::Fail;
     let engine = Arc::clone(request.client.engine());
     engine.check_process()?;
-    if engine.store().direct().is_some() || engine.is_closed() {
+    if engine.store().direct().is_some() || engine.is_closed() || may_be_superseded(&request) {
         return acquire(request).await;
     }
     if engine.health.current() != Health::Healthy {
@@ -45,38 +46,80 @@ where
         None => tokio::select! {
             biased;
             result = acquiring => result,
-            () = watch.outage() => return Ok(Slots::bypassed()),
+            outage = watch.outage() => return outage.map(|()| Slots::bypassed()),
         },
     };
     let error = match result {
         Ok(slots) => {
-            watch.record_progress();
+            watch.record_grant();
             return Ok(slots);
         }
         Err(error) => error,
     };
     let waited = engine.now().at_most_since(started);
     let was_interrupted = engine.responsive_part(waited) < waited;
+    let has_timed_out = request.draft.timeout.is_some_and(|it| waited >= it);
+    if has_timed_out && watch.is_queued() {
+        return Err(queued_timeout(request, error, waited));
+    }
+    let has_no_report = was_interrupted || has_timed_out && waited >= REPORT_TIMEOUT;
     let is_in_doubt = match error {
         AcquireError::Unavailable(_) => true,
-        AcquireError::Timeout { .. } => was_interrupted,
+        AcquireError::Timeout { .. } => has_no_report,
         _ => false,
     };
-    // A short timeout can expire before the monitor has a result.
-    if is_in_doubt && watch.confirms_outage().await {
+    // A timeout can expire before the monitor has a result.
+    if is_in_doubt && watch.confirms_outage().await? {
         return Ok(Slots::bypassed());
     }
-    if !is_in_doubt || !was_interrupted {
+    if !is_in_doubt || !has_no_report {
         return Err(error);
     }
     // An interruption that was too short for an outage has used up the timeout.
     (request.draft.timeout, request.max_retries) = (Some(Duration::ZERO), None);
-    // The new claim must not supersede a request that arrived in the meantime.
-    request.draft.only_latest = None;
     tokio::select! {
         biased;
         result = acquire(request) => result.or(Err(error)),
-        () = watch.outage() => Ok(Slots::bypassed()),
+        outage = watch.outage() => outage.map(|()| Slots::bypassed()),
+    }
+}
+
+impl Client {
+    /// Waits for an outage, so that a caller can abandon the reads that precede its request.
+    #[doc(hidden)]
+    pub async fn wait_for_outage(&self) -> Result<(), AcquireError> {
+        HealthWatch::start(self.engine()).outage().await
+    }
+}
+
+/// Returns whether the request must not proceed, because only a controller knows that it is the newest.
+fn may_be_superseded(request: &Request) -> bool {
+    static WARNED: Once = Once::new();
+    let warn = || {
+        tracing::warn!(
+            target: "sluice::client", outage = "ignored",
+            "an only-latest request does not proceed in an outage, because it may be superseded; remove one of the options"
+        )
+    };
+    request
+        .draft
+        .only_latest
+        .as_ref()
+        .inspect(|_| WARNED.call_once(warn))
+        .is_some()
+}
+
+/// Reports a timeout for a call whose limit was full, even if an outage has begun since.
+fn queued_timeout(request: Request, error: AcquireError, waited: Duration) -> AcquireError {
+    let AcquireError::Unavailable(detail) = error else {
+        return error;
+    };
+    let plan = request.draft.plan().ok().flatten();
+    let request = plan.map(|it| it.summary).unwrap_or_default();
+    AcquireError::Timeout {
+        request,
+        waited,
+        detail,
     }
 }
 

@@ -86,6 +86,8 @@ mod worker;
 pub use acquire::Acquisition;
 pub use builder::ClientBuilder;
 pub use claim::Slots;
+#[doc(hidden)]
+pub use claim::external;
 pub use client::Client;
 #[cfg(feature = "cluster")]
 #[doc(hidden)]

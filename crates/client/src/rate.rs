@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::data::{AcquireError, Draft, Explanation, IfUnavailable, Keys, TryAcquireError, locked};
 use crate::hold::ScopeTracker;
 use crate::rate_charge::{READ_TIMEOUT, take};
-use crate::request::Request;
+use crate::request::{LimitTemplate, Request};
 use crate::reuse::Spend;
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::key::QualifiedKey;
@@ -52,9 +52,9 @@ impl Client {
 
     /// Reports the difference between the slots that a call actually used and those taken for it.
     ///
-    /// Pass a positive number if the call used more, and a negative one if it used fewer. The next
-    /// request for the limit, from this client or a clone, takes that many more or fewer slots. A
-    /// refund expires once the limit has refilled those slots.
+    /// Pass a positive number if the call used more, and a negative one if it used fewer. No
+    /// further request for the limit, from this client or a clone, returns before a debt is paid. A
+    /// refund lowers the next request, and expires once the limit has refilled those slots.
     ///
     /// Returns immediately. Amounts above one million are clamped. Logs a warning in that case, and
     /// if the limit does not exist.
@@ -85,6 +85,9 @@ impl Client {
             }
             let (limit, now) = (self.key(&key, None), self.engine().now());
             let spend = locked(self.rate_debt()).spend(&limit, clamped, now);
+            if slots < 0 {
+                self.debt_changed().notify_waiters();
+            }
             match spend {
                 Spend::Recorded => {}
                 Spend::NewLimit => self.warn_unless_rate_limit(limit),
@@ -154,6 +157,12 @@ impl RateLimit {
     /// Sets the behaviour for limits that do not exist. Defaults to [`ClaimIfMissing::Deny`].
     pub fn if_missing(self, if_missing: ClaimIfMissing) -> Self {
         Self(self.0.if_missing(if_missing))
+    }
+
+    /// Creates missing limits from `template`. See [`Request::create_if_missing`].
+    #[doc(hidden)]
+    pub fn create_if_missing(self, template: LimitTemplate) -> Self {
+        Self(self.0.create_if_missing(template))
     }
 
     /// Sets what happens during an outage, as [`Request::if_unavailable`] does.

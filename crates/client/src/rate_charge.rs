@@ -1,26 +1,21 @@
-//! Charges one call to its rate limits: waits for the client's back-offs, settles its balance
-//! (`reuse/rate_debt.rs`), takes the slots, and checks that the grant is still fresh when the caller
-//! proceeds.
-//!
-//! A debt is only forwarded: the take requests it on top of the named slots, and accepts as few as
-//! those. The ledger decides how much fits, and the rest carries over.
+//! Charges one call to its rate limits: waits for the client's back-offs, pays its debts (`debt`),
+//! takes the slots, and checks that the grant is still fresh when the caller proceeds.
 //!
 //! A take is counted at the moment of its grant. A caller that is polled much later, as in a
 //! blocked event loop, would start its call in a window that was never charged for it, together
 //! with all others granted in the meantime. Such a take is repeated. Tested by `tests/workloads`,
 //! `tests/sdk_shared/rates.rs` and `tests/embedded.rs`.
 
+mod debt;
+
 use std::future::pending;
 use std::time::Duration;
 
 use futures::future::join_all;
 use sluice_api::Decay;
-use sluice_api::claim::ClaimIfMissing;
-use sluice_api::request::MAX_WEIGHT;
-use sluice_core::Reason;
 
 use crate::client::Client;
-use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Stamp, Token, locked, merged};
+use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Stamp, locked, merged};
 use crate::request::Request;
 use crate::reuse::KnownLimit;
 use crate::store::Take;
@@ -46,6 +41,8 @@ struct RateCharge {
     request: Request,
     /// The slots to take in total, in the order of the request's limits.
     takes: Vec<Take>,
+    /// The limits whose debt cannot be paid now, such as missing ones.
+    unpayable: Vec<String>,
     is_settled: bool,
     started: Stamp,
 }
@@ -61,17 +58,10 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
     request.draft.slots = merged(std::mem::take(&mut request.draft.slots));
     let mut charge = RateCharge::begin(request).await;
     let mut tolerance = FRESH_FOR;
-    let mut may_pay_instalment = true;
     loop {
         charge.wait_for_back_offs().await?;
-        let requested = charge.debts();
-        let (granted_at, is_large) = match charge.acquire().await {
-            Err(error) if charge.reduce_debts(&error) => continue,
-            acquired => acquired?,
-        };
-        if std::mem::take(&mut may_pay_instalment) && charge.pay_instalment(&requested) {
-            continue;
-        }
+        charge.pay_debts().await?;
+        let (granted_at, is_large) = charge.acquire().await?;
         let mut is_stale = charge.is_stale(granted_at, tolerance, is_large).await;
         if charge.revoke_expired_discounts() {
             continue;
@@ -82,7 +72,8 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
             let due = charge.charge_remainder().await?;
             is_stale = charge.is_stale(due, tolerance, true).await;
         }
-        if !charge.back_off_left().is_zero() {
+        let is_forfeited = !is_stale && !charge.pay_debts_after_grant().await?;
+        if is_forfeited || charge.revoke_expired_discounts() || !charge.back_off_left().is_zero() {
             continue;
         }
         if !is_stale {
@@ -134,6 +125,7 @@ impl RateCharge {
         });
         let mut charge = Self {
             takes: takes.collect(),
+            unpayable: Vec::new(),
             is_settled: false,
             started: client.engine().now(),
             request,
@@ -144,13 +136,7 @@ impl RateCharge {
         let (client, now) = (&charge.request.client, charge.now());
         let mut debt = locked(client.rate_debt());
         for take in &mut charge.takes {
-            let most = match client.engine().has_bug(SeededBug::DebtDropped) {
-                false => client
-                    .pace(&take.limit)
-                    .map_or(MAX_WEIGHT, |pace| pace.most),
-                true => take.named,
-            };
-            take.slots = debt.take(&take.limit, take.named, most, now);
+            take.slots = debt.take(&take.limit, take.named, now);
         }
         drop(debt);
         charge
@@ -188,22 +174,15 @@ impl RateCharge {
     /// Takes the slots. Returns the grant time if the caller had to wait, and whether the request
     /// exceeds the burst of a per-minute limit. In that case only the burst is taken, and
     /// [`Self::charge_remainder`] charges the rest.
-    async fn acquire(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
-        let mut request = self.request.clone();
+    async fn acquire(&self) -> Result<(Option<Stamp>, bool), AcquireError> {
+        let mut request = self.remaining_request();
         let (draft, mut is_large) = (&mut request.draft, false);
-        for ((key, slots), take) in draft.slots.iter_mut().zip(&self.takes) {
+        for ((_, slots), take) in draft.slots.iter_mut().zip(&self.takes) {
             let pace = self.client().pace(&take.limit);
             let pace = pace.filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
             *slots = pace.map_or(take.slots, |pace| pace.at_once);
             is_large |= *slots < take.slots;
-            if take.named < *slots {
-                draft.min_slots.push((key.clone(), take.named));
-                // A controller that ignores `minSlots` must deny an oversized take, not queue it.
-                draft.if_missing = ClaimIfMissing::Deny;
-            }
         }
-        let is_flexible = !draft.min_slots.is_empty();
-        let requested = is_flexible.then(|| draft.slots.clone());
         let direct = self.client().engine().store().direct().filter(|_| is_large);
         let wait = direct.map(|direct| direct.least_wait(&self.takes));
         // A request that can meet its timeout waits in the queue instead, where later ones cannot
@@ -212,89 +191,34 @@ impl RateCharge {
             self.sleep(wait, self.request.draft.timeout, EXCEEDS_BURST)
                 .await?;
         }
-        let timeout = request.draft.timeout.as_mut().filter(|it| !it.is_zero());
-        if let Some(timeout) = timeout {
+        // The guard holds nothing, so dropping it does not return the slots.
+        let slots = request.acquire().await?;
+        Ok((
+            slots.hold().and_then(|hold| hold.grant(|it| it.granted_at)),
+            is_large,
+        ))
+    }
+
+    /// Returns the request with the remainder of its timeout.
+    fn remaining_request(&self) -> Request {
+        let mut request = self.request.clone();
+        if let Some(timeout) = request.draft.timeout.as_mut().filter(|it| !it.is_zero()) {
             // Whole milliseconds, so that the first attempt has exactly the caller's timeout.
             let waited = Duration::from_millis(self.waited().as_millis().try_into().unwrap_or(0));
             *timeout = timeout.saturating_sub(waited).max(REMAINING_MIN);
         }
-        // The guard holds nothing, so dropping it does not return the slots.
-        let slots = request.acquire().await?;
-        let Some(hold) = slots.hold() else {
-            return Ok((None, is_large));
-        };
-        if let Some(requested) = requested {
-            self.carry_over_ungranted(&requested, &hold.grant(|it| it.tokens.clone()));
-        }
-        Ok((hold.grant(|it| it.granted_at), is_large))
+        request
     }
 
-    /// Returns the indices of the takes that include a debt.
-    fn debts(&self) -> Vec<usize> {
-        let indices = 0..self.takes.len();
-        indices
-            .filter(|it| self.takes[*it].slots > self.takes[*it].named)
-            .collect()
-    }
-
-    /// Lowers each take that was granted fewer slots than `requested`. One that was served from
-    /// allotments has no token, and was granted in full.
-    fn carry_over_ungranted(&mut self, requested: &[(String, u32)], tokens: &[Token]) {
-        for (index, (_, requested)) in requested.iter().enumerate() {
-            let client = self.client();
-            let is_same = |token: &&Token| {
-                let key = client.key(&format!("{}/{}", token.namespace, token.key), None);
-                key == self.takes[index].limit
-            };
-            let granted = tokens.iter().find(is_same).map(|token| token.slots);
-            if let Some(granted) = granted.filter(|granted| granted < requested) {
-                self.lower(index, granted);
-            }
-        }
-    }
-
-    /// Lowers a take to `slots`, but not below the named slots. The difference remains a debt.
-    fn lower(&mut self, index: usize, slots: u32) {
-        let (now, take) = (self.now(), &mut self.takes[index]);
-        let unpaid = take.slots.saturating_sub(slots.max(take.named));
-        take.slots -= unpaid;
-        if !self.is_settled {
-            locked(self.request.client.rate_debt()).carry_over(&take.limit, unpaid, now);
-        }
-    }
-
-    /// Lowers the debts of a request that they may have caused to be denied. Returns whether there
-    /// were any, so that the request must be repeated.
-    fn reduce_debts(&mut self, error: &AcquireError) -> bool {
-        let divisor = match error {
-            // A controller that ignores `minSlots` considers the total.
-            AcquireError::Denied { reason, .. }
-                if Reason::parse(reason) == Reason::ExceedsLimit =>
-            {
-                2
-            }
-            // The caller's own policy applies once no debt is left.
-            AcquireError::Missing { .. } | AcquireError::Denied { .. }
-                if self.request.draft.if_missing != ClaimIfMissing::Deny =>
-            {
-                u32::MAX
-            }
-            _ => return false,
-        };
-        let had_debts = !self.debts().is_empty();
-        for index in 0..self.takes.len() {
-            let Take { named, slots, .. } = self.takes[index];
-            self.lower(index, named + slots.saturating_sub(named) / divisor);
-        }
-        had_debts
-    }
-
-    /// Spends the grant on the debt of each limit that had no capacity for any of its `requested`
-    /// debt, which would otherwise never be paid. Returns whether the request must be repeated.
-    fn pay_instalment(&self, requested: &[usize]) -> bool {
-        let takes = requested.iter().map(|index| &self.takes[*index]);
-        let pay = |take: &&Take| locked(self.client().rate_debt()).pay(&take.limit, take.named);
-        takes.filter(|it| it.slots == it.named).filter(pay).count() > 0
+    /// Returns how long the call may wait in this process.
+    fn timeout(&self) -> Option<Duration> {
+        let polls_for = self.request.max_retries.map(|it| RETRY_INTERVAL * it);
+        self.request
+            .draft
+            .timeout
+            .into_iter()
+            .chain(polls_for)
+            .min()
     }
 
     /// Returns the longest remaining back-off of this client on the request's limits.
@@ -311,15 +235,7 @@ impl RateCharge {
     /// Waits until this client has no back-off on the request's limits.
     async fn wait_for_back_offs(&self) -> Result<(), AcquireError> {
         while let Some(left) = Some(self.back_off_left()).filter(|it| !it.is_zero()) {
-            let polls_for = self.request.max_retries.map(|it| RETRY_INTERVAL * it);
-            let timeout = self
-                .request
-                .draft
-                .timeout
-                .into_iter()
-                .chain(polls_for)
-                .min();
-            self.sleep(left, timeout, BACKING_OFF).await?;
+            self.sleep(left, self.timeout(), BACKING_OFF).await?;
         }
         Ok(())
     }

@@ -3,8 +3,8 @@
 //! Translates command-line requests into SDK requests. [`super::acquire_error`] translates the
 //! SDK's errors.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use kube::Config;
@@ -25,6 +25,7 @@ use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::output;
 use crate::cli::output::table::printable;
+use crate::cli::poll;
 use crate::cli::query::limits;
 use crate::client::store::Wanted;
 use crate::client::{Client, Health, Pod, Request, TryAcquireError};
@@ -38,8 +39,8 @@ const EMPTY_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// `--timeout 0` succeeds.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// Timeout for the reads that precede a request with `--if-unavailable proceed`.
-const FAIL_OPEN_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the reads that identify families are retried.
+const READ_RETRY_WINDOW: Duration = Duration::from_secs(30);
 
 /// How often a waiting command checks that a controller is running. Infrequent, because many
 /// commands may be waiting concurrently.
@@ -56,6 +57,8 @@ pub(in crate::cli) struct Backend {
     pod: Option<Pod>,
     warn: Warn,
     connected: OnceCell<Connected>,
+    /// The request, once its worker is resolved.
+    resolved: OnceLock<ValidatedRequest>,
     /// Whether slots are held, in which case closing waits longer for their release.
     granted: Arc<AtomicBool>,
     /// The time of the last controller health check, and its warning if no controller is running.
@@ -95,6 +98,7 @@ impl Backend {
             pod,
             warn,
             connected: OnceCell::new(),
+            resolved: OnceLock::new(),
             granted: Arc::default(),
             controller_warning: Mutex::default(),
         })
@@ -202,6 +206,7 @@ impl Backend {
         let preparing = async {
             let connected = self.connected().await?;
             let resolved = self.resolve_worker(request.clone()).await?;
+            self.resolved.get_or_init(|| resolved.clone());
             let nested = nested::warning(&connected.server, &resolved).await;
             for warning in resolved.warnings.iter().chain(&nested) {
                 (self.warn)(warning);
@@ -209,10 +214,12 @@ impl Backend {
             Ok::<_, CliError>(resolved)
         };
         if request.outage.if_unavailable == IfUnavailable::Proceed {
-            // These reads must not delay the detection of an outage.
-            self.connected().await?;
-            let prepared = tokio::time::timeout(FAIL_OPEN_READ_TIMEOUT, preparing).await;
-            return prepared.unwrap_or_else(|_| assume_families(request.clone()));
+            let client = &self.connected().await?.client;
+            return tokio::select! {
+                prepared = preparing => prepared,
+                // The request proceeds immediately, so it needs no worker.
+                Ok(()) = client.wait_for_outage() => Ok(request.clone()),
+            };
         }
         let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) else {
             return preparing.await;
@@ -244,13 +251,24 @@ impl Backend {
             return Ok(request);
         };
         let mut is_used = false;
+        let retry_window = match (request.timeout, request.outage.if_unavailable) {
+            (Some(Duration::ZERO), IfUnavailable::Fail) => CONNECT_TIMEOUT_MIN,
+            _ => READ_RETRY_WINDOW,
+        };
+        let deadline = Instant::now() + retry_window;
         for mention in request.mentions.iter_mut() {
             if mention.kind() == MentionKind::Lock {
                 continue;
             }
-            let found = limits::find(server, &limit_key(mention, self.namespace())).await;
-            // If the limit cannot be read, only `--worker` implies that it is a family.
-            if found.map_or(is_explicit, |it| it.as_ref().is_some_and(limits::is_family)) {
+            let key = limit_key(mention, self.namespace());
+            let is_family =
+                match poll::retry(deadline, async || limits::find(server, &key).await).await {
+                    Ok(found) => found.as_ref().is_some_and(limits::is_family),
+                    Err(error) if error.is_transient() => return Err(error),
+                    // Without permission to read the limit, only `--worker` implies that it is a family.
+                    Err(_) => is_explicit,
+                };
+            if is_family {
                 mention.key = worker_key(&mention.key, &worker)?;
                 is_used = true;
             }
@@ -289,9 +307,7 @@ impl Backend {
         else {
             return String::new();
         };
-        let Ok(request) = self.resolve_worker(request.clone()).await else {
-            return String::new();
-        };
+        let request = self.resolved.get().unwrap_or(request);
         let prefix = match detail {
             Detail::Full => format!("waiting for {request}"),
             Detail::Brief => "waiting".to_owned(),
@@ -303,7 +319,7 @@ impl Backend {
         {
             *controller_warning = Some((
                 Instant::now(),
-                acquire_error::controller_warning(server, &request).await,
+                acquire_error::controller_warning(server, request).await,
             ));
         }
         if let Some((_, Some(reason))) = &*controller_warning {
@@ -311,7 +327,7 @@ impl Backend {
         }
         let reason = match reported {
             Some(reason) => reason,
-            None => self.obstacles(&request, waited, detail).await,
+            None => self.obstacles(request, waited, detail).await,
         };
         let reason = match (detail, request.mentions.as_slice()) {
             (Detail::Full, [only]) => without_subject(&reason, only),
@@ -365,18 +381,6 @@ impl Backend {
             ));
         }
     }
-}
-
-/// Applies `--worker` to every limit of a request whose limits could not be read in time.
-fn assume_families(mut request: ValidatedRequest) -> Result<ValidatedRequest, CliError> {
-    let Some(worker) = request.worker.take() else {
-        return Ok(request);
-    };
-    let limits = request.mentions.iter_mut();
-    for mention in limits.filter(|it| it.kind() != MentionKind::Lock) {
-        mention.key = worker_key(&mention.key, &worker)?;
-    }
-    Ok(request)
 }
 
 fn worker_key(family: &Key, name: &str) -> Result<Key, CliError> {

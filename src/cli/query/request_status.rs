@@ -11,13 +11,10 @@ use super::snapshot::Snapshot;
 use super::waiting::HiddenRequests;
 use super::{limits, rows};
 use crate::cli::output::format;
+use crate::ledger::bounds::COUNTED_WITHIN;
 use crate::ledger::{
-    Admits, LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Span, Uid, unread,
+    Admits, LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Uid, unread,
 };
-
-/// The time within which a healthy controller counts a new request in the status of a limit or
-/// lock.
-const COUNTED_WITHIN: Span = Span::seconds(10);
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
 /// created or deleted.

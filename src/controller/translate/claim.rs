@@ -67,6 +67,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     let claim = ClaimView {
         description: non_empty(&spec.holder),
         user: non_empty(&spec.user),
+        session: non_empty(&spec.session),
         ..claim_view(&spec, &status, &namespace)
     };
     let uid = meta.uid.unwrap_or_default().into();

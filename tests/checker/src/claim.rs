@@ -16,6 +16,7 @@ pub struct Claim {
     pub uid: String,
     pub namespace: String,
     pub name: String,
+    pub session: String,
     /// The request entries, or an error that names the invalid entry.
     pub mentions: Result<Vec<Mention>, String>,
     pub ignores_missing: bool,
@@ -101,6 +102,7 @@ impl Claim {
             uid: text(&metadata["uid"]),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
+            session: text(&spec["session"]),
             mentions: claim_mentions(namespace, spec),
             ignores_missing: spec["ifMissing"] == "Ignore",
             rate: spec["kind"] == "RateLimit",

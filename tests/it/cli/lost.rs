@@ -89,7 +89,13 @@ async fn stray_signal_never_frees_the_slots_of_a_running_script() {
     let _input = running.stdin.take().unwrap();
     let keeper = pid(&fixture, folder.path(), "keeper").await;
     let keeper = keeper.trim().parse().unwrap();
-    send("-WINCH", keeper);
+    for signal in ["-WINCH", "-URG", "-USR1", "-HUP", "-TERM"] {
+        send(signal, keeper);
+        let watcher = std::process::Command::new("pkill")
+            .args([signal, "-P", &keeper.to_string()])
+            .status();
+        assert!(watcher.unwrap().success());
+    }
     let is_renewed = async || {
         fixture
             .all_claims()
@@ -98,7 +104,8 @@ async fn stray_signal_never_frees_the_slots_of_a_running_script() {
             .any(|it| it.spec.renew.seq > 0)
     };
     fixture.eventually("a renewal", is_renewed).await;
-    send("-USR1", keeper);
+    assert_eq!(running.try_wait().unwrap(), None);
+    send("-KILL", keeper);
     fixture.holders("gpu", []).await;
     assert_eq!(running.try_wait().unwrap().map(|it| it.code()), Some(None));
     fixture.finish().await;

@@ -193,3 +193,78 @@ async fn release_is_retried_and_reports_slots_that_stay_held() {
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }
+
+async fn wait_for_expiries(fixture: &Fixture, count: usize) {
+    let have_expired =
+        async || fixture.kubectl("get slotclaims").matches("Revoked").count() == count;
+    fixture
+        .within(90, "the claims to expire", have_expired)
+        .await;
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn expired_grant_is_requeued_unless_it_may_be_superseded() {
+    let fixture = Fixture::with_limit("cli-requeue-all", "gpu", 3).await;
+    fixture.holder("first", "gpu=3").await;
+    let proxy = Proxy::to_server(&fixture);
+    let commands = [
+        ("hold gpu --for 1m --id plain", 0),
+        ("hold gpu --for 1m --only-latest a", 125),
+        (
+            "run --slots gpu --lease 15s --only-latest b --if-unavailable proceed -- true",
+            125,
+        ),
+    ];
+    let commands = commands.map(|(line, code)| {
+        let mut command = through(&proxy, &fixture, line);
+        (
+            tokio::task::spawn_blocking(move || run_to_exit(&mut command)),
+            code,
+        )
+    });
+    fixture.waiting("gpu", 3).await;
+    proxy.set(Link::Reset);
+    fixture.end("first").await;
+    wait_for_expiries(&fixture, 3).await;
+    proxy.set(Link::Healthy);
+    for (command, expected) in commands {
+        let (code, _, stderr) = command.await.unwrap();
+        assert_eq!(code, Some(expected), "{stderr}");
+    }
+    fixture.sluice("release claim/plain");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn joined_hold_that_gives_up_leaves_the_claim_to_its_creator() {
+    let fixture = Fixture::with_limit("cli-joined", "gpu", 1).await;
+    fixture.holder("first", "gpu").await;
+    let mut creator = fixture.sluice_here("hold gpu --for 1m --id ci");
+    let creator = tokio::task::spawn_blocking(move || run_to_exit(&mut creator));
+    fixture.waiting("gpu", 1).await;
+    fixture.sluice_fails("hold gpu --for 1m --id ci --timeout 2s");
+    fixture.end("first").await;
+    let (code, _, stderr) = creator.await.unwrap();
+    assert_eq!(code, Some(0), "{stderr}");
+    fixture.sluice("release claim/ci");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn untrusted_certificate_is_no_outage() {
+    let fixture = Fixture::with_limit("cli-certificate", "gpu", 1).await;
+    let text = std::fs::read_to_string(fixture.plane().kubeconfig()).unwrap();
+    let mut config: serde_json::Value = serde_yaml::from_str(&text).unwrap();
+    config["clusters"][0]["cluster"]["tls-server-name"] = "other.example".into();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, config.to_string()).unwrap();
+    let mut command = fixture.sluice_here("run --slots gpu --if-unavailable proceed -- echo ran");
+    let (code, out, stderr) = run_to_exit(command.env("KUBECONFIG", file.path()));
+    assert!(
+        code == Some(123) && out.is_empty() && stderr.contains("certificate"),
+        "{stderr}"
+    );
+    fixture.finish().await;
+}

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use sluice::client::{Client, Loss, Pod};
+use sluice::client::{Client, Loss, OnLoss, Pod};
 
 use super::helpers::{LEASE, builder, client, empty};
 use super::holder_log::HolderLog;
@@ -146,5 +146,38 @@ async fn dropped_connections_cost_neither_a_lease_nor_a_turn() {
     assert!(tokio::time::timeout(LEASE, held.lost()).await.is_err());
     fixture.is_gated("newer").await;
     held.release().await.unwrap();
+    fixture.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn continuing_work_returns_neither_after_a_replacement_nor_after_a_release() {
+    let fixture = Fixture::with_limit("sdk-replaced", "gpu", 2).await;
+    let proxy = Proxy::to_server(&fixture);
+    let (old, new) = (
+        client_through(&fixture, &proxy, None).await,
+        client(&fixture).await,
+    );
+    let acquire = |client: &Client, id: &str| {
+        client
+            .concurrency("gpu")
+            .id(id)
+            .on_loss(OnLoss::Continue)
+            .acquire()
+    };
+    let replaced = acquire(&old, "replaced").await.unwrap();
+    let released = acquire(&old, "released").await.unwrap();
+    proxy.set(Link::Reset);
+    fixture.holders("gpu", []).await;
+    let replacement = acquire(&new, "replaced").await.unwrap();
+    fixture.sluice("release claim/released");
+    proxy.set(Link::Healthy);
+    let are_lost = async || replaced.check().is_err() && released.check().is_err();
+    fixture.eventually("the old work to stop", are_lost).await;
+    assert_eq!(
+        [replaced.check(), released.check()],
+        [Err(Loss::Adopted), Err(Loss::ReleasedByAnother)]
+    );
+    replacement.release().await.unwrap();
     fixture.finish().await;
 }

@@ -3,10 +3,12 @@
 //! [`generate()`] and [`generate_focused`] each turn a seed into a [`Workload`]. [`check()`] runs it twice on the modelled
 //! API server of `sluice-sim`, once with a dedicated claim per acquisition and once with every optimisation on, and
 //! verifies safety, progress, errors, cost and the absence of leaks. One thread runs everything, so a seed replays
-//! exactly. [`Outage`] generates and checks the options for an outage, which have no baseline. docs/internals/testing.md lists the assumptions.
+//! exactly. [`Outage`] and [`Disturbance`] check the options for an outage, which have no baseline.
+//! docs/internals/testing.md lists the assumptions.
 
 mod check;
 mod cluster;
+mod disturbance;
 mod generate;
 mod limit_spec;
 mod outage;
@@ -16,6 +18,7 @@ mod store;
 pub mod workload;
 
 pub use check::{Violation, check, check_run, violations};
+pub use disturbance::Disturbance;
 pub use generate::{Focus, generate, generate_focused};
 pub use outage::{Outage, OutageKind};
 pub use outcome::{BackOff, Call, Failure, Outcome, Use};

@@ -17,8 +17,8 @@ use crate::store::Connection;
 use crate::workload::{LEASE, Limit, Process, Workload};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The longest wait of a call that proceeds in an outage.
-const PROCEEDS_WITHIN: Duration = Duration::from_secs(2);
+/// How long an outage must last before a queued call proceeds.
+const QUEUED_PROCEEDS_AFTER: Duration = Duration::from_secs(30);
 /// The time after an outage from which limits apply again.
 const RESUMES_WITHIN: Duration = Duration::from_secs(5);
 /// How long the competitor of the continuing work holds the slot.
@@ -33,6 +33,17 @@ pub enum OutageKind {
     Controller,
     /// One client's requests are delayed until the outage ends.
     Partition,
+}
+
+impl OutageKind {
+    /// Returns the longest wait of a new call that proceeds.
+    fn proceeds_within(self) -> Duration {
+        match self {
+            Self::ControlPlane => 2 * SECOND,
+            Self::Partition => 6 * SECOND,
+            Self::Controller => 12 * SECOND,
+        }
+    }
 }
 
 /// One generated outage.
@@ -207,8 +218,8 @@ impl Outage {
             let (now, waited) = (cluster.elapsed(), cluster.elapsed().saturating_sub(started));
             slow_calls += u32::from(is_bypassed && !waited.is_zero());
             let allowed = match is_bypassed {
-                true => PROCEEDS_WITHIN,
-                false => RESUMES_WITHIN,
+                true => self.kind.proceeds_within(),
+                false => RESUMES_WITHIN + self.kind.proceeds_within().saturating_sub(2 * SECOND),
             };
             if waited > allowed || slow_calls > 1 {
                 return Err(format!("the call at {started:?} waited {waited:?}"));
@@ -246,11 +257,17 @@ impl Outage {
         let request = client
             .concurrency(Workload::name(0))
             .if_unavailable(IfUnavailable::Proceed);
-        let left = (self.from + 3 * RESUMES_WITHIN).saturating_sub(cluster.elapsed());
+        let left = (self.from + QUEUED_PROCEEDS_AFTER + 2 * RESUMES_WITHIN)
+            .saturating_sub(cluster.elapsed());
         let result = timeout(left, request.acquire()).await;
         let now = cluster.elapsed();
         match result {
-            Ok(Ok(_)) if now < self.from => Err(format!("a full limit was bypassed at {now:?}")),
+            Ok(Ok(slots))
+                if now < self.from
+                    || slots.is_bypassed() && now + SECOND < self.from + QUEUED_PROCEEDS_AFTER =>
+            {
+                Err(format!("a full limit was bypassed at {now:?}"))
+            }
             Ok(Err(error)) => Err(format!("the waiting call failed: {error}")),
             Err(_) if now < self.until => Err("the waiting call did not proceed".to_owned()),
             Ok(Ok(_)) | Err(_) => Ok(()),

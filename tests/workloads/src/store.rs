@@ -1,8 +1,8 @@
 //! The SDK's [`Store`] on the simulated cluster. It sends the same conditional patches as the store for an API server.
 
 use std::fmt::Display;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -37,9 +37,19 @@ pub(crate) struct Connection {
     address: String,
     is_cut: AtomicBool,
     is_refused: AtomicBool,
+    degradation: Mutex<Degradation>,
     /// Watches that started before the latest increment deliver nothing.
     watch_epoch: Arc<AtomicUsize>,
     reads: AtomicUsize,
+}
+
+/// How a working connection is impaired.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Degradation {
+    /// The additional delay of each request.
+    pub(crate) delay: Duration,
+    /// If set, every request gets a 429 with this `Retry-After`.
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl Connection {
@@ -63,9 +73,16 @@ impl Connection {
             address: format!("{run_id}/{namespace}/{}", process.host),
             is_cut: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
+            degradation: Mutex::default(),
             watch_epoch: Arc::default(),
             reads: AtomicUsize::new(0),
         })
+    }
+
+    pub(crate) fn degradation(&self) -> MutexGuard<'_, Degradation> {
+        self.degradation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Drops all further requests.
@@ -99,10 +116,15 @@ impl Connection {
         if self.is_refused.load(Ordering::Relaxed) {
             return Err(StoreError::Unknown("connection refused".to_owned()));
         }
+        let degradation = *self.degradation();
+        if let Some(pause) = degradation.retry_after {
+            let why = "too many requests".to_owned();
+            return Err(StoreError::Busy { why, pause });
+        }
         self.reads
             .fetch_add(usize::from(!is_write), Ordering::Relaxed);
         let (cluster, stalled) = (self.cluster.clone(), self.stalled);
-        let delay = cluster.reordering();
+        let delay = cluster.reordering() + degradation.delay;
         if delay.is_zero() && stalled.is_none() {
             return cluster.request(is_write, handle).await;
         }

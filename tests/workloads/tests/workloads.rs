@@ -11,7 +11,8 @@ use std::sync::Mutex;
 use sluice_client::SeededBug;
 use sluice_sim::thread_pool;
 use sluice_workloads::{
-    Options, Outage, Violation, Workload, check, generate, generate_focused, run, violations,
+    Disturbance, Options, Outage, Violation, Workload, check, generate, generate_focused, run,
+    violations,
 };
 
 /// The number of seeds in `tests/run`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
@@ -99,6 +100,15 @@ fn generated_workloads_survive_outages() {
         ))
     });
     let failures: Vec<String> = failures.collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn no_pair_of_options_mistakes_a_disturbance_for_an_outage() {
+    let failures = seeds().into_iter().step_by(100).flat_map(Disturbance::all);
+    let failures: Vec<String> = failures
+        .filter_map(|it| Some(format!("{}: {it:?}", it.check().err()?)))
+        .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

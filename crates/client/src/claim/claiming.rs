@@ -39,7 +39,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The immutable parameters of an acquisition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct AcquireParams {
     pub(super) plan: Arc<Plan>,
     /// Name of the claim.
@@ -57,6 +57,8 @@ pub(super) struct AcquireParams {
     pub(super) previous: Option<String>,
     /// Whether an earlier create of this name by this client has an unknown outcome.
     pub(super) create_in_doubt: bool,
+    /// Whether the request had a claim before. Any other claim with its ID is then a replacement's.
+    pub(super) is_requeued: bool,
     /// The detached claim to resume, and the pod of this process.
     pub(super) detached: Option<(ClaimRef, Option<PodReference>)>,
 }
@@ -226,7 +228,11 @@ impl Claiming {
                 self.in_doubt |= matches!(request, StoreCall::Create(_));
                 self.retry(&error, cx)
             }
-            (_, Err(error @ StoreError::Busy { .. })) => self.retry(&error, cx),
+            (_, Err(error @ StoreError::Busy { .. })) => {
+                // A throttled request waits for as long as a queued one would.
+                self.failing_since.take_if(|_| self.params.plan.may_wait());
+                self.retry(&error, cx)
+            }
             (_, Err(error)) => Err(self.map_error(error)),
         }
     }
@@ -288,6 +294,9 @@ impl Claiming {
         if plan.id.is_none() {
             // The name is random, so this is no coincidence: the claim belongs to another client.
             return Err(self.conflict("its name is already in use"));
+        }
+        if params.is_requeued && !own {
+            return Err(self.conflict("another process took it over"));
         }
         if let Some(difference) = plan.difference(&spec, user, is_waiting) {
             return Err(self.conflict(&difference));

@@ -138,6 +138,7 @@ impl ClaimLifecycle {
         let params = AcquireParams {
             timeout: self.params.timeout.filter(|_| !plan.is_requeued),
             create_in_doubt: self.params.create_in_doubt || create_in_doubt,
+            is_requeued: true,
             plan,
             ..AcquireParams::clone(&self.params)
         };
@@ -147,6 +148,11 @@ impl ClaimLifecycle {
     /// Returns whether the claim exists and is waiting for its grant.
     pub(super) fn is_pending(&self) -> bool {
         matches!(self.state, LifecycleState::Waiting { .. })
+    }
+
+    /// Returns the latest version of the claim.
+    pub(super) fn claim(&self) -> &ClaimVersion {
+        &self.claim
     }
 
     /// Returns whether the current state consumes watch updates. Until it does, the channel retains
@@ -539,10 +545,12 @@ impl ClaimLifecycle {
     }
 
     /// Returns whether a grant that expired before it was used can be replaced by a new claim. A
-    /// claim that another process may be using must not be released.
+    /// claim that another process may be using must not be released, and a new `only_latest` claim
+    /// would supersede requests that arrived later.
     fn may_requeue_unused(&self) -> bool {
         self.is_wanted()
             && self.params.plan.may_wait()
+            && self.params.plan.spec.only_latest.is_none()
             && self.params.detached.is_none()
             && (self.params.plan.is_requeued || !self.origin.predecessor_may_hold())
     }

@@ -134,6 +134,7 @@ fn plan() -> Plan {
 
 fn lifecycle() -> ClaimLifecycle {
     let params = AcquireParams {
+        is_requeued: false,
         plan: Arc::new(plan()),
         name: "job".to_owned(),
         session: SESSION.to_owned(),

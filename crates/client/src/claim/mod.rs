@@ -11,6 +11,7 @@
 //! | `caller` | the caller's timeout, cancellation and reply channel |
 //! | `diagnosis` | explains why the caller is still waiting |
 //! | `begin`, `in_process` | start an acquisition; with an in-process store, most need no task |
+//! | `external` | waits for a claim that no client owns, as `sluice hold` does |
 //! | `slots` | the guard returned to the caller |
 //! | `watch_dispatch` | routes events from the client's single watch to claim tasks |
 //! | `transit` | how long a grant was delayed on its way to the client |
@@ -28,6 +29,7 @@ mod caller;
 mod claiming;
 mod diagnosis;
 mod events;
+pub mod external;
 mod holding;
 mod in_process;
 mod lifecycle;
@@ -99,7 +101,7 @@ async fn acquire(
 /// Enqueues a request for a permit. Returns `None` for requests that are exempt from admission control.
 fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
     let store = engine.store();
-    let is_exempt = !plan.may_share
+    let is_exempt = !plan.needs_permit
         || store.direct().is_some()
         || engine.has_bug(SeededBug::UnboundedPendingClaims);
     let admission = &engine.admission;
@@ -277,10 +279,7 @@ fn acquire_params(engine: &Engine, hold: &Hold, plan: &Arc<Plan>) -> AcquirePara
         name: hold.name().to_owned(),
         session: engine.session().to_owned(),
         namespace: engine.store().namespace().to_owned(),
-        previous: None,
-        timeout: None,
-        unfinished: None,
         create_in_doubt: engine.is_in_doubt(hold.name()),
-        detached: None,
+        ..AcquireParams::default()
     }
 }

@@ -10,8 +10,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::data::Backoff;
+use super::releasing::Releasing;
+use super::store_calls;
+use super::task::event_context;
+use crate::data::{Backoff, Plan};
 use crate::engine::Engine;
+use crate::hold::RenewalSequence;
 use crate::store::{ClaimAt, StoreError};
 
 /// How long to search for a claim after a create with an unknown outcome.
@@ -20,13 +24,6 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// Maximum backoff between checks.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-
-/// The result of one check.
-enum OrphanCheck {
-    Settled,
-    Absent,
-    Retry(StoreError),
-}
 
 /// Spawns a task that finds and releases this client's claim with this name.
 pub(crate) fn reap(engine: &Arc<Engine>, name: &str) {
@@ -41,30 +38,42 @@ pub(crate) fn reap(engine: &Arc<Engine>, name: &str) {
     });
 }
 
-/// Spawns a task that repeats a release until the API server responds or the client is closed.
+/// Drives [`Releasing`] until the API server responds or the client is closed.
 ///
 /// A new leader restarts every lease, so after an outage the claim would hold its slots for another
 /// lease duration.
-pub(super) fn release_later(engine: &Arc<Engine>, at: ClaimAt, last: i64) {
-    let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
-    engine.spawn(async move {
-        let mut backoff = Backoff::new(BACKOFF_MAX, BACKOFF_MAX);
-        let mut retry_after = Duration::ZERO;
-        loop {
-            tokio::time::sleep(backoff.pause(fastrand::f64()).max(retry_after)).await;
-            if weak.upgrade().is_none_or(|engine| engine.is_closed()) {
-                return;
+pub(super) fn release(
+    engine: &Arc<Engine>,
+    at: ClaimAt,
+    last: i64,
+) -> impl Future<Output = ()> + use<> {
+    let (weak, name) = (Arc::downgrade(engine), at.name.clone());
+    let sequence = RenewalSequence::new(last);
+    let mut releasing =
+        Releasing::until_confirmed(at, sequence, false, Duration::ZERO, engine.now());
+    async move {
+        while let Some(engine) = weak.upgrade() {
+            let response =
+                store_calls::send(&engine, &name, &Plan::default(), releasing.request()).await;
+            let retry_after = response.as_ref().err().map(StoreError::pause);
+            let cx = event_context(&engine);
+            match releasing.on_response(response, true, &cx) {
+                Some(Err(why)) => return warn_unreleased(&name, &why),
+                None if !engine.is_closed() => drop(engine),
+                _ => return,
             }
-            let release = store.release_after(&at, last);
-            retry_after = match tokio::time::timeout(store.request_timeout(), release).await {
-                Err(_) => Duration::ZERO,
-                Ok(Err(error @ (StoreError::Unknown(_) | StoreError::Busy { .. }))) => {
-                    error.pause()
-                }
-                Ok(_) => return,
-            };
+            tokio::time::sleep(
+                releasing
+                    .due_in(cx.now)
+                    .max(retry_after.unwrap_or_default()),
+            )
+            .await;
         }
-    });
+    }
+}
+
+fn warn_unreleased(claim: &str, why: &str) {
+    warn!(target: "sluice::client", claim, why, "failed to release an orphaned claim; its lease will expire");
 }
 
 struct OrphanRegistration {
@@ -81,45 +90,31 @@ impl Drop for OrphanRegistration {
 async fn search(engine: &Arc<Engine>, name: &str) {
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-    loop {
+    // A later acquisition with the same ID owns the claim.
+    while engine.update_sender(name).is_none() {
         let timed_out = Instant::now() >= deadline;
-        let retry_after = match check(engine, name).await {
-            OrphanCheck::Settled => return,
-            OrphanCheck::Absent if timed_out => return,
-            OrphanCheck::Retry(why) if timed_out => {
-                // An outage affects every call, so one warning is enough.
-                if !matches!(why, StoreError::Unknown(_)) || engine.health.take_warning() {
-                    warn!(target: "sluice::client", claim = name, %why, "failed to release an orphaned claim; its lease will expire");
+        let retry_after = match engine.store().get(name).await {
+            Ok(Some(found)) => {
+                let is_ours =
+                    found.spec.session == engine.session() && engine.update_sender(name).is_none();
+                if is_ours && !found.is_ending() && !engine.is_settled(&found.uid) {
+                    debug!(target: "sluice::client", claim = name, "releasing an orphaned claim");
+                    engine.record_done(&found.uid);
+                    release(engine, found.at(), found.spec.renew.seq).await;
                 }
                 return;
             }
-            OrphanCheck::Absent => Duration::ZERO,
-            OrphanCheck::Retry(error) => error.pause(),
+            Ok(None) if timed_out => return,
+            Err(why) if timed_out => {
+                // An outage affects every call, so one warning is enough.
+                if !matches!(why, StoreError::Unknown(_)) || engine.health.take_warning() {
+                    warn_unreleased(name, &why.to_string());
+                }
+                return;
+            }
+            Ok(None) => Duration::ZERO,
+            Err(error) => error.pause(),
         };
         tokio::time::sleep(backoff.pause(fastrand::f64()).max(retry_after)).await;
-    }
-}
-
-async fn check(engine: &Arc<Engine>, name: &str) -> OrphanCheck {
-    if engine.update_sender(name).is_some() {
-        // A later acquisition with the same ID owns the claim.
-        return OrphanCheck::Settled;
-    }
-    let found = match engine.store().get(name).await {
-        Ok(Some(found)) => found,
-        Ok(None) => return OrphanCheck::Absent,
-        Err(error) => return OrphanCheck::Retry(error),
-    };
-    let is_ours = found.spec.session == engine.session();
-    if !is_ours || found.is_ending() || engine.is_settled(&found.uid) {
-        return OrphanCheck::Settled;
-    }
-    match engine.store().release(&found.at()).await {
-        Ok(_) | Err(StoreError::NotFound(_)) => {
-            debug!(target: "sluice::client", claim = name, "released an orphaned claim");
-            engine.record_done(&found.uid);
-            OrphanCheck::Settled
-        }
-        Err(error) => OrphanCheck::Retry(error),
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn spawn(engine: &Engine, plan: &Arc<Plan>) {
     });
 }
 
-async fn create(store: &dyn Store, plan: &Plan) -> Result<(), String> {
+pub(super) async fn create(store: &dyn Store, plan: &Plan) -> Result<(), String> {
     if let Some((keys, template)) = &plan.template {
         for key in keys {
             match store.create_limit(key, template).await {

@@ -332,6 +332,9 @@ impl Slots {
         let Some(held) = self.held.as_ref().filter(|held| !held.may_share) else {
             return Err(self);
         };
+        if held.hold.continues_on_loss() {
+            tracing::warn!(target: "sluice::client", "on_loss does not apply to a resumed claim; use a longer lease instead");
+        }
         held.engine.mark_untouchable(&held.hold.uid());
         held.hold.set_intent(Intent::Detach);
         Ok(ClaimRef {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -128,15 +128,22 @@ impl Task {
             self.fail(error.clone());
             in_doubt = *is_open;
         }
-        if *outcome != TaskOutcome::Released(Ok(())) {
-            let left = self.hold.check_max_hold().unwrap_or(Duration::MAX);
-            let delay = tokio::time::sleep(requeue::RETRY_DELAY.min(left));
-            self.caller.wait_for(delay).await;
-        }
+        self.caller.requeue_work();
+        self.permit = super::enqueue(&self.engine, self.caller.plan());
+        let permit = self.permit.as_ref();
+        let ready = async {
+            if *outcome != TaskOutcome::Released(Ok(())) {
+                tokio::time::sleep(requeue::RETRY_DELAY).await;
+            }
+            OptionFuture::from(permit.map(Permit::admitted)).await
+        };
+        let left = self.hold.check_max_hold().unwrap_or(Duration::MAX);
+        self.caller
+            .wait_for(tokio::time::timeout(left, ready))
+            .await;
         if !is_running(&self.hold) {
             return false;
         }
-        self.caller.requeue_work();
         self.restart(in_doubt);
         true
     }
@@ -252,6 +259,7 @@ impl Task {
             }
             Action::Blocked => self.caller.mark_blocked(),
             Action::Recreate => recreate::spawn(&self.engine, self.caller.plan()),
+            Action::LimitsMissing if self.stage.is_some() => self.perform(Action::Recreate),
             Action::LimitsMissing => {
                 let wanted = self.caller.plan().wanted();
                 for wanted in wanted.iter().filter(|wanted| !wanted.lock) {
@@ -259,7 +267,9 @@ impl Task {
                 }
             }
             Action::Recalled => self.caller.recalled(),
-            Action::ReleaseLater(at, last) => orphans::release_later(&self.engine, at, last),
+            Action::ReleaseLater(at, last) => {
+                self.engine.spawn(orphans::release(&self.engine, at, last));
+            }
             Action::Lost(loss) => self.lost(loss),
             // Handled by the loop in `drive`.
             Action::Send(_) | Action::Finish(_) => {}

@@ -1,11 +1,15 @@
 //! Sends single API server requests and maps their failures to [`StoreError`].
 
+use std::error::Error;
+use std::io;
+
 use http::Method;
 use kube::Client;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::apiserver::{self, Outcome};
+use crate::data::CredentialsError;
 use crate::store::StoreError;
 
 /// Sends one request, and maps a failure with [`store_error`].
@@ -23,6 +27,9 @@ pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
 
 /// Maps a kube error to a [`StoreError`]. `creates` is set if the request was a create.
 pub(super) fn store_error(error: kube::Error, creates: bool) -> StoreError {
+    if let Some(message) = authentication_failure(&error) {
+        return StoreError::Forbidden(message);
+    }
     let delay = match &error {
         kube::Error::Api(status) => apiserver::retry_after(status),
         _ => None,
@@ -41,6 +48,27 @@ pub(super) fn store_error(error: kube::Error, creates: bool) -> StoreError {
         },
         Outcome::Unknown => StoreError::Unknown(message),
     }
+}
+
+/// Returns the cause if the request was not sent because of invalid credentials or certificates.
+fn authentication_failure(error: &kube::Error) -> Option<String> {
+    let first: &(dyn Error + 'static) = error;
+    let mut causes = std::iter::successors(Some(first), |it| {
+        // `source` skips the error that an `io::Error` wraps.
+        match it.downcast_ref().and_then(io::Error::get_ref) {
+            Some(inner) => Some(inner),
+            None => (*it).source(),
+        }
+    });
+    causes.find_map(|cause| match cause.downcast_ref() {
+        Some(rustls::Error::InvalidCertificate(_)) => Some(format!(
+            "failed to verify the API server: {cause}; check the kubeconfig's certificate authority"
+        )),
+        _ if cause.is::<kube::client::AuthError>() || cause.is::<CredentialsError>() => {
+            Some(cause.to_string())
+        }
+        _ => None,
+    })
 }
 
 #[cfg(test)]
@@ -77,5 +105,17 @@ mod tests {
         for (code, reason, creates, expected) in table {
             assert_eq!(store_error(api(code, reason), creates), expected, "{code}");
         }
+    }
+
+    #[test]
+    fn certificate_error_is_not_a_missing_response() {
+        let failed = |cause: io::Error| {
+            store_error(kube::Error::Service(io::Error::other(cause).into()), true)
+        };
+        let untrusted = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
+        let untrusted = failed(io::Error::new(io::ErrorKind::InvalidData, untrusted));
+        assert!(matches!(untrusted, StoreError::Forbidden(_)), "{untrusted}");
+        let refused = failed(io::ErrorKind::ConnectionRefused.into());
+        assert!(matches!(refused, StoreError::Unknown(_)), "{refused}");
     }
 }

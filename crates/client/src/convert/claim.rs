@@ -11,8 +11,8 @@ use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, Pars
 use sluice_core::{Ask, RequestView};
 use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Micros, Reuse, ReusePurpose, RevokeReason};
 
-/// Converts the fields that are specific to claims. Omits the description and the user, on which
-/// no decision depends, so that an embedded ledger does not copy them.
+/// Converts the fields that are specific to claims. Omits the description, the user and the
+/// session, which an embedded ledger does not need.
 pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Name) -> ClaimView {
     ClaimView {
         phase: match status.phase {
@@ -43,6 +43,7 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
         until: spec.is_hold().then(|| until(spec)),
         description: None,
         user: None,
+        session: None,
         is_back_off: false,
         min_slots: Vec::new(),
         reuse: (spec.reusable && !is_taken(spec)).then(|| Reuse {

@@ -75,9 +75,10 @@ pub(crate) struct Plan {
     pub(crate) summary: String,
     /// Keys of the limits to create first if they do not exist, and the spec to create them with.
     pub(crate) template: Option<(Vec<String>, Box<ConcurrencyLimitSpec>)>,
-    /// Whether the claim may serve other acquisitions of the same kind, and is subject to admission
-    /// control.
+    /// Whether the claim may serve other acquisitions of the same kind.
     pub(crate) may_share: bool,
+    /// Whether the claim is subject to admission control.
+    pub(crate) needs_permit: bool,
     /// The pool key. Acquisitions with the same key may use the same claim in sequence. `None` if
     /// the request needs a dedicated claim, and until [`Plan::name_pool`] is called.
     pub(crate) pool: Option<String>,
@@ -172,13 +173,13 @@ impl Draft {
             takeover: self.kind == ClaimKind::Concurrency && (self.id.is_some() || pod.is_some()),
             ..SlotClaimSpec::default()
         };
-        let may_share = self.id.is_none()
+        let needs_permit = self.id.is_none()
             && self.hold_max.is_none()
             && spec.only_latest.is_none()
-            && self.on_loss == OnLoss::Stop
             && !self.own_claim;
         Ok(Some(Plan {
-            may_share,
+            may_share: needs_permit && self.on_loss == OnLoss::Stop,
+            needs_permit,
             pool: None,
             id: self.id,
             pod: pod.cloned(),

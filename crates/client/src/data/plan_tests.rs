@@ -102,3 +102,14 @@ fn takes_of_any_size_share_one_pool() {
     let hold = |slots| plan(ClaimKind::Concurrency, "llm", slots).pool.unwrap();
     assert_ne!(hold(1), hold(2));
 }
+
+#[test]
+fn continuing_work_needs_a_permit_but_is_not_pooled() {
+    let draft = Draft {
+        slots: vec![("db".to_owned(), 1)],
+        on_loss: OnLoss::Continue,
+        ..Draft::default()
+    };
+    let plan = draft.plan().unwrap().unwrap();
+    assert!(plan.needs_permit && plan.requeued().needs_permit && !plan.may_share);
+}

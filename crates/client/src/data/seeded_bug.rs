@@ -17,7 +17,7 @@ pub enum SeededBug {
     PausedNameReused,
     /// `gpu` and `NAMESPACE/gpu` are different limits to the client.
     KeysNotResolved,
-    /// A take does not include the client's debt.
+    /// A call does not pay the client's debt.
     DebtDropped,
     /// A back-off affects the client's own takes only once the ledger has granted it.
     BackOffNotLocal,

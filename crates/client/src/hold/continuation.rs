@@ -33,6 +33,11 @@ impl Hold {
         self.state().continuation = Some(Continuation { started, max_hold });
     }
 
+    /// Returns whether the work continues after a loss.
+    pub(crate) fn continues_on_loss(&self) -> bool {
+        self.state().continuation.is_some()
+    }
+
     /// Reports a loss if continuing work has reached its `max_hold`. Otherwise returns the time left.
     pub(crate) fn check_max_hold(&self) -> Option<Duration> {
         let continuation = self.state().continuation?;

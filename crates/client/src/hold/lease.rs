@@ -384,12 +384,12 @@ impl ClaimLease {
         // A clone of this process, in a cloned machine, has the same session.
         if claim.spec.session != session || !self.sequence.observe(claim.spec.renew.seq) {
             self.lose(Loss::Adopted);
+        } else if claim.spec.release {
+            self.lose(Loss::ReleasedByAnother);
         } else if claim.status.phase == ClaimPhase::Revoked {
             let status = &claim.status;
             let loss = Loss::Revoked(format!("{}: {}", status.reason, status.message));
             self.lose_by_expiry(loss, claim.has_expired());
-        } else if claim.spec.release {
-            self.lose(Loss::ReleasedByAnother);
         } else if claim.status.phase == ClaimPhase::Granted {
             self.acknowledge(claim.spec.renew.seq, now, jitter);
         } else if claim.status.phase.is_final() {

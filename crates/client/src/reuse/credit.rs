@@ -117,6 +117,11 @@ impl Credit {
         unused - value
     }
 
+    /// Records the payment of a debt, whose slots were used.
+    pub(super) fn pay(&mut self, slots: u64) {
+        self.used += slots;
+    }
+
     /// Uses slots of the balance for a call that used more than it took.
     pub(super) fn spend(&mut self, slots: u64) {
         self.balance = self.balance.saturating_sub(slots);

@@ -20,6 +20,17 @@ const READ_TTL: Duration = Duration::from_secs(60);
 const READ_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Repeating a request wastes the slots of its first grant, so after that requests get no discount for this long.
 const DISCOUNT_BACKOFF: Duration = Duration::from_secs(60);
+/// After this time another call pays too, because the payer's thread may be blocked.
+pub(crate) const PAYER_TURN: Duration = Duration::from_secs(10);
+
+/// A role that one call has on a limit with a debt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Sends the payment, with this priority and at this time.
+    Payer(i32, Stamp),
+    /// Retains its grant until the debt is paid.
+    Next,
+}
 
 /// The accounts, by limit.
 #[derive(Debug, Default)]
@@ -46,10 +57,14 @@ pub(crate) enum Spend {
 #[derive(Debug)]
 struct Account {
     debt: u64,
+    /// The total of all debts that were paid or refunded.
+    paid: u64,
+    payer: Option<(i32, Stamp)>,
+    has_next: bool,
     credit: Credit,
     /// The part of the credit that requests in flight rely on.
     reserved: u64,
-    /// Expired refunds, up to the size of the last request. They offset later overuse, but never lower a request.
+    /// Expired refunds and excess payments, up to one request. They offset later overuse, but never lower a request.
     allowance: u64,
     last_named: u32,
     /// When a discount last expired while its request was waiting.
@@ -108,23 +123,21 @@ impl RateDebt {
             .checked_div(decay.slots.unsigned_abs())
     }
 
-    /// Returns how many slots a request for `named` slots requests: at least one, and with the debt
-    /// at most `most`. Follow it with [`RateDebt::granted`] or [`RateDebt::undo`].
-    pub(crate) fn take(&mut self, limit: &str, named: u32, most: u32, now: Stamp) -> u32 {
+    /// Returns how many slots a request for `named` slots requests: at least one, after its refunds.
+    /// Follow it with [`RateDebt::granted`] or [`RateDebt::undo`].
+    pub(crate) fn take(&mut self, limit: &str, named: u32, now: Stamp) -> u32 {
         let Some(account) = self.open(limit, now) else {
             return named;
         };
         let at_most = |slots: u64, most: u32| u32::try_from(slots).unwrap_or(most).min(most);
-        let paid = at_most(account.debt, most.saturating_sub(named));
-        account.debt -= u64::from(paid);
         // A request for more than the limit has gets no discount, so that it is still denied.
         let known = account
             .limit
             .filter(|it| it.decay.is_some() && named <= it.slots);
         let revoked_at = account.revoked_at;
         let backs_off = revoked_at.is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
-        if paid > 0 || known.is_none() || backs_off {
-            return named + paid;
+        if account.debt > 0 || known.is_none() || backs_off {
+            return named;
         }
         let discount = at_most(account.unreserved(), named.saturating_sub(1));
         account.reserved += u64::from(discount);
@@ -159,25 +172,53 @@ impl RateDebt {
         if let Some(account) = self.open(limit, now) {
             let discount = named.saturating_sub(took).into();
             account.reserved = account.reserved.saturating_sub(discount);
-            account.credit.take(named.max(took).into(), discount, now);
+            account.credit.take(named.into(), discount, now);
             account.last_named = named;
         }
     }
 
-    /// Returns the part of a request's debt that was not granted to the account.
-    pub(crate) fn carry_over(&mut self, limit: &str, slots: u32, now: Stamp) {
-        if let Some(account) = self.open(limit, now) {
-            account.debt += u64::from(slots);
+    /// Returns the total of payments at which the current debt is paid, or `None` without a debt.
+    pub(crate) fn target(&self, limit: &str) -> Option<u64> {
+        let account = self.0.get(limit).filter(|it| it.debt > 0)?;
+        Some(account.paid + account.debt)
+    }
+
+    /// Returns the current debt, or 0 once the payments have reached `target`.
+    pub(crate) fn owed(&self, limit: &str, target: u64) -> u32 {
+        let account = self.0.get(limit).filter(|it| it.paid < target);
+        account.map_or(0, |it| u32::try_from(it.debt).unwrap_or(u32::MAX))
+    }
+
+    /// Records granted slots that no call uses.
+    pub(crate) fn pay(&mut self, limit: &str, slots: u32) {
+        if let Some(account) = self.0.get_mut(limit) {
+            account.credit.pay(account.debt.min(slots.into()));
+            let most = account.allowance.max(slots.into());
+            account.allowance = (account.allowance + account.pay(slots.into())).min(most);
         }
     }
 
-    /// Pays `slots` of the debt with a grant, if at least that much is owed. Returns whether it did.
-    pub(crate) fn pay(&mut self, limit: &str, slots: u32) -> bool {
-        let account = self
-            .0
-            .get_mut(limit)
-            .filter(|it| it.debt >= u64::from(slots));
-        account.map(|it| it.debt -= u64::from(slots)).is_some()
+    /// Assigns a role, and returns false if another call has it. A higher priority replaces a payer.
+    pub(crate) fn assign(&mut self, limit: &str, role: Role) -> bool {
+        self.0.get_mut(limit).is_none_or(|account| match role {
+            Role::Next => !std::mem::replace(&mut account.has_next, true),
+            Role::Payer(priority, now) => {
+                account
+                    .payer
+                    .take_if(|it| it.0 < priority || now.at_most_since(it.1) >= PAYER_TURN);
+                let is_free = account.payer.is_none();
+                account.payer.get_or_insert((priority, now));
+                is_free
+            }
+        })
+    }
+
+    /// Undoes [`RateDebt::assign`].
+    pub(crate) fn unassign(&mut self, limit: &str, role: Role) {
+        if let Some(account) = self.0.get_mut(limit) {
+            account.has_next &= role != Role::Next;
+            account.payer.take_if(|it| Role::Payer(it.0, it.1) == role);
+        }
     }
 
     /// Undoes [`RateDebt::take`] for a request that was not granted.
@@ -185,7 +226,6 @@ impl RateDebt {
         if let Some(account) = self.open(limit, now) {
             let discount = named.saturating_sub(took).into();
             account.reserved = account.reserved.saturating_sub(discount);
-            account.debt += u64::from(took.saturating_sub(named));
         }
     }
 
@@ -213,6 +253,9 @@ impl Account {
     fn new(now: Stamp) -> Self {
         Self {
             debt: 0,
+            paid: 0,
+            payer: None,
+            has_next: false,
             credit: Credit::new(now),
             reserved: 0,
             allowance: 0,
@@ -236,10 +279,16 @@ impl Account {
         self.debt = self.debt.saturating_add(slots - allowed - covered);
     }
 
+    /// Lowers the debt, and returns the slots that were not needed for that.
+    fn pay(&mut self, slots: u64) -> u64 {
+        let paid = slots.min(self.debt);
+        (self.debt, self.paid) = (self.debt - paid, self.paid + paid);
+        slots - paid
+    }
+
     fn refund(&mut self, slots: u64, now: Stamp) {
-        let repaid = slots.min(self.debt);
-        self.debt -= repaid;
-        let expired = self.credit.report(slots - repaid, now);
+        let unused = self.pay(slots);
+        let expired = self.credit.report(unused, now);
         self.allowance = (self.allowance + expired).min(self.last_named.into());
     }
 }

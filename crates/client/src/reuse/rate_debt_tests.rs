@@ -5,8 +5,6 @@ use std::collections::VecDeque;
 use super::*;
 
 const NOW: Stamp = at(0);
-/// The largest request, including its debt.
-const MOST: u32 = 100;
 
 const fn at(milliseconds: u64) -> Stamp {
     let time = Duration::from_millis(milliseconds);
@@ -31,10 +29,12 @@ fn debt_with_known_limit() -> RateDebt {
     debt
 }
 
+/// Pays the debt and takes the slots. Returns the total.
 fn acquire(debt: &mut RateDebt, named: u32, now: Stamp) -> u32 {
-    let took = debt.take("llm", named, MOST, now);
+    let (took, owed) = (debt.take("llm", named, now), debt.owed("llm", u64::MAX));
+    debt.pay("llm", owed);
     debt.granted("llm", named, took, now);
-    took
+    took + owed
 }
 
 #[test]
@@ -45,8 +45,8 @@ fn next_request_settles_debts_and_refunds() {
     debt.spend("llm", -12, NOW);
     assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [1, 7, 10]);
     debt.spend("llm", 150, NOW);
-    assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [100, 70, 10]);
-    assert_eq!(debt.take("other", 10, MOST, NOW), 10);
+    assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [160, 10, 10]);
+    assert_eq!(debt.take("other", 10, NOW), 10);
 }
 
 #[test]
@@ -55,9 +55,15 @@ fn debt_is_forwarded_without_reading_the_limit() {
     assert_eq!(debt.spend("llm", 5, NOW), Spend::NewLimit);
     assert!(debt.is_unread("llm", NOW) && !debt.has_credit("llm"));
     assert!(!debt.read("llm", None, NOW));
-    assert_eq!(debt.take("llm", 10, MOST, NOW), 15);
-    debt.carry_over("llm", 3, NOW);
-    assert!(!debt.pay("llm", 4) && debt.pay("llm", 3) && !debt.pay("llm", 1));
+    let target = debt.target("llm").unwrap();
+    debt.pay("llm", 2);
+    assert_eq!(debt.owed("llm", target), 3);
+    debt.spend("llm", 4, NOW);
+    debt.pay("llm", 3);
+    assert_eq!(
+        (debt.owed("llm", target), debt.owed("llm", u64::MAX)),
+        (0, 4)
+    );
     assert!(!debt.is_unread("llm", NOW) && debt.is_unread("llm", at(10_000)));
     debt.read("llm", LIMIT, NOW);
     assert!(!debt.is_unread("llm", at(10_000)) && debt.is_unread("llm", at(60_000)));
@@ -102,16 +108,12 @@ fn discount_expires_while_its_request_waits() {
     let mut debt = debt_with_known_limit();
     acquire(&mut debt, 80, NOW);
     debt.spend("llm", -80, NOW);
-    assert_eq!([0; 2].map(|_| debt.take("llm", 61, MOST, NOW)), [1, 41]);
+    assert_eq!([0; 2].map(|_| debt.take("llm", 61, NOW)), [1, 41]);
     let tolerance = Duration::from_millis(200);
     assert!(!debt.revoke_expired("llm", 60, tolerance, at(200)));
     assert!(debt.revoke_expired("llm", 60, tolerance, at(300)));
     assert!(!debt.revoke_expired("llm", 20, tolerance, at(300)));
-    assert_eq!(
-        debt.take("llm", 10, MOST, at(300)),
-        10,
-        "no further discount"
-    );
+    assert_eq!(debt.take("llm", 10, at(300)), 10, "no further discount");
 }
 
 #[test]
@@ -139,8 +141,13 @@ fn no_slot_is_used_without_being_granted_or_owed() {
                 used += slots;
                 continue;
             }
-            let named = random.u32(1..=100);
-            let took = debt.take("llm", named, MOST, NOW);
+            let (named, paid) = (
+                random.u32(1..=100),
+                random.u32(..=debt.owed("llm", u64::MAX)),
+            );
+            debt.pay("llm", paid);
+            granted += i64::from(paid);
+            let took = debt.take("llm", named, NOW);
             assert!((1..=100).contains(&took), "{took}");
             if random.u8(..) < 50 {
                 debt.undo("llm", named, took, NOW);
@@ -159,7 +166,7 @@ fn no_slot_is_used_without_being_granted_or_owed() {
 #[test]
 fn limit_of_a_denied_request_is_checked_once() {
     let mut debt = RateDebt::default();
-    debt.take("warehouse", 1, MOST, NOW);
+    debt.take("warehouse", 1, NOW);
     assert_eq!(debt.spend("warehouse", 5, NOW), Spend::NewLimit);
     assert_eq!(debt.spend("warehouse", 5, NOW), Spend::Recorded);
 }
@@ -173,4 +180,19 @@ fn tracked_limits_are_bounded_and_settled_ones_evicted() {
     assert_eq!(debt.spend("one more", 1, NOW), Spend::TooManyLimits);
     assert_eq!(debt.spend("8", -1, NOW), Spend::Recorded);
     assert_eq!(debt.spend("one more", 1, NOW), Spend::NewLimit);
+}
+
+#[test]
+fn only_a_higher_priority_or_a_later_turn_replaces_the_payer() {
+    let mut debt = debt_with_known_limit();
+    let payers =
+        [(0, 0), (0, 1), (1, 2), (0, 10_001), (0, 10_002)].map(|it| Role::Payer(it.0, at(it.1)));
+    assert_eq!(
+        payers.map(|it| debt.assign("llm", it)),
+        [true, false, true, false, true]
+    );
+    debt.unassign("llm", payers[0]);
+    assert!(!debt.assign("llm", payers[4]));
+    debt.unassign("llm", payers[4]);
+    assert!(debt.assign("llm", payers[4]));
 }

@@ -113,9 +113,11 @@ pub enum Watched {
 }
 
 impl ClaimVersion {
-    /// Returns whether the controller revoked the claim because it was not renewed in time.
+    /// Returns whether the controller revoked the claim because it was not renewed in time, and it
+    /// has not been released since.
     pub(crate) fn has_expired(&self) -> bool {
         self.status.phase == ClaimPhase::Revoked
+            && !self.spec.release
             && self.status.reason == sluice_core::RevokeReason::Expired.word()
     }
 }

@@ -23,9 +23,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Placeholder name to read if there is no claim yet. An empty name would list all claims.
 const NO_CLAIM: &str = "none";
-/// Time within which a running controller reports waiting requests in the status of a limit or
-/// lock.
-const COUNTED_WITHIN: Duration = Duration::from_secs(10);
+const COUNTED_WITHIN: Duration = Duration::from_millis(sluice_core::bounds::COUNTED_WITHIN.0);
 /// Time within which a running controller grants free slots.
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);
 /// Message fragment for when no controller is running.

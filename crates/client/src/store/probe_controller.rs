@@ -38,6 +38,13 @@ impl ControllerProbe {
             Some(_) => store.get(&self.name()).await?,
             None => match store.create(&self.new_claim(store.user().await?)).await {
                 Err(StoreError::Exists(_)) => store.get(&self.name()).await?,
+                // A quota that rejects the probe does not affect calls that have their claims.
+                Err(StoreError::Forbidden(message)) => {
+                    return store
+                        .get(&self.name())
+                        .await
+                        .and(Err(StoreError::Refused(message)));
+                }
                 created => Some(created?),
             },
         };

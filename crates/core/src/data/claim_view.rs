@@ -111,6 +111,8 @@ pub struct ClaimView {
     pub description: Option<Name>,
     /// The user that owns the claim.
     pub user: Option<Name>,
+    /// The client that owns the claim, unless it runs in the ledger's process.
+    pub session: Option<Name>,
     /// Whether the claim suspends its rate limits instead of taking slots from them.
     pub is_back_off: bool,
     /// For a take that the ledger sizes, the fewest slots that each mention accepts. Otherwise

@@ -9,7 +9,8 @@
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, CLAIM_RENEWAL_GRACE, REVOKES_REFUSED_MAX,
+    CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, CLAIM_RENEWAL_GRACE, EXPIRED_SESSION_LAPSE_AFTER,
+    REVOKES_REFUSED_MAX,
 };
 use crate::data::{
     ClaimAction, Effect, End, Found, LimitKey, PatchOutcome, RequestAction, RevokeReason, Tick,
@@ -162,8 +163,14 @@ impl Request {
             return None;
         }
         let expiry = self.terms().expiry();
-        let lapses = self.claim.lapse_seq == Some(seq) && CLAIM_LAPSE_AFTER < expiry;
-        let timeout = if lapses { CLAIM_LAPSE_AFTER } else { expiry };
+        // An `only_latest` request cannot be queued again if its client is alive after all.
+        let lapse =
+            match context.sessions.has_expired(self.uid()) && self.only_latest_key().is_none() {
+                true => EXPIRED_SESSION_LAPSE_AFTER,
+                false => CLAIM_LAPSE_AFTER,
+            };
+        let lapses = self.claim.lapse_seq == Some(seq) && lapse < expiry;
+        let timeout = if lapses { lapse } else { expiry };
         let earliest = context.term_start.after(timeout.min(CLAIM_RENEWAL_GRACE));
         Some((observed.after(timeout).max(earliest), lapses))
     }

@@ -70,6 +70,7 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
     let terms = claim.terms.map(|it| (it.lease.0, it.lock_delay.0));
     let (lease, lock_delay) = terms.unwrap_or_default();
     objects::Claim {
+        session: String::new(),
         uid: view.uid.to_string(),
         namespace: view.namespace.to_string(),
         name: view.name.to_string(),

@@ -8,13 +8,15 @@
 use std::io::{self, Read as _, Write as _};
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::Signal;
 use nix::unistd::setsid;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 use super::ipc::KeeperMessage;
 use super::parent::{Parent, own_start_time, terminate};
 use super::programs::Programs;
-use super::release_notice::{self, Delegation, ReleaseNotices, Variables};
+use super::release_notice::ReleaseListener;
 use super::watcher::{Watcher, WatcherMessage};
 use super::{Acquired, Arguments, OnLoss, default_holder};
 use crate::cli::acquisition::backend::{Backend, Detail};
@@ -37,11 +39,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the keeper checks why the request is still waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// Signals that batch systems and service managers send to every process of a job. A script that
+/// handles one still needs its slots, and the keeper exits with a script that does not.
+const STRAY_SIGNALS: [Signal; 8] = [
+    Signal::SIGHUP,
+    Signal::SIGINT,
+    Signal::SIGQUIT,
+    Signal::SIGTERM,
+    Signal::SIGUSR1,
+    Signal::SIGUSR2,
+    Signal::SIGALRM,
+    Signal::SIGXCPU,
+];
 
 /// Runs the keeper. Messages for `sluice acquire` are written to stdout.
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     // Fails only for a process group leader, which means the keeper was started manually.
     let _ = setsid();
+    for stray in STRAY_SIGNALS {
+        // The handler outlasts the stream. Unlike a signal mask, credential plugins do not inherit it.
+        drop(signal(SignalKind::from_raw(stray as i32)).map_err(CliError::Signal)?);
+    }
     let Some(parent) = Parent::of(arguments.parent) else {
         return Ok(exit::USAGE);
     };
@@ -77,10 +95,17 @@ async fn keep(
     };
     let lease = held.slots.lease().map(|(_, lease)| lease);
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
-    let notices = ReleaseNotices::listen();
+    let listener = ReleaseListener::bind(backend.namespace(), &held.claim());
+    let released = async {
+        match &listener {
+            Ok(listener) => listener.released().await,
+            // The keeper still observes a release through the API server.
+            Err(_) => std::future::pending().await,
+        }
+    };
     let watcher = (on_loss != OnLoss::Nothing).then(|| {
         let message = WatcherMessage::Held(held.deadlines(), Vec::new());
-        Watcher::start(pid, &variables(&held), &message)
+        Watcher::start(pid, &message)
     });
     let granted = KeeperMessage::Granted(acquired(&held, backend), held.name_variables.clone());
     // Once the grant is reported the script may start programs, so its exit alone no longer
@@ -88,7 +113,7 @@ async fn keep(
     if send(&granted).is_err() || confirmation.await != Ok(true) {
         return release(held).await;
     }
-    hold(held, parent, programs, watcher, notices).await
+    hold(held, parent, programs, watcher, released).await
 }
 
 /// Holds the slots until they are released or lost, or until the parent and its programs have exited.
@@ -97,23 +122,21 @@ async fn hold(
     parent: &Parent,
     mut programs: Programs,
     mut watcher: Option<io::Result<Watcher>>,
-    mut notices: ReleaseNotices,
+    released: impl Future<Output = ()>,
 ) -> Result<u8, CliError> {
     let mut lost = std::pin::pin!(held.slots.lost());
-    let mut delegation = Delegation::default();
+    let mut released = std::pin::pin!(released);
     loop {
         tokio::select! {
             biased;
-            // Without a watcher, a loss terminates nothing. Renewals continue, in case the signal
-            // had another sender.
-            () = notices.released.received() => {
-                watcher = None;
-                delegation.record_released(Instant::now());
+            () = &mut released => {
+                // The release may outlast the lease, which must no longer terminate the script.
+                drop(watcher);
+                return release(held).await;
             }
-            () = notices.failed.received() => delegation.record_failed(Instant::now()),
             loss = &mut lost => {
                 let is_released = match loss {
-                    Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, notices.released.received()).await.is_ok(),
+                    Loss::Gone => tokio::time::timeout(NOTICE_TIMEOUT, released).await.is_ok(),
                     loss => loss == Loss::ReleasedByAnother,
                 };
                 let message = if is_released { WatcherMessage::Done } else { WatcherMessage::Lost };
@@ -127,20 +150,16 @@ async fn hold(
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         programs.poll();
-        if delegation.is_requested() || programs.have_exited() && !parent.is_running() {
+        if programs.have_exited() && !parent.is_running() {
             return release(held).await;
         }
         if let Some(it) = &mut watcher {
             let message = WatcherMessage::Held(held.deadlines(), programs.running());
             if !it.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
-                *it = Watcher::start(parent.pid().as_raw(), &variables(&held), &message);
+                *it = Watcher::start(parent.pid().as_raw(), &message);
             }
         }
     }
-}
-
-fn variables(held: &Held) -> Variables {
-    release_notice::variables(held.slots.uid().unwrap_or_default(), held.claim())
 }
 
 /// Waits for the grant, reporting why the request is still waiting.

@@ -9,11 +9,11 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use nix::sys::signal::SigSet;
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use super::parent::{Parent, own_start_time, terminate};
-use super::release_notice::Variables;
 use crate::cli::process::clock::{self, Moment};
 use crate::cli::process::deadlines::{DeadlineAction, DeadlineTracker, Deadlines, GRACE};
 use crate::cli::process::guardian::current_exe_command;
@@ -55,17 +55,12 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Spawns a watcher with these environment variables, and sends it the first message.
-    pub(super) fn start(
-        parent: i32,
-        variables: &Variables,
-        held: &WatcherMessage,
-    ) -> io::Result<Self> {
+    /// Spawns a watcher, and sends it the first message.
+    pub(super) fn start(parent: i32, held: &WatcherMessage) -> io::Result<Self> {
         let mut child = current_exe_command()
             .arg0("slots-watcher")
             .arg(NAME)
             .args([parent.to_string(), own_start_time().to_string()])
-            .envs(variables.clone())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -98,6 +93,8 @@ impl Drop for Watcher {
 pub(in crate::cli) fn run(arguments: &WatcherArgs) -> u8 {
     // A separate session shields the watcher from signals sent to the keeper's process group.
     let _ = setsid();
+    // Some signals go to every process of a job. The watcher exits when the keeper has.
+    let _ = SigSet::all().thread_block();
     // The script may already be gone while its programs are still running.
     let parent = Parent::of(arguments.parent);
     let mut programs = Vec::new();

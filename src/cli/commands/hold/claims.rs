@@ -81,9 +81,7 @@ impl Claims {
 }
 
 /// Sends a request once, with a timeout.
-pub(super) async fn once<T>(
-    request: impl Future<Output = Result<T, StoreError>>,
-) -> Result<T, StoreError> {
+async fn once<T>(request: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
     let response = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
     response.unwrap_or_else(|_| Err(StoreError::Unknown("the request timed out".to_owned())))
 }
@@ -105,7 +103,7 @@ pub(super) async fn retry<T>(
 }
 
 /// Returns the delay before a retry, or `None` if the error is the server's final response.
-pub(super) fn retry_delay(error: &StoreError) -> Option<Duration> {
+fn retry_delay(error: &StoreError) -> Option<Duration> {
     match error {
         StoreError::Unknown(_) => Some(RETRY_DELAY),
         StoreError::Busy { pause, .. } => Some(RETRY_DELAY.max(*pause)),

@@ -7,9 +7,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
-use futures::StreamExt as _;
-
-use super::claims::{Claims, failed, once, retry, retry_delay};
+use super::claims::{Claims, failed, retry};
 use super::end_time::{self, EndTime, Hold};
 use super::manifest;
 use crate::api::ClaimPhase;
@@ -24,12 +22,9 @@ use crate::cli::exit;
 use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
 use crate::client::store::{ClaimVersion, NewClaim, StoreError};
-use crate::client::{AcquireError, Store as _, TryAcquireError, random};
+use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::Reason;
 
-/// How often a waiting claim is read, in case the watch has stalled. Must be well below the time
-/// allowed for confirming a grant.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long `--timeout 0` waits for the controller's decision.
 const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for checking that the server responds, and for cancelling the claim.
@@ -99,7 +94,10 @@ impl<'a> Waiter<'a> {
             let granting = self.granted_before(claims, &request, end);
             let result = match tokio::time::timeout(remaining, granting).await {
                 Ok(Ok(Some(claim))) => {
-                    end_time::extend(claims, &self.name, Some(&claim.uid), end).await
+                    match end_time::extend(claims, &self.name, Some(&claim.uid), end).await {
+                        Err(_) if self.has_lapsed(claims, &request).await => continue,
+                        confirmed => confirmed,
+                    }
                 }
                 Ok(Err(error)) => Err(error),
                 Ok(Ok(None)) | Err(_) => {
@@ -139,6 +137,16 @@ impl<'a> Waiter<'a> {
         };
         let result = tokio::time::timeout(timeout, granting).await;
         result.ok().transpose()
+    }
+
+    /// Returns `true` if the grant expired during its confirmation, and may be queued again.
+    async fn has_lapsed(&self, claims: &Claims, request: &ValidatedRequest) -> bool {
+        match claims.get(&self.name).await {
+            Ok(Some(claim)) if claim.is_ending() && claim.spec.renew.seq == 0 => {
+                matches!(self.decided(claims, request, claim).await, Ok(None))
+            }
+            _ => false,
+        }
     }
 
     /// Returns `true` if this command joined a claim that has since been released. The controller
@@ -184,7 +192,9 @@ impl<'a> Waiter<'a> {
                 }
             }
             let claim = self.enqueue(claims, request).await?;
-            let claim = self.decided(claims, request, claim).await?;
+            let Some(claim) = self.decided(claims, request, claim).await? else {
+                continue;
+            };
             if claim.status.phase == ClaimPhase::Granted && !claim.is_ending() {
                 return Ok(claim);
             }
@@ -242,44 +252,41 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Waits until the claim is no longer pending, and returns its last version.
+    /// Waits until the claim is no longer pending. Returns its last version, or `None` to queue again.
     async fn decided(
         &self,
         claims: &Claims,
         request: &ValidatedRequest,
-        mut claim: ClaimVersion,
-    ) -> Result<ClaimVersion, CliError> {
+        claim: ClaimVersion,
+    ) -> Result<Option<ClaimVersion>, CliError> {
         // The controller does not time out a claim that an earlier command created without one.
-        let waits =
-            request.timeout != Some(Duration::ZERO) || claim.spec.timeout_seconds == Some(0);
-        // Polling the watch also refreshes the credentials, and transfers the claim if that changes
-        // the user name.
-        let mut changes = claims.store.watch(&claim.spec.session);
-        while waits && claim.status.phase == ClaimPhase::Pending && !claim.is_ending() {
-            // A change and the timeout both lead to a read.
-            let _ = tokio::time::timeout(POLL_INTERVAL, changes.next()).await;
-            match once(claims.store.get(&self.name)).await {
-                Ok(Some(next)) if next.uid == claim.uid => claim = next,
-                Ok(_) => claim.deleting = true,
-                Err(error) => {
-                    let Some(delay) = retry_delay(&error) else {
-                        return Err(failed(
-                            &format!("failed to read claim/{}", self.name),
-                            error,
-                        ));
-                    };
-                    self.reported.replace(Some(error.to_string()));
-                    tokio::time::sleep(delay).await;
-                    continue;
-                }
-            }
-            let reason = Reason::parse(&claim.status.reason);
-            let is_other = !reason.is_capacity() && claim.status.phase == ClaimPhase::Pending;
-            let message = Some(claim.status.message.clone());
-            self.reported
-                .replace(message.filter(|it| is_other && !it.is_empty()));
+        if request.timeout == Some(Duration::ZERO) && claim.spec.timeout_seconds != Some(0) {
+            return Ok(Some(claim));
         }
-        Ok(claim)
+        let report = |read: Result<&ClaimVersion, &StoreError>| {
+            let message = match read.map(|it| &it.status) {
+                Ok(it)
+                    if it.phase != ClaimPhase::Pending
+                        || Reason::parse(&it.reason).is_capacity() =>
+                {
+                    None
+                }
+                Ok(status) => Some(status.message.clone()),
+                Err(error) => Some(error.to_string()),
+            };
+            self.reported.replace(message.filter(|it| !it.is_empty()));
+        };
+        let locks = request
+            .mentions
+            .iter()
+            .filter_map(|it| request.on_demand_lock(it));
+        let last = external::wait(&claims.store, claim, locks.collect(), report).await;
+        let mut last =
+            last.map_err(|it| failed(&format!("failed to wait for claim/{}", self.name), it))?;
+        if let Some(claim) = &mut last {
+            claim.deleting |= claim.status.phase == ClaimPhase::Pending;
+        }
+        Ok(last)
     }
 
     /// Returns the error for a claim that will not be granted.
@@ -335,6 +342,12 @@ impl<'a> Waiter<'a> {
             let message = format!("failed to hold {request}: the API server is not responding");
             return with_exit_code(exit::FAILED, message);
         }
+        if request.timeout == Some(Duration::ZERO) && waited >= TRY_ONCE_TIMEOUT {
+            let message = format!(
+                "failed to hold {request}: no controller is responding; run `sluice check`"
+            );
+            return with_exit_code(exit::FAILED, message);
+        }
         let detail = match self.reported.take() {
             Some(reported) => reported,
             None => self.backend.obstacles(request, waited, Detail::Full).await,
@@ -353,6 +366,10 @@ impl<'a> Waiter<'a> {
         let (Some(claims), Some(session)) = (self.claims.get(), self.session.take()) else {
             return error;
         };
+        // The command that created the claim may still be waiting for it.
+        if self.origin.get() == Origin::Joined {
+            return error;
+        }
         // The hold remains, so only the message of an interruption needs a correction.
         if self.origin.get() == Origin::Confirmed && !matches!(error, CliError::Killed { .. }) {
             return error;

@@ -26,13 +26,21 @@ pub(super) async fn release(
     let label = format!("claim {}/{}", server.namespace, &**name);
     let api = request::api(&server.client, HolderKind::Claim, Some(&server.namespace));
     let find = async || poll::retry(deadline, async || find(&api, name, &label).await).await;
-    let found = find()
-        .await
-        .map_err(|error| still_held(error, name, None))?;
+    let stop_keeper = async || release_notice::send(&server.namespace, name).await;
+    let found = match find().await {
+        Err(error) if error.is_transient() => {
+            return Err(still_held(&error, stop_keeper().await, None));
+        }
+        found => found?,
+    };
     let Some(object) = found else {
+        // The claim of a disconnected keeper expires, and is deleted later.
+        let had_keeper = stop_keeper().await;
         return match deleted_while_held(server, name, &label).await {
             Some(error) => Err(error),
-            None if ignores_not_found => output::print_line(&format!("{label} does not exist")),
+            None if ignores_not_found || had_keeper => {
+                output::print_line(&format!("{label} does not exist"))
+            }
             None => Err(CliError::Missing(format!(
                 "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims, or add --ignore-not-found",
                 server.namespace
@@ -40,15 +48,20 @@ pub(super) async fn release(
         };
     };
     let read = claims::read(object.clone(), None);
-    if request::is_terminal(&read.phase) {
-        return output::print_line(&format!("{label} has already finished ({})", read.phase));
-    }
     let session = object.data["spec"]["session"].as_str().unwrap_or_default();
     let operations = json!([
         {"op": "test", "path": "/metadata/uid", "value": object.metadata.uid},
         {"op": "test", "path": "/spec/session", "value": session},
         {"op": "add", "path": "/spec/release", "value": true},
     ]);
+    if request::is_terminal(&read.phase) {
+        let has_expired = read.view.claim.as_ref().is_some_and(|it| it.expired);
+        if !stop_keeper().await && has_expired {
+            // Keeps a keeper on another host from queueing again. Only the claim's owner has permission.
+            let _ = patch_json(&api, name, operations).await;
+        }
+        return output::print_line(&format!("{label} has already finished ({})", read.phase));
+    }
     let released = poll::retry(deadline, async || {
         match patch_json(&api, name, operations.clone()).await {
             // An earlier attempt was applied, and the controller has deleted the claim.
@@ -59,9 +72,16 @@ pub(super) async fn release(
     match released.await {
         Ok(()) => {}
         Err(error) if error.is_forbidden() => return Err(denied(error, &read, &label)),
-        Err(error) => return Err(still_held(error, name, read.view.claim.as_ref())),
+        Err(error) if error.is_transient() => {
+            return Err(still_held(
+                &error,
+                stop_keeper().await,
+                read.view.claim.as_ref(),
+            ));
+        }
+        Err(error) => return Err(error),
     }
-    release_notice::send(object.metadata.uid.as_deref().unwrap_or_default());
+    stop_keeper().await;
     let free = poll::poll_until(deadline, async || {
         let now = find().await?;
         let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
@@ -76,13 +96,8 @@ pub(super) async fn release(
     }
 }
 
-/// Stops the local renewals of a claim whose release did not reach the server, and adds to the
-/// error how long its slots stay held.
-fn still_held(error: CliError, name: &str, claim: Option<&ClaimView>) -> CliError {
-    if !error.is_transient() {
-        return error;
-    }
-    let is_stopped = release_notice::delegate(name);
+/// Adds to the error of a release that did not reach the server how long the slots stay held.
+fn still_held(error: &CliError, is_stopped: bool, claim: Option<&ClaimView>) -> CliError {
     let until = match claim.map_or((None, None), |it| (it.until, it.terms)) {
         (Some(end), _) => format!("until {}", format::display_time(end)),
         (None, Some(terms)) if is_stopped => {

@@ -17,6 +17,8 @@ use crate::violation::Invariant;
 
 /// How soon a grant may lapse if its holder has not renewed it, in milliseconds.
 const LAPSE_MS: i64 = 15_000;
+/// The same after another claim of its session has expired.
+const EXPIRED_SESSION_LAPSE_MS: i64 = 250;
 
 /// Checks each version of a claim against the previous one.
 pub(super) struct ClaimLifecycle;
@@ -107,7 +109,15 @@ fn revoked_early(cluster: &ClusterState, claimant: &Claimant, old: &Claim) -> Op
     // The controller measures the wait with its own clock.
     let half_lease = cluster.at_least(old.lease_seconds.saturating_mul(500));
     let unconfirmed = old.seq == claimant.granted_seq && waited > half_lease;
-    let at_least = if unconfirmed {
+    let has_expired_before = |other: &Claimant| {
+        let other = &other.last;
+        (&other.namespace, &other.session) == (&old.namespace, &old.session)
+            && other.uid != old.uid
+            && other.has_expired()
+    };
+    let at_least = if unconfirmed && cluster.claims.values().any(has_expired_before) {
+        EXPIRED_SESSION_LAPSE_MS
+    } else if unconfirmed {
         LAPSE_MS.min(old.expiry_ms())
     } else {
         old.expiry_ms()

@@ -119,6 +119,8 @@ pub(super) const METHODS: &Table = &[
     ("Request::", "pod no_pod", POD),
     ("Request::", "on_loss if_unavailable", OUTAGE),
     ("RateLimit::", "if_unavailable", OUTAGE),
+    ("RateLimit::", "create_if_missing", Excluded("forwards to `Request::create_if_missing`")),
+    ("Client::", "wait_for_outage", Excluded("only the CLI calls it; see cli::outage")),
     ("Slots::", "is_bypassed", OUTAGE),
     ("Request::", "only_latest", ONLY_LATEST),
     ("RateLimit::", "slots holder acquire", TAKES),

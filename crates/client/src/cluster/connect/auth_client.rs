@@ -194,6 +194,10 @@ impl AuthClient {
             send(pooled, request).await
         };
         pending.since = None;
+        // A new connection may reach a healthy server. A 500 is usually a webhook's, on any server.
+        if response.as_ref().is_ok_and(|it| it.status().as_u16() > 500) {
+            locked(pool).take_if(|(_, current)| Arc::ptr_eq(current, pooled));
+        }
         response
     }
 

@@ -9,19 +9,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::Engine;
-use crate::data::{Health, locked};
+use crate::data::{AcquireError, Health, locked};
 use crate::store::{ControllerProbe, Store, StoreError};
-use state::HealthState;
+use state::{HealthState, Observation};
 
 /// How often the monitor checks its deadlines, and polls a new probe.
 const TICK: Duration = Duration::from_millis(100);
-/// The timeout of one request of a probe. A probe of this age is polled at [`SLOW_POLL_INTERVAL`].
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A probe of this age is polled at [`SLOW_POLL_INTERVAL`].
+const SLOW_POLL_AFTER: Duration = Duration::from_secs(2);
 /// The poll interval of a probe during an outage.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of rejections that end an outage. A starting API server briefly denies everything.
@@ -33,12 +33,23 @@ pub(crate) struct HealthMonitor {
     state: Mutex<HealthState>,
     /// Whether the monitor task is running. Changes only while `state` is locked.
     is_running: AtomicBool,
-    /// Notified when an outage begins, a probe succeeds or the task stops.
-    changed: Notify,
+    /// Wakes the waiting calls after each observation during an outage, and when a probe or the task ends.
+    probes: watch::Sender<Probes>,
+}
+
+/// The probes that found no outage.
+#[derive(Debug, Default)]
+struct Probes {
+    count: u64,
+    /// Why the last one could not read claims.
+    denial: Option<String>,
 }
 
 /// Keeps the monitor running for one waiting call.
-pub(crate) struct HealthWatch(Arc<Engine>);
+pub(crate) struct HealthWatch {
+    engine: Arc<Engine>,
+    started: Duration,
+}
 
 impl HealthMonitor {
     fn state(&self) -> MutexGuard<'_, HealthState> {
@@ -54,23 +65,15 @@ impl HealthMonitor {
     pub(crate) fn take_warning(&self) -> bool {
         self.state().take_warning()
     }
-
-    async fn wait_until(&self, is_met: impl Fn(&HealthState) -> bool) {
-        loop {
-            let changed = self.changed.notified();
-            if is_met(&self.state()) {
-                return;
-            }
-            changed.await;
-        }
-    }
 }
 
 impl Engine {
     /// Records the outcome of a request to the API server.
     pub(crate) fn record_request<T>(&self, result: &Result<T, StoreError>) {
         let has_response = !matches!(result, Err(StoreError::Unknown(_)));
-        self.health.state().on_request(has_response, self.now());
+        self.health
+            .state()
+            .on_request(has_response, self.now().monotonic);
         if !has_response {
             self.watch.on_request_failure();
         }
@@ -79,50 +82,71 @@ impl Engine {
     /// Returns the end of a wait of this length during which the API server responded. Only that
     /// part says anything about the controller.
     pub(crate) fn responsive_part(&self, waited: Duration) -> Duration {
-        self.health.state().responsive_part(waited, self.now())
+        self.health
+            .state()
+            .responsive_part(waited, self.now().monotonic)
     }
 }
 
 impl HealthWatch {
     pub(crate) fn start(engine: &Arc<Engine>) -> Self {
-        let mut state = engine.health.state();
-        state.add_waiter(engine.now());
+        let (mut state, started) = (engine.health.state(), engine.now().monotonic);
+        state.add_waiter(started);
         if !engine.health.is_running.swap(true, Ordering::Relaxed) {
             engine.spawn(monitor(Arc::downgrade(engine), Arc::clone(engine.store())));
         }
-        Self(Arc::clone(engine))
+        let engine = Arc::clone(engine);
+        Self { engine, started }
     }
 
-    /// Waits for an outage.
-    pub(crate) async fn outage(&self) {
-        let health = &self.0.health;
-        health.wait_until(|it| it.health() != Health::Healthy).await;
+    /// Waits until the call may proceed without slots. Fails if the client has lost its access.
+    pub(crate) async fn outage(&self) -> Result<(), AcquireError> {
+        while !self.next_result().await? {}
+        Ok(())
     }
 
-    /// Waits for the result of a probe, and returns whether there is an outage.
-    pub(crate) async fn confirms_outage(&self) -> bool {
-        let health = &self.0.health;
-        let before = {
-            let mut state = health.state();
-            state.require_probe(self.0.now());
-            state.successes()
-        };
-        let is_decided = |it: &HealthState| {
-            it.health() != Health::Healthy || it.successes() != before || self.0.is_closed()
-        };
-        health.wait_until(is_decided).await;
-        health.current() != Health::Healthy
+    /// Requests a probe, and returns whether the call may proceed without slots.
+    pub(crate) async fn confirms_outage(&self) -> Result<bool, AcquireError> {
+        let now = self.engine.now().monotonic;
+        self.engine.health.state().require_probe(now);
+        self.next_result().await
+    }
+
+    async fn next_result(&self) -> Result<bool, AcquireError> {
+        let health = &self.engine.health;
+        let mut probes = health.probes.subscribe();
+        let before = probes.borrow().count;
+        while !health.state().may_proceed(self.started) {
+            if self.engine.is_closed() || probes.changed().await.is_err() {
+                return Err(AcquireError::Closed);
+            }
+            let probes = probes.borrow();
+            if probes.count != before {
+                return probes
+                    .denial
+                    .clone()
+                    .map(AcquireError::Forbidden)
+                    .map_or(Ok(false), Err);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether a controller has queued the call.
+    pub(crate) fn is_queued(&self) -> bool {
+        self.engine.health.state().is_queued(self.started)
     }
 
     /// Records that the call was granted.
-    pub(crate) fn record_progress(&self) {
-        self.0.health.state().on_progress();
+    pub(crate) fn record_grant(&self) {
+        let now = self.engine.now().monotonic;
+        self.engine.health.state().on_grant(self.started, now);
     }
 }
 
 impl Drop for HealthWatch {
     fn drop(&mut self) {
-        self.0.health.state().remove_waiter();
+        self.engine.health.state().remove_waiter();
     }
 }
 
@@ -133,7 +157,7 @@ fn open(engine: &Weak<Engine>) -> Option<Arc<Engine>> {
         let state = engine.health.state();
         engine.health.is_running.store(false, Ordering::Relaxed);
         drop(state);
-        engine.health.changed.notify_waiters();
+        engine.health.probes.send_modify(|_| {});
         return None;
     }
     Some(engine)
@@ -149,72 +173,85 @@ async fn monitor(weak: Weak<Engine>, store: Arc<dyn Store>) {
             if state.is_idle() {
                 return engine.health.is_running.store(false, Ordering::Relaxed);
             }
-            state.is_probe_due(engine.now())
+            state.is_probe_due(engine.now().monotonic)
         };
         drop(engine);
         if is_due {
             let mut probe = ControllerProbe::new();
-            let is_open = run_probe(&weak, store.as_ref(), &mut probe).await.is_some();
+            let retry_after = run_probe(&weak, store.as_ref(), &mut probe).await;
+            sleep(retry_after.unwrap_or_default()).await;
             let store = Arc::clone(&store);
             tokio::spawn(async move { probe.delete(store.as_ref()).await });
-            if !is_open {
+            if retry_after.is_none() {
                 return;
             }
         }
     }
 }
 
-/// Runs a probe until it succeeds, declaring an outage if that takes too long. Returns `None` if
-/// the client is closed first.
+/// Runs a probe until it disproves an outage. Returns the delay that the server requested, or `None`
+/// if the client is closed first.
 async fn run_probe(
     weak: &Weak<Engine>,
     store: &dyn Store,
     probe: &mut ControllerProbe,
-) -> Option<()> {
-    let started = open(weak)?.now();
-    let observed = Mutex::new(Health::ServerUnreachable);
+) -> Option<Duration> {
+    let started = open(weak)?.now().monotonic;
+    let observed = Mutex::new(Observation::Nothing);
     let mut responds = std::pin::pin!(poll_until_response(store, probe, &observed));
-    while timeout(TICK, &mut responds).await.is_err() {
-        let (engine, outage) = (open(weak)?, *locked(&observed));
-        let begins = (engine.health.state()).on_probe_pending(outage, started, engine.now());
+    let result = loop {
+        if let Ok(result) = timeout(TICK, &mut responds).await {
+            break result;
+        }
+        let engine = open(weak)?;
+        let observation = std::mem::replace(&mut *locked(&observed), Observation::Nothing);
+        let begins = (engine.health.state()).observe(observation, engine.now().monotonic);
+        let health = engine.health.current();
         if begins {
             warn!(
                 target: "sluice::client", outage = "began",
-                "{outage}; proceeding without slots until it responds"
+                "{health}; proceeding without slots until it responds"
             );
-            engine.health.changed.notify_waiters();
         }
-    }
+        (engine.health.probes).send_if_modified(|_| health != Health::Healthy);
+    };
     let engine = open(weak)?;
-    if engine.health.state().on_probe_success(engine.now()) {
-        tracing::info!(target: "sluice::client", outage = "ended", "a controller is responding; limits apply again");
+    let now = engine.now().monotonic;
+    if result.is_ok() {
+        engine.health.state().on_grant(started, now);
     }
-    engine.health.changed.notify_waiters();
-    Some(())
+    if engine.health.state().on_no_outage(now) {
+        tracing::info!(target: "sluice::client", outage = "ended", "the outage has ended; limits apply again");
+    }
+    let (denial, retry_after) = match result {
+        Err(StoreError::Forbidden(message)) => (Some(message), Duration::ZERO),
+        result => (None, result.err().map(|it| it.pause()).unwrap_or_default()),
+    };
+    (engine.health.probes).send_modify(|it| (it.count, it.denial) = (it.count + 1, denial));
+    Some(retry_after)
 }
 
-/// Polls a probe until a controller responds, and records in `observed` what fails meanwhile. A
-/// server that keeps rejecting the probe is no outage: calls report that rejection themselves.
+/// Polls a probe until a controller processes it, or the server throttles or keeps rejecting it.
 async fn poll_until_response(
     store: &dyn Store,
     probe: &mut ControllerProbe,
-    observed: &Mutex<Health>,
-) {
+    observed: &Mutex<Observation>,
+) -> Result<(), StoreError> {
     let (started, mut rejections) = (Instant::now(), 0);
-    while rejections < REJECTIONS_MAX {
-        let polled = timeout(ATTEMPT_TIMEOUT, probe.poll(store)).await;
-        *locked(observed) = match polled {
-            Ok(Ok(true)) => return,
-            Ok(Ok(false)) => Health::NoController,
-            Ok(Err(StoreError::Unknown(_) | StoreError::Busy { .. })) | Err(_) => {
-                Health::ServerUnreachable
-            }
+    loop {
+        match timeout(store.request_timeout(), probe.poll(store)).await {
+            Err(_) => continue,
+            Ok(Ok(true)) => return Ok(()),
+            Ok(Ok(false)) => *locked(observed) = Observation::Pending,
+            Ok(Err(StoreError::Unknown(_))) => *locked(observed) = Observation::Failed,
+            Ok(Err(error @ StoreError::Busy { .. })) => return Err(error),
+            Ok(Err(error)) if rejections == REJECTIONS_MAX => return Err(error),
             Ok(Err(_)) => {
                 rejections += 1;
-                Health::ServerUnreachable
+                *locked(observed) = Observation::Rejected;
             }
-        };
-        let is_new = started.elapsed() < ATTEMPT_TIMEOUT;
+        }
+        let is_new = started.elapsed() < SLOW_POLL_AFTER && rejections == 0;
         sleep(if is_new { TICK } else { SLOW_POLL_INTERVAL }).await;
     }
 }

@@ -1,46 +1,87 @@
-//! Decides when to probe the controller, and when a missing response is an outage. No I/O.
+//! Decides when to probe the controller, and which observations prove an outage. No I/O.
+//!
+//! docs/outages.md has the rules. Times are readings of the monotonic clock.
 
 use std::time::Duration;
 
-use crate::data::{Health, Stamp};
+use crate::data::Health;
 
 /// How long a call waits, while no other call succeeds, before the controller is probed.
 const PROBE_AFTER: Duration = Duration::from_millis(300);
-/// How long a call waits, while no other call or probe succeeds, before an outage is declared.
-const OUTAGE_AFTER: Duration = Duration::from_millis(1_700);
-/// The interval and timeout of probes for calls that are known to be queued. Such a call is in no
-/// hurry, and a false alarm would let the whole queue proceed.
+/// The interval between probes while all waiting calls are queued.
 const QUEUED_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long every request must fail, which fits into two seconds after the start of a call.
+const FAILING_FOR: Duration = Duration::from_millis(1_200);
+/// How long no request may get a response. The transport tries two new connections in that time.
+const SILENT_FOR: Duration = Duration::from_secs(5);
+/// How long a probe must stay pending, which outlasts a failover.
+const PENDING_FOR: Duration = Duration::from_secs(10);
+/// How long an outage must last for queued calls, because a whole queue proceeds together.
+const QUEUED_OUTAGE_FOR: Duration = Duration::from_secs(30);
+/// A gap between observations that means that this process was not running.
+const SUSPENDED_AFTER: Duration = Duration::from_secs(2);
+
+/// The state of a probe that no controller has processed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Observation {
+    /// There is no new response.
+    Nothing,
+    /// The connection failed, or the response was a 5xx.
+    Failed,
+    /// The API server returned the pending claim.
+    Pending,
+    /// The request was rejected, which is no symptom of an outage.
+    Rejected,
+}
+
+/// Since when each symptom has lasted without evidence to the contrary.
+#[derive(Debug, Default)]
+struct Symptoms {
+    silent: Option<Duration>,
+    failing: Option<Duration>,
+    pending: Option<Duration>,
+}
 
 /// The health of one client.
 #[derive(Debug, Default)]
 pub(super) struct HealthState {
-    health: Health,
+    /// The current outage, and its first symptom.
+    outage: Option<(Health, Duration)>,
+    symptoms: Symptoms,
+    observed_at: Duration,
     /// The number of waiting calls that proceed in an outage.
     waiters: usize,
-    /// The start of the first call since a call or probe last succeeded.
-    stalled_since: Option<Stamp>,
-    /// When a probe last succeeded, or the first call started waiting.
-    probed_at: Stamp,
-    /// The number of probes that succeeded.
-    successes: u64,
+    /// The starts of the first and the last call that are not known to be queued.
+    unconfirmed: Option<(Duration, Duration)>,
+    /// A call that started before this time and is still waiting is queued.
+    queued_before: Duration,
+    /// When a probe last finished, or the first call started waiting.
+    probed_at: Duration,
     /// When a request last got no response.
-    failed_at: Option<Stamp>,
+    failed_at: Option<Duration>,
     /// Whether a warning has reported the current outage.
     has_warned: bool,
 }
 
 impl HealthState {
     pub(super) fn health(&self) -> Health {
-        self.health
+        self.outage.map(|it| it.0).unwrap_or_default()
     }
 
-    pub(super) fn successes(&self) -> u64 {
-        self.successes
+    /// Returns whether a controller was running while the call was waiting, so its limit was full.
+    pub(super) fn is_queued(&self, started: Duration) -> bool {
+        started < self.queued_before
+    }
+
+    /// Returns whether the call may proceed without slots.
+    pub(super) fn may_proceed(&self, started: Duration) -> bool {
+        self.outage.is_some_and(|(_, since)| {
+            !self.is_queued(started) || self.observed_at >= since + QUEUED_OUTAGE_FOR
+        })
     }
 
     /// Records that a call has started waiting.
-    pub(super) fn add_waiter(&mut self, now: Stamp) {
+    pub(super) fn add_waiter(&mut self, now: Duration) {
         if self.waiters == 0 {
             self.probed_at = now;
         }
@@ -48,62 +89,78 @@ impl HealthState {
         self.require_probe(now);
     }
 
-    /// Requests a probe, unless a call succeeds first.
-    pub(super) fn require_probe(&mut self, now: Stamp) {
-        self.stalled_since.get_or_insert(now);
+    /// Requests a probe, unless a later call succeeds first.
+    pub(super) fn require_probe(&mut self, now: Duration) {
+        self.unconfirmed = Some((self.unconfirmed.map_or(now, |it| it.0), now));
     }
 
     pub(super) fn remove_waiter(&mut self) {
         self.waiters = self.waiters.saturating_sub(1);
     }
 
-    /// Records that a call was granted.
-    pub(super) fn on_progress(&mut self) {
-        self.stalled_since = None;
+    /// Records that a call or probe was granted. Older calls would have been granted too, if they fit.
+    pub(super) fn on_grant(&mut self, started: Duration, now: Duration) {
+        let before = started.max(now.saturating_sub(PROBE_AFTER));
+        self.queued_before = self.queued_before.max(before);
+        let last = self.unconfirmed.map(|it| it.1).filter(|it| *it > before);
+        self.unconfirmed = last.zip(last);
     }
 
     /// Returns whether nothing is left to monitor. Calls that gave up still get their probe, because
     /// the next ones may give up just as early.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiters == 0 && self.stalled_since.is_none()
+        self.waiters == 0 && self.unconfirmed.is_none()
     }
 
-    pub(super) fn is_probe_due(&self, now: Stamp) -> bool {
-        self.has_stalled_for(PROBE_AFTER, now)
-            || now.at_least_since(self.probed_at) >= QUEUED_PROBE_INTERVAL
+    pub(super) fn is_probe_due(&self, now: Duration) -> bool {
+        self.unconfirmed.is_some_and(|it| now >= it.0 + PROBE_AFTER)
+            || now >= self.probed_at + QUEUED_PROBE_INTERVAL
     }
 
-    /// Handles a probe that started at `started` and has so far only found `observed`. Returns
-    /// whether an outage begins.
-    pub(super) fn on_probe_pending(
-        &mut self,
-        observed: Health,
-        started: Stamp,
-        now: Stamp,
-    ) -> bool {
-        let was_healthy = self.health == Health::Healthy;
-        let elapsed = now.at_least_since(started);
-        // A process that was stopped gives the probe its time too.
-        let is_overdue = self.has_stalled_for(OUTAGE_AFTER, now) && elapsed >= OUTAGE_AFTER / 2
-            || elapsed >= QUEUED_PROBE_INTERVAL;
-        if is_overdue || !was_healthy {
-            (self.health, self.has_warned) = (observed, true);
+    /// Handles an observation of the running probe. Returns whether an outage begins.
+    pub(super) fn observe(&mut self, observation: Observation, now: Duration) -> bool {
+        if now > std::mem::replace(&mut self.observed_at, now) + SUSPENDED_AFTER {
+            self.symptoms = Symptoms::default();
         }
-        was_healthy && is_overdue
+        if matches!(observation, Observation::Pending | Observation::Rejected) {
+            self.on_request(true, now);
+        }
+        let symptoms = &mut self.symptoms;
+        let (since, threshold, health) = match observation {
+            Observation::Nothing => (&mut symptoms.silent, SILENT_FOR, Health::ServerUnreachable),
+            Observation::Failed => (
+                &mut symptoms.failing,
+                FAILING_FOR,
+                Health::ServerUnreachable,
+            ),
+            Observation::Pending => (&mut symptoms.pending, PENDING_FOR, Health::NoController),
+            Observation::Rejected => return false,
+        };
+        let since = *since.get_or_insert(now);
+        let is_proven = now >= since + threshold;
+        let begins = is_proven && self.outage.is_none();
+        match &mut self.outage {
+            None if is_proven => (self.outage, self.has_warned) = (Some((health, since)), true),
+            Some(outage) if is_proven || observation != Observation::Nothing => outage.0 = health,
+            _ => {}
+        }
+        begins
     }
 
-    /// Handles a successful probe. Returns whether an outage ends.
-    pub(super) fn on_probe_success(&mut self, now: Stamp) -> bool {
-        (self.stalled_since, self.probed_at) = (None, now);
-        (self.successes, self.has_warned) = (self.successes.wrapping_add(1), false);
-        std::mem::take(&mut self.health) != Health::Healthy
+    /// Handles a probe that was granted, throttled or rejected. Returns whether an outage ends.
+    pub(super) fn on_no_outage(&mut self, now: Duration) -> bool {
+        (self.symptoms, self.probed_at, self.has_warned) = (Symptoms::default(), now, false);
+        self.unconfirmed.take_if(|it| now >= it.1 + PROBE_AFTER);
+        self.outage.take().is_some()
     }
 
     /// Records whether a request of any call got a response.
-    pub(super) fn on_request(&mut self, has_response: bool, now: Stamp) {
-        match has_response {
-            true => self.has_warned &= self.health != Health::Healthy,
-            false => self.failed_at = Some(now),
+    pub(super) fn on_request(&mut self, has_response: bool, now: Duration) {
+        if has_response {
+            (self.symptoms.silent, self.symptoms.failing) = (None, None);
+            self.has_warned &= self.outage.is_some();
+        } else {
+            self.failed_at = Some(now);
         }
     }
 
@@ -113,50 +170,82 @@ impl HealthState {
     }
 
     /// Returns the end of a wait of this length during which the API server responded.
-    pub(super) fn responsive_part(&self, waited: Duration, now: Stamp) -> Duration {
-        let since_failure = self.failed_at.map(|at| now.at_least_since(at));
+    pub(super) fn responsive_part(&self, waited: Duration, now: Duration) -> Duration {
+        let since_failure = self.failed_at.map(|at| now.saturating_sub(at));
         since_failure.map_or(waited, |it| it.min(waited))
-    }
-
-    fn has_stalled_for(&self, time: Duration, now: Stamp) -> bool {
-        self.stalled_since
-            .is_some_and(|since| now.at_least_since(since) >= time)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Observation::{Failed, Nothing, Pending};
     use super::*;
 
-    fn at(millis: u64) -> Stamp {
-        let time = Duration::from_millis(millis);
-        Stamp {
-            monotonic: time,
-            wall: time,
+    fn at(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    /// Repeats an observation from `from`, and returns when the call that started at `started` proceeds.
+    fn proceeds_at(
+        state: &mut HealthState,
+        observed: Observation,
+        from: u64,
+        started: u64,
+    ) -> Option<u64> {
+        (from..60_000).step_by(100).find(|now| {
+            state.observe(observed, at(*now));
+            state.may_proceed(at(started))
+        })
+    }
+
+    #[test]
+    fn each_symptom_has_its_threshold() {
+        for (observed, expected, health) in [
+            (Failed, 1_500, Health::ServerUnreachable),
+            (Nothing, 5_300, Health::ServerUnreachable),
+            (Pending, 10_300, Health::NoController),
+        ] {
+            let mut state = HealthState::default();
+            state.add_waiter(at(0));
+            assert!(!state.is_probe_due(at(200)) && state.is_probe_due(at(300)));
+            assert_eq!(proceeds_at(&mut state, observed, 300, 0), Some(expected));
+            assert_eq!(state.health(), health);
+            assert!(!state.observe(observed, at(expected + 100)) && !state.take_warning());
+            assert!(state.on_no_outage(at(20_000)));
+            assert_eq!(state.health(), Health::Healthy);
         }
     }
 
     #[test]
-    fn new_call_detects_an_outage_once_within_two_seconds() {
+    fn queued_call_waits_for_thirty_seconds_while_new_calls_proceed() {
         let mut state = HealthState::default();
         state.add_waiter(at(0));
-        assert!(!state.is_probe_due(at(200)) && state.is_probe_due(at(300)));
-        let mut check = |now| state.on_probe_pending(Health::NoController, at(300), at(now));
-        assert_eq!([1_600, 1_700, 1_800].map(&mut check), [false, true, false]);
-        assert_eq!(state.health(), Health::NoController);
-        assert!(!state.take_warning());
-        assert!(state.on_probe_success(at(9_000)));
-        assert_eq!(state.health(), Health::Healthy);
+        state.on_grant(at(300), at(400));
+        assert!(!state.on_no_outage(at(400)));
+        assert!(!state.is_probe_due(at(5_300)) && state.is_probe_due(at(5_400)));
+        state.add_waiter(at(1_000));
+        assert_eq!(proceeds_at(&mut state, Failed, 1_300, 1_000), Some(2_500));
+        assert_eq!(proceeds_at(&mut state, Failed, 2_600, 0), Some(31_300));
     }
 
     #[test]
-    fn queued_call_probes_rarely_and_tolerates_a_slow_response() {
+    fn responses_to_other_requests_disprove_an_outage() {
+        for (observed, interval) in [(Failed, 1_000), (Nothing, 4_000)] {
+            let mut state = HealthState::default();
+            for now in (0..60_000).step_by(100) {
+                if now % interval == 0 {
+                    state.on_request(true, at(now));
+                }
+                assert!(!state.observe(observed, at(now)));
+            }
+        }
+    }
+
+    #[test]
+    fn suspended_process_observes_no_outage() {
         let mut state = HealthState::default();
-        state.add_waiter(at(0));
-        assert!(!state.on_probe_success(at(400)));
-        assert!(!state.is_probe_due(at(5_300)) && state.is_probe_due(at(5_400)));
-        let mut check = |now| state.on_probe_pending(Health::NoController, at(5_400), at(now));
-        assert_eq!([10_300, 10_400].map(&mut check), [false, true]);
+        state.observe(Nothing, at(300));
+        assert_eq!(proceeds_at(&mut state, Nothing, 20_000, 0), Some(25_000));
     }
 
     #[test]

@@ -208,3 +208,51 @@ fn zero_timeout_request_is_decided_on_a_new_limit() {
     assert_eq!(phase(&harness, &waits), Some(ClaimPhase::Pending));
     assert_eq!(phase(&harness, &three), Some(ClaimPhase::TimedOut));
 }
+
+fn claim_of(harness: &mut Harness, name: &str, slots: &str, user: &str) -> Uid {
+    let mut view = claim(name, slots, 60);
+    let claim = view.claim.as_mut().unwrap();
+    (claim.user, claim.session) = (Some(user.into()), Some("a1b2".into()));
+    create(harness, view)
+}
+
+#[test]
+fn dead_process_costs_one_expiry() {
+    let mut harness = harness(&[("gpu", 1)]);
+    for number in 0..16 {
+        claim_of(&mut harness, &format!("task-{number}"), "gpu=1", "worker");
+    }
+    harness.settle(1);
+    let next = create(&mut harness, pod("next", "gpu=1"));
+    harness.settle(60);
+    assert!(!is_gate_open(&harness, &next));
+    // The harness fires timers once per second.
+    harness.settle(20);
+    assert!(is_gate_open(&harness, &next));
+    harness.settle(310);
+    assert_eq!(
+        harness.controllers[0].ledger.context.sessions,
+        Default::default()
+    );
+}
+
+#[test]
+fn expiry_does_not_affect_an_active_session_or_another_user() {
+    for (user, renews) in [("worker", true), ("other", false)] {
+        let mut harness = harness(&[("gpu", 1), ("db", 1)]);
+        claim_of(&mut harness, "abandoned", "gpu=1", "worker");
+        let held = claim_of(&mut harness, "held", "db=1", "worker");
+        harness.settle(1);
+        let waiting = claim_of(&mut harness, "waiting", "gpu=1", user);
+        harness.settle(55);
+        if renews {
+            renew(&mut harness, &held);
+        }
+        harness.settle(18);
+        assert_eq!(
+            phase(&harness, &waiting),
+            Some(ClaimPhase::Granted),
+            "{user}"
+        );
+    }
+}

@@ -1,0 +1,95 @@
+//! Drives [`ClaimLifecycle`] while a claim that no client owns is waiting.
+//!
+//! `sluice hold` creates and confirms its claim itself, because other commands may share it.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use tokio::time::{Instant, timeout};
+
+use super::claiming::{AcquireParams, Claimed};
+use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse};
+use super::lifecycle::ClaimLifecycle;
+use super::recreate;
+use crate::data::{OnDemandLock, Plan, Stamp, sleep};
+use crate::hold::Origin;
+use crate::store::{ClaimVersion, Store, StoreError};
+
+/// Waits until a claim is no longer pending, and returns its last version, or `None` if the request
+/// must be queued again. Recreates deleted `on_demand` locks, and passes each read to `report`.
+pub async fn wait(
+    store: &dyn Store,
+    claim: ClaimVersion,
+    on_demand: Vec<OnDemandLock>,
+    report: impl Fn(Result<&ClaimVersion, &StoreError>),
+) -> Result<Option<ClaimVersion>, StoreError> {
+    let (name, session) = (claim.name.clone(), claim.spec.session.clone());
+    let spec = Box::new(claim.spec.clone());
+    let plan = Arc::new(Plan {
+        spec,
+        on_demand,
+        ..Plan::default()
+    });
+    // Polling the watch also refreshes the credentials.
+    let (mut changes, started) = (store.watch(&session), Instant::now());
+    let context = || EventContext {
+        now: Stamp {
+            monotonic: started.elapsed(),
+            ..Stamp::default()
+        },
+        // The shortest poll interval leaves the caller time to confirm a grant.
+        jitter: 0.0,
+        watch_healthy: true,
+    };
+    let params = AcquireParams {
+        plan: Arc::clone(&plan),
+        session,
+        ..AcquireParams::default()
+    };
+    let origin = Origin::Created {
+        first_sent: Stamp::default(),
+    };
+    let claim = Arc::new(claim);
+    let mut lifecycle = ClaimLifecycle::with_claim(params, Claimed { claim, origin }, &context());
+    let mut event = LifecycleEvent::Timer;
+    loop {
+        let mut must_read = false;
+        for action in lifecycle.handle(event, &mut None, &context()) {
+            match action {
+                Action::Requeue => return Ok(None),
+                Action::Recreate => recreate::create(store, &plan)
+                    .await
+                    .map_err(StoreError::Refused)?,
+                Action::Send(StoreCall::Read) => must_read = true,
+                _ => {}
+            }
+        }
+        if !lifecycle.is_pending() {
+            return Ok(Some(lifecycle.claim().clone()));
+        }
+        if !must_read {
+            event = tokio::select! {
+                _ = changes.next() => LifecycleEvent::MaybeStale,
+                () = sleep(lifecycle.next_wakeup(None, &context())) => LifecycleEvent::Timer,
+            };
+            continue;
+        }
+        let read = timeout(store.request_timeout(), store.get(&name)).await;
+        let read = read.unwrap_or_else(|_| Err(StoreError::Unknown("timed out".to_owned())));
+        event = LifecycleEvent::Response(match read {
+            Ok(None) => Ok(StoreResponse::Missing),
+            Ok(Some(claim)) => {
+                report(Ok(&claim));
+                Ok(StoreResponse::Found {
+                    claim: Arc::new(claim),
+                    settled: false,
+                })
+            }
+            Err(error @ (StoreError::Unknown(_) | StoreError::Busy { .. })) => {
+                report(Err(&error));
+                Err(error)
+            }
+            Err(error) => return Err(error),
+        });
+    }
+}
