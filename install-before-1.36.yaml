@@ -2955,13 +2955,11 @@ spec:
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$') && variables.attempt == string(int(variables.oldAttempt) + 1)
-  # A request that a pod rule has extended is immutable.
   - name: deniedAnnotations
     expression: >-
       variables.changedAnnotations.filter(k, !(variables.editable
         && (k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            || k == 'sluice.dev/attempt' && variables.edited && variables.raised))
-        || 'sluice.dev/rules' in variables.oldAnnotations && k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'])
+            || k == 'sluice.dev/attempt' && variables.edited && variables.raised)))
   - name: deniedLabels
     expression: >-
       variables.changedLabels.filter(k, !(variables.editable && k == 'sluice.dev/worker'))
@@ -3048,6 +3046,15 @@ spec:
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
   # The API server evaluates every message, even for a valid request, so the messages skip the controller too.
   validations:
+  # Pipelines often apply manifests as cluster administrators, so "bypass" is no exemption.
+  - expression: >-
+      !variables.guarded || !('sluice.dev/rules' in variables.oldAnnotations)
+      || !variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']
+        || k == 'sluice.dev/rules' && variables.gated != variables.wasGated)
+    message: >-
+      the request cannot change, because pod rules apply to this pod (see its annotation sluice.dev/rules); create a new pod.
+      To apply a manifest again, list the entries of the rules in it
+    reason: Forbidden
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
       !variables.guarded ? '' : 'annotation ' + variables.deniedAnnotations[0]
@@ -3056,10 +3063,8 @@ spec:
         : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.oldAnnotations) && !variables.wasGated
         ? ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it'
-        : (variables.editable && 'sluice.dev/rules' in variables.oldAnnotations
-            && variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/rules']
-          ? ': cannot change, because pod rules apply to this pod (see its annotation sluice.dev/rules); create a new pod. To'
-            + ' apply a manifest again, list the entries of the rules in it'
+        : (variables.deniedAnnotations[0] == 'sluice.dev/rules' && 'sluice.dev/rules' in variables.oldAnnotations
+          ? ': cannot change, because pod rules apply to this pod'
           : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           ? ': cannot change after the pod has its slots; create a new pod'
           : ': only the Sluice controller may change it')

@@ -8,7 +8,10 @@ admission:
   # The pods of an operator that accepts no pod annotations.
   - name: volsync
     namespaceSelector: {}
-    podSelector: {matchLabels: {app.kubernetes.io/created-by: volsync}}
+    podSelector:
+      matchLabels: {app.kubernetes.io/created-by: volsync}
+      matchExpressions:   # these listen for connections, and would hold their slots indefinitely
+      - {key: app.kubernetes.io/component, operator: NotIn, values: [rsync-mover, rsync-tls-mover, syncthing-mover]}
     slots: [shared/movers]
     nodeNamePolicy: Skip
   # Every pod of a tenant. Tenants cannot opt out.

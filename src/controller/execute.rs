@@ -247,12 +247,15 @@ impl EffectRunner {
 
     async fn read_holder_pod(&self, uid: Uid, namespace: &Name, name: &Name, pod: &Uid) -> Command {
         let at = Address::of_request(HolderKind::Pod, namespace, name);
-        let found = match self.read_request(&at).await {
-            Found::Present(view) if view.uid == *pod => Found::Present(view.end()),
-            Found::Present(_) | Found::Absent => Found::Absent,
-            Found::Unknown => Found::Unknown,
+        let (found, stall) = match self.read_request(&at).await {
+            Found::Present(view) if view.uid == *pod => (
+                Found::Present(view.end()),
+                view.progress.stall.zip(Some(view.progress.stall_from)),
+            ),
+            Found::Present(_) | Found::Absent => (Found::Absent, None),
+            Found::Unknown => (Found::Unknown, None),
         };
-        Command::HolderPodRead { uid, found }
+        Command::HolderPodRead { uid, found, stall }
     }
 
     async fn read_job_pods(&self, job: Uid, namespace: &Name) -> Command {

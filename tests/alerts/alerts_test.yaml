@@ -211,3 +211,16 @@ tests:
       exp_annotations:
         summary: "External usage of licences/matlab was last reported 20m 0s ago. The stale value still counts against the limit."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicereportold
+- name: only repeated startup timeouts fire
+  interval: 1m
+  input_series:
+  - {series: 'sluice_releases_total{kind="timeout"}', values: '0x9 5x49 10x9 15x20'}
+  alert_rule_test:
+  - {eval_time: 27m, alertname: SluiceStartupTimeouts, exp_alerts: []}
+  - eval_time: 78m
+    alertname: SluiceStartupTimeouts
+    exp_alerts:
+    - exp_labels: {severity: warning}
+      exp_annotations:
+        summary: "Pods repeatedly reach the timeout of a startup limit without becoming Ready, which delays other workloads."
+        runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicestartuptimeouts

@@ -1,5 +1,7 @@
 """Nodes that are drained, partitioned or shut down."""
 
+import re
+
 import pytest
 import recording
 from installation import NAMESPACE
@@ -107,7 +109,7 @@ def test_partition_of_the_leaders_node(cluster, installation, namespace):
         report = run("sluice check", check=False).stdout
         assert "AwaitingProof" in report
         assert f"{namespace.name}/stale" in report
-        assert "sluice release" in namespace.run("sluice why next-stale", check=False)
+        assert f"kubectl taint node {node}" in namespace.run("sluice why next-stale", check=False)
 
     for name in kept:
         namespace.assert_handover(name, f"next-{name}")
@@ -149,8 +151,8 @@ def test_a_deployment_recovers_from_a_lost_node_only_with_a_timeout(cluster, ins
 
         assert len(namespace.intervals("plain-")) == 1
         release = f"sluice release plain -n {namespace.name} --holder {old['plain']['metadata']['uid']} --force"
-        assert release in namespace.run("sluice why climit/plain")
-        assert release in run("sluice check", check=False).stdout
+        assert f"kubectl taint node {node}" in namespace.run("sluice why climit/plain")
+        assert f"kubectl taint node {node}" in run("sluice check", check=False).stdout
         run(f"{release} --reason drill")
         wait_for("the other replacement to start", lambda: len(namespace.intervals("plain-")) == 2)
     installation.wait_for_rollout()
@@ -177,4 +179,52 @@ def test_a_node_that_is_out_of_service_releases_its_slots(cluster, installation,
     finally:
         run(f"kubectl taint node {node} {taint}-", check=False)
     recording.save("out-of-service", namespace, {"out-of-service": "holder"})
+    installation.wait_for_rollout()
+
+
+def test_following_the_advice_for_a_lost_node_causes_no_overlap(cluster, installation, namespace):
+    survivor = installation.leader_node()
+    node = cluster.other_node(survivor)
+    # While its marker exists, a pod behaves as if its node were powered off.
+    is_off = "[ -e /shared/off-$POD ]"
+    work = [container(command=f"! {is_off} || exit 1; (until {is_off}; do sleep 0.25; done; kill 1) & {script()}")]
+    namespace.create_limit("service", policy="Confirmed")
+    namespace.create_limit("job")
+    run(f"kubectl cordon {survivor}")
+    try:
+        namespace.create_pod("service", "service", containers=work, restartPolicy="Always")
+        metadata = {"name": "job", "annotations": {"sluice.dev/slots": "job"}}
+        spec = {"template": {"spec": namespace.pod_spec(containers=work)}}
+        namespace.apply({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec})
+        namespace.wait_for_start("service")
+        wait_for("the Job's pod to start", lambda: namespace.intervals("job-"))
+        namespace.run("kubectl wait --for=condition=Ready pods --all")
+    finally:
+        run(f"kubectl uncordon {survivor}")
+    markers = [namespace.directory / f"off-{pod['metadata']['name']}" for pod in namespace.pods()]
+    for holder in ["service", "job"]:
+        create_successor(namespace, holder, node)
+
+    def advice(holder):
+        return re.findall("run `([^`]+)`", namespace.run(f"sluice why climit/{holder}", check=False))
+
+    try:
+        with cluster.partitioned(node):
+            for marker in markers:
+                marker.touch()
+            [command] = wait_for("advice for the Job", lambda: advice("job"), 120)
+            assert advice("service") == [command]
+            run(command)
+            namespace.assert_handover("service", "next-service")
+            wait_for("the Job's replacement pod", lambda: len(namespace.intervals("job-")) == 2)
+    finally:
+        run(f"kubectl taint node {node} node.kubernetes.io/out-of-service-", check=False)
+    for marker in markers:
+        marker.unlink()
+    [replacement] = [it["metadata"]["name"] for it in namespace.pods() if it["status"]["phase"] == "Running"]
+    namespace.wait_for_work(replacement, 20)
+    namespace.assert_handover("service", "next-service")
+    assert namespace.granted_at("next-job") is None
+    namespace.run("kubectl delete job job")
+    namespace.assert_handover(replacement, "next-job")
     installation.wait_for_rollout()

@@ -34,6 +34,21 @@ maps an annotation to the entries to add. */}}
 {{- toJson $rules -}}
 {{- end -}}
 
+{{/* The value of SLUICE_POD_RULE_SELECTORS, for `sluice check`: each rule's label selectors, within the served namespaces. */}}
+{{- define "sluice.rules.selectors" -}}
+{{- $served := list -}}
+{{- range $operator, $names := dict "In" .Values.controller.namespaces "NotIn" .Values.admission.excludedNamespaces -}}
+{{- with include "sluice.strings" $names | fromJsonArray -}}
+{{- $served = append $served (dict "key" "kubernetes.io/metadata.name" "operator" $operator "values" .) -}}
+{{- end -}}
+{{- end -}}
+{{- $selectors := dict -}}
+{{- range include "sluice.rules" . | fromJsonArray -}}
+{{- $_ := set $selectors .name (dict "namespaces" (dict "matchExpressions" (concat .namespaces $served)) "pods" (dict "matchExpressions" .pods)) -}}
+{{- end -}}
+{{- toJson $selectors -}}
+{{- end -}}
+
 {{/* The value of SLUICE_POD_RULES: a JSON object with the entries of each rule. */}}
 {{- define "sluice.rules.variable" -}}
 {{- $entries := dict -}}

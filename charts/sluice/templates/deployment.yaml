@@ -5,6 +5,7 @@
 {{- if .Values.admission.podRules -}}
 {{- /* The webhook applies these rules, and `sluice check` reads them with either mechanism. */ -}}
 {{- $env = append $env (dict "name" "SLUICE_POD_RULES" "value" (include "sluice.rules.variable" .)) -}}
+{{- $env = append $env (dict "name" "SLUICE_POD_RULE_SELECTORS" "value" (include "sluice.rules.selectors" .)) -}}
 {{- end -}}
 {{- if .Values.controller.hostNetwork -}}
 {{- /* The Lease names the leader by HOSTNAME, which on the host network is the node's name. */ -}}

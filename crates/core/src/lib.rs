@@ -113,6 +113,7 @@ pub use deprecated::*;
 pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, RequestState, StuckHolders, Wait, Waiter, audit,
 };
+pub use messages::StallLocation;
 pub use messages::{
     BlockingServices, Cause, NO_PODS, Overtakers, Overtaking, Reason, RequestPhase, RequestStatus,
     ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,

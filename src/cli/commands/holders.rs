@@ -4,13 +4,13 @@
 use serde::Serialize;
 
 use crate::api::worker;
-use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
 use crate::cli::query::lock_names::LockNames;
 use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, HolderInfo, ReadFailure};
-use crate::cli::query::{family, limits, rows, unhealthy};
+use crate::cli::query::{family, limits, released, rows, unhealthy};
 use crate::controller::translate;
 use crate::ledger::{HolderKind, LimitObject, Micros};
 
@@ -78,9 +78,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
-    let mut report = unhealthy::inspect(&server.client, &all, None, now).await;
-    report.unhealthy.retain(|it| it.stall().is_some());
-    notes.extend(unhealthy::messages(&report.unhealthy));
+    notes.extend(problems(&server, &all, now).await);
     let mut items = rows::holders(&limit, &holder_info, now);
     for limit in &workers {
         let worker = limit
@@ -121,4 +119,20 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         };
         holders + &named_slots::paused_table(&list.paused_names)
     })
+}
+
+/// Describes the holders that are stuck, or are running after a forced release.
+async fn problems(server: &Server, limits: &[&LimitObject], now: Micros) -> Vec<String> {
+    let mut report = unhealthy::inspect(&server.client, limits, None, now).await;
+    report.unhealthy.retain(|it| it.stall().is_some());
+    let mut notes = unhealthy::messages(&report.unhealthy);
+    match released::running(&server.client, limits, Some(&server.namespace)).await {
+        Ok(running) => notes.extend(
+            running
+                .iter()
+                .map(|(problem, fix)| format!("{problem}: {fix}")),
+        ),
+        Err(error) => notes.push(format!("released holders may still be running: {error}")),
+    }
+    notes
 }

@@ -28,7 +28,7 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
 use crate::cli::poll;
-use crate::cli::query::{limits, request, rows};
+use crate::cli::query::{limits, released, request, rows};
 use crate::controller::translate;
 use crate::ledger::{Amount, End, HolderKind, Lease, LimitKey, LimitObject, Name, Uid};
 use annotation::annotate;
@@ -51,7 +51,7 @@ Examples:
 With --holder, the next pod in the queue may start immediately. Sluice does not stop the old holder
 if it is still running (although `sluice run` stops its command); use fencing tokens to tell the two
 apart. While the old holder might still be running, its uid stays in the limit's sluice.dev/release
-annotation. It is harmless there, and can stay indefinitely.")]
+annotation, and it is never counted again. Delete a Job or a pod that can restart instead.")]
 pub(in crate::cli) struct Arguments {
     /// Your own claim (claim/NAME), or the limit or lock that --holder holds, such as matlab,
     /// build:worker-1 or lock/production.
@@ -132,6 +132,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         ));
     }
     if holder.holds.is_some() {
+        warn_if_it_can_run(&server, &holder).await;
         let recorded = async || record(&server, &target, &object, &holder, reason).await;
         poll::retry(deadline, recorded).await?;
         let annotated = async || annotate(&server, &target, &limit.uid, &holder.uid, true).await;
@@ -241,6 +242,28 @@ fn holder(lease: &Lease) -> ReleaseTarget {
     }
 }
 
+async fn warn_if_it_can_run(server: &Server, holder: &ReleaseTarget) {
+    let keys = [(
+        holder.uid.clone(),
+        (holder.namespace.clone(), holder.name.clone()),
+    )]
+    .into();
+    let found = request::lookup(&server.client, holder.kind, &keys).await;
+    if let Some(command) = found
+        .values()
+        .flatten()
+        .find_map(|it| released::delete_command(&it.view))
+    {
+        let cause = match holder.kind {
+            HolderKind::Job => "it can start further pods",
+            _ => "its containers keep running, or restart if a lost node returns",
+        };
+        output::print_stderr(format_args!(
+            "warning: {holder} can overlap with the next holder, because {cause}; run `{command}`"
+        ));
+    }
+}
+
 async fn missing_force_message(
     server: &Server,
     target: &LimitKey,
@@ -319,7 +342,7 @@ async fn clean_up_annotation(
         return annotate(server, target, limit_uid, &holder.uid, false).await;
     };
     output::print_line(&format!(
-        "the {word} {reason}. Its uid stays in the {} annotation, where it is harmless, so that the {word} is not counted again. Once the {word} has terminated, you can remove the uid with `sluice release {} --holder {} --force --reason …`",
+        "the {word} {reason}. Its uid stays in the {} annotation, so that the {word} is not counted again. Once the {word} has terminated, you can remove the uid with `sluice release {} --holder {} --force --reason …`",
         names::RELEASE,
         qualified_args(target),
         holder.uid,

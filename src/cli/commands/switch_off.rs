@@ -55,6 +55,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let names: Vec<ObjectName> = names.iter().filter_map(|it| it.parse().ok()).collect();
     let started = ungate_all::start_all(&client, &names, &[], Finalizers::Retain).await;
     output::print_line(&still_blocked(&client).await)?;
+    output::print_line(
+        "pod rules never count the pods that are created while Sluice is off. Without a controller, a deleted pod of a \
+         Confirmed limit can retain its finalizer, which `sluice ungate-all` removes",
+    )?;
     // The way back is needed even if some pods could not be started.
     for line in restore_commands(&found) {
         output::print_line(&line)?;

@@ -97,7 +97,7 @@ fn stuck_holder(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<Problem
         let mut inspected = snapshot.stuck.iter();
         let inspected = inspected.find(|it| it.limit == object.key && it.lease.uid == lease.uid);
         let unhealthy = inspected.cloned().or_else(|| {
-            let problem = health::diagnose(Some(holder?), None, cluster.now)?;
+            let problem = health::diagnose(Some(holder?), None, lease.granted_at, cluster.now)?;
             Some(Unhealthy::new(object, lease, problem))
         })?;
         let stall = unhealthy.stall()?;
@@ -116,7 +116,9 @@ fn stuck_holder(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<Problem
             first,
             reason: stall.name().to_owned(),
             message: unhealthy.message(),
-            command: stall.command(&object.key, lease),
+            command: stall
+                .steps(&object.key, lease, &unhealthy.problem.location)
+                .1,
         })
     })
 }

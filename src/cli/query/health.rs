@@ -6,10 +6,13 @@ use serde_json::Value;
 
 use super::request::RequestInfo;
 use crate::cli::output::table::printable;
-use crate::ledger::{End, Micros, Stall};
+use crate::ledger::bounds::PROGRESS_WITHIN;
+use crate::ledger::{End, Micros, Span, Stall, StallLocation};
 
 /// Container waiting reasons that are part of a normal start.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+/// How long a start takes before it is worth a mention.
+const SLOW_START: Span = Span::seconds(60);
 
 /// The details of a pod or claim that the controller does not read.
 #[derive(Clone, Debug, Default)]
@@ -85,6 +88,7 @@ pub(in crate::cli) struct Problem {
     pub(in crate::cli) stall: Option<Stall>,
     /// Human-readable predicate, such as `is in CrashLoopBackOff`.
     pub(in crate::cli) description: String,
+    pub(in crate::cli) location: StallLocation,
 }
 
 impl Problem {
@@ -98,7 +102,17 @@ impl Problem {
         Self {
             severity,
             stall: Some(stall),
-            description: description.into(),
+            ..Self::transient(description.into())
+        }
+    }
+
+    /// Creates the description of a state that needs no action.
+    fn transient(description: String) -> Self {
+        Self {
+            severity: Severity::Informational,
+            stall: None,
+            description,
+            location: StallLocation::default(),
         }
     }
 }
@@ -108,13 +122,15 @@ impl Problem {
 pub(in crate::cli) fn diagnose(
     holder: Option<&RequestInfo>,
     is_node_ready: Option<bool>,
+    granted_at: Micros,
     now: Micros,
 ) -> Option<Problem> {
     let Some(holder) = holder else {
         return Some(Problem::stuck(Stall::Unconfirmed, "no longer exists"));
     };
     let (view, phase) = (&holder.view, &holder.phase);
-    let stall = view.stall(now);
+    let pending = view.stall_after_grant(granted_at);
+    let stall = pending.filter(|it| it.1 <= now).map(|it| it.0);
     let state = match is_node_ready {
         Some(false) => Some("is not ready"),
         None if stall == Some(Stall::NodeLost) => Some("appears not to be ready"),
@@ -122,7 +138,16 @@ pub(in crate::cli) fn diagnose(
     };
     let lost_node = view.node.as_ref().zip(state);
     let lost_node = lost_node.map(|(node, state)| format!("on node {node}, which {state}"));
-    let reason = holder.health.waiting_reason.as_ref();
+    let location = StallLocation {
+        pod: view.job.is_none().then(|| view.name.clone()),
+        lost_node: state.and(view.node.clone()),
+    };
+    let detail = holder
+        .health
+        .waiting_reason
+        .as_ref()
+        .or(holder.unscheduled.as_ref());
+    let detail = detail.map_or_else(String::new, |it| format!(" ({it})"));
     let (stall, description) = match (stall, lost_node) {
         (Some(Stall::Unconfirmed), node) => {
             let node = node.map_or_else(String::new, |it| format!(" {it},"));
@@ -131,27 +156,32 @@ pub(in crate::cli) fn diagnose(
             (Stall::Unconfirmed, text)
         }
         _ if view.end() != End::Live => {
-            return Some(Problem {
-                severity: Severity::Informational,
-                stall: None,
-                description: format!("has terminated ({phase})"),
-            });
+            return Some(Problem::transient(format!("has terminated ({phase})")));
         }
         (_, Some(node)) if view.deleting => {
             (Stall::NotTerminating, format!("is being deleted {node}"))
         }
         (_, Some(node)) => (Stall::NodeLost, format!("is {node}")),
+        (None, None) => {
+            let (state, from) = pending?;
+            let is_slow = from.since(now).plus(SLOW_START) <= PROGRESS_WITHIN;
+            let is_notable = matches!(
+                state,
+                Stall::Unschedulable | Stall::ImagePull | Stall::NoPods
+            ) || state == Stall::NotStarted && is_slow;
+            return is_notable
+                .then(|| Problem::transient(format!("{} yet{detail}", state.describe())));
+        }
         // The node has recovered, and its kubelet has not updated the pod yet.
-        (None | Some(Stall::NodeLost), None) => return None,
+        (Some(Stall::NodeLost), None) => return None,
         (Some(stall @ Stall::CrashLoopBackOff), _) => (stall, "is in CrashLoopBackOff".to_owned()),
         (Some(stall @ Stall::Suspended), _) => (stall, "is suspended".to_owned()),
-        (Some(stall), _) => {
-            let detail = reason.or(holder.unscheduled.as_ref());
-            let detail = detail.map_or_else(String::new, |it| format!(" ({it})"));
-            (stall, format!("{}{detail}", stall.describe()))
-        }
+        (Some(stall), _) => (stall, format!("{}{detail}", stall.describe())),
     };
-    Some(Problem::stuck(stall, description))
+    Some(Problem {
+        location,
+        ..Problem::stuck(stall, description)
+    })
 }
 
 #[cfg(test)]
@@ -170,7 +200,7 @@ mod tests {
         pod.data["status"] = status.clone();
         pod.metadata.deletion_timestamp =
             deadline.map(|it| serde_json::from_value(json!(format!("2026-11-21T{it}Z"))).unwrap());
-        diagnose(Some(&fixtures::pod(&pod)), node, fixtures::NOW)
+        diagnose(Some(&fixtures::pod(&pod)), node, Micros(0), fixtures::NOW)
     }
 
     fn status(phase: &str, state: Value) -> Value {
@@ -229,7 +259,7 @@ mod tests {
             assert_eq!(problem.severity, severity, "{status}");
             assert!(problem.description.contains(part), "{problem:?}");
         }
-        let gone = diagnose(None, None, fixtures::NOW).unwrap();
+        let gone = diagnose(None, None, Micros(0), fixtures::NOW).unwrap();
         assert_eq!(gone.severity, Unconfirmed);
     }
 }

@@ -30,7 +30,9 @@ pub(super) async fn inspect(
     let jobs: Vec<(Uid, Name, Option<RequestInfo>)> = jobs.collect();
     let reads = jobs.into_iter().map(|(uid, namespace, job)| async move {
         let problem = match &job {
-            Some(job) if job.view.stall(now).is_some() => health::diagnose(Some(job), None, now),
+            Some(job) if job.view.stall(Micros::NEVER).is_some() => {
+                health::diagnose(Some(job), None, Micros(0), now)
+            }
             Some(job) if job.view.end() != End::Live => None,
             // The pods of a deleted Job retain its slots.
             Some(_) | None => of_pods(client, &namespace, &uid, now).await,
@@ -52,10 +54,13 @@ async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> O
         all.extend(pods::read(&pod, None));
     });
     listed.await.ok()?;
-    let stall = Stall::of_pods(all.iter().map(|it| &it.view));
-    let (stall, _) = stall.filter(|(_, from)| *from <= now)?;
-    let pod = all.iter().find(|it| it.view.stall(now) == Some(stall))?;
-    let problem = health::diagnose(Some(pod), None, now)?;
+    let (stall, from) = Stall::of_pods(all.iter().map(|it| &it.view))?;
+    // Until the Job is stuck, describe the pod that has the most time left.
+    let pod = all.iter().find(|it| match from <= now {
+        true => it.view.stall(now) == Some(stall),
+        false => it.view.progress.stall_from == from,
+    })?;
+    let problem = health::diagnose(Some(pod), None, Micros(0), now)?;
     Some(Problem {
         description: format!("its pod {} {}", pod.view.name, problem.description),
         ..problem

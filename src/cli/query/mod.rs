@@ -33,6 +33,7 @@ pub(super) mod lock_names;
 pub(super) mod named_slots;
 pub(super) mod overtaking;
 pub(super) mod pods;
+pub(super) mod released;
 pub(super) mod request;
 pub(super) mod request_status;
 pub(super) mod rows;

@@ -86,7 +86,10 @@ impl Unhealthy {
 
     /// Returns how to free the slots of a stuck holder.
     pub(in crate::cli) fn fix(&self) -> Option<String> {
-        Some(self.stall()?.remedy(&self.limit, &self.lease))
+        Some(
+            self.stall()?
+                .remedy_at(&self.limit, &self.lease, &self.problem.location),
+        )
     }
 
     /// Returns the summary, followed by the fix if there is one.
@@ -207,7 +210,7 @@ pub(in crate::cli) async fn inspect_where(
             return None;
         }
         let is_node_ready = pod.and_then(|it| nodes.get(it.view.node.as_ref()?).copied());
-        let problem = health::diagnose(pod, is_node_ready, now)?;
+        let problem = health::diagnose(pod, is_node_ready, lease.granted_at, now)?;
         Some(Unhealthy {
             pod_ref: pod_ref.map(|it| it.1),
             ..Unhealthy::new(limit, lease, problem)

@@ -19,7 +19,7 @@ use super::pod_stall::parse_time;
 use crate::api::names;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
-    Ask, Attempt, Containers, Gates, JobView, OpenGate, ParsedRequest, PodPhase, Progress,
+    Ask, Attempt, Containers, Gates, JobView, Micros, OpenGate, ParsedRequest, PodPhase, Progress,
     RequestAction, RequestView, Span, Stall,
 };
 
@@ -222,7 +222,10 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
             let started = wire.status.start_time.as_deref().and_then(parse_time);
             Progress {
                 stall: started.filter(|_| !has_pods).map(|_| Stall::NoPods),
-                stall_from: started.unwrap_or_default().after(PODS_CREATED_WITHIN),
+                stall_from: match (wire.status.succeeded, wire.status.failed) {
+                    (0, 0) => started.unwrap_or_default().after(PODS_CREATED_WITHIN),
+                    _ => Micros::NEVER,
+                },
                 ..Progress::default()
             }
         }
@@ -237,7 +240,8 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
         job: Some(JobView {
             suspended: suspended && !is_left_alone,
             lacks_pods: !is_left_alone && wire.lacks_pods(),
-            is_unready: has_pods && wire.status.ready == Some(0),
+            is_unready: wire.status.terminating > 0
+                || wire.status.ready.is_some_and(|it| it < wire.status.active),
             failing: is_gated && failing,
         }),
         ..view

@@ -3,14 +3,28 @@
 use jiff::Timestamp;
 
 use super::pod_wire::{ContainerStatusWire, PodStatusWire, PodWire};
+use crate::ledger::bounds::PROGRESS_WITHIN;
 use crate::ledger::{Containers, End, Micros, RequestView, Span, Stall};
 
 /// How long after a pod's grace period the kubelet has to report its termination.
 const TERMINATED_WITHIN: Span = Span::seconds(30);
-/// How long a pod may be unschedulable, as while a node is being added.
-const SCHEDULED_WITHIN: Span = Span::seconds(60);
-/// How long a kubelet may take to mount volumes and pull images.
-const STARTED_WITHIN: Span = Span::seconds(300);
+/// The number of restarts that distinguishes a crash loop from a retry.
+const CRASH_LOOP_RESTARTS: i32 = 3;
+/// Well-known containers that never exit.
+const SIDECARS: [&str; 12] = [
+    "cloud-sql-proxy",
+    "cloudsql-proxy",
+    "consul-dataplane",
+    "daprd",
+    "envoy",
+    "fluent-bit",
+    "fluentd",
+    "istio-proxy",
+    "kuma-sidecar",
+    "linkerd-proxy",
+    "otc-container",
+    "vault-agent",
+];
 /// How long a sidecar may outlive the main container, as to upload its results.
 const SIDECAR_EXITS_WITHIN: Span = Span::seconds(300);
 /// The annotation that identifies the main container.
@@ -35,11 +49,16 @@ pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)
         let overdue_at = parse_time(deadline)?.after(TERMINATED_WITHIN);
         return Some((Stall::NotTerminating, overdue_at));
     }
-    let failure = all_containers(status).find_map(container_stall);
-    failure
-        .map(immediately)
+    // Once the main containers run, the kubelet restarts a native sidecar separately.
+    let has_started = status
+        .container_statuses
+        .iter()
+        .any(|it| it.state.running.is_some());
+    all_containers(status)
+        .filter(|it| !(has_started && is_native_sidecar(pod, it)))
+        .find_map(|it| container_stall(it, status))
         .or_else(|| unschedulable(status))
-        .or_else(|| not_started(status))
+        .or_else(|| not_started(pod))
         .or_else(|| sidecar_only(pod))
 }
 
@@ -59,12 +78,14 @@ fn unschedulable(status: &PodStatusWire) -> Option<(Stall, Micros)> {
         it.is("PodScheduled", "False") && it.reason.as_deref() == Some("Unschedulable")
     })?;
     let since = parse_time(rejected.last_transition_time.as_deref()?)?;
-    Some((Stall::Unschedulable, since.after(SCHEDULED_WITHIN)))
+    Some((Stall::Unschedulable, since.after(PROGRESS_WITHIN)))
 }
 
 /// Detects a scheduled pod that runs no container, counting from its latest completed step.
-fn not_started(status: &PodStatusWire) -> Option<(Stall, Micros)> {
-    let is_running = all_containers(status).any(|it| it.state.running.is_some());
+fn not_started(pod: &PodWire) -> Option<(Stall, Micros)> {
+    let status = &pod.status;
+    let is_running =
+        all_containers(status).any(|it| it.state.running.is_some() && !is_native_sidecar(pod, it));
     let is_scheduled = status
         .conditions
         .iter()
@@ -72,32 +93,52 @@ fn not_started(status: &PodStatusWire) -> Option<(Stall, Micros)> {
     if status.phase.as_deref() != Some("Pending") || is_running || !is_scheduled {
         return None;
     }
+    Some((Stall::NotStarted, start_deadline(status)?))
+}
+
+fn is_native_sidecar(pod: &PodWire, container: &ContainerStatusWire) -> bool {
+    let mut specs = pod.spec.init_containers.iter();
+    specs.any(|it| it.name == container.name && it.restart_policy.as_deref() == Some("Always"))
+}
+
+/// Returns when the kubelet should have completed the pod's next step.
+fn start_deadline(status: &PodStatusWire) -> Option<Micros> {
     let conditions = status.conditions.iter();
     let steps = conditions.filter_map(|it| it.last_transition_time.as_deref());
     let exits = all_containers(status).filter_map(finished_at);
     let latest = steps.chain(exits).filter_map(parse_time).max()?;
-    Some((Stall::NotStarted, latest.after(STARTED_WITHIN)))
+    Some(latest.after(PROGRESS_WITHIN))
 }
 
-/// Detects a pod whose main container has terminated while another keeps running. Service meshes
-/// inject their proxy as the first container. Containers whose names differ only in a trailing
-/// number are equal workers.
+/// Detects a pod whose work has finished while only sidecars keep running.
 fn sidecar_only(pod: &PodWire) -> Option<(Stall, Micros)> {
     let statuses = &pod.status.container_statuses;
-    let running = || statuses.iter().filter(|it| it.state.running.is_some());
-    running().next()?;
-    let mut names = pod.spec.containers.iter().map(|it| &it.name);
-    let annotated = pod.metadata.annotations.get(DEFAULT_CONTAINER);
-    let main = annotated.or_else(|| names.find(|name| !name.ends_with("-proxy")))?;
-    let main = statuses.iter().find(|it| it.name == *main)?;
-    let since = parse_time(finished_at(main)?)?;
-    let has_running_peer =
-        running().any(|it| without_number(&it.name) == without_number(&main.name));
-    (!has_running_peer).then(|| (Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
+    let since = statuses
+        .iter()
+        .filter_map(finished_at)
+        .filter_map(parse_time)
+        .max()?;
+    let main = pod.metadata.annotations.get(DEFAULT_CONTAINER);
+    // Service meshes add the annotation to any pod, also to one with equal workers or steps.
+    let is_sidecar =
+        |name: &str| SIDECARS.contains(&name) || main.is_some_and(|main| role(main) != role(name));
+    let has_main = main.is_none_or(|main| statuses.iter().any(|it| it.name == *main));
+    let mut unfinished = statuses
+        .iter()
+        .filter(|it| it.state.terminated.is_none())
+        .peekable();
+    unfinished.peek()?;
+    let is_stalled =
+        has_main && unfinished.all(|it| Some(&it.name) != main && is_sidecar(&it.name));
+    is_stalled.then(|| (Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
 }
 
-fn without_number(name: &str) -> &str {
-    name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-')
+/// Returns the part of a name that equal containers share, such as `worker-1` or Tekton's `step-build`.
+fn role(name: &str) -> &str {
+    match name.starts_with("step-") {
+        true => "step",
+        false => name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-'),
+    }
 }
 
 fn finished_at(container: &ContainerStatusWire) -> Option<&str> {
@@ -117,20 +158,29 @@ fn is_node_lost(status: &PodStatusWire) -> bool {
         || is_marked && conditions().any(|condition| condition.is("ContainersReady", "True"))
 }
 
-fn container_stall(container: &ContainerStatusWire) -> Option<Stall> {
-    match container.state.waiting.as_ref()?.reason.as_deref()? {
-        "CrashLoopBackOff" => Some(Stall::CrashLoopBackOff),
-        "ErrImagePull"
-        | "ImagePullBackOff"
-        | "ErrImageNeverPull"
-        | "InvalidImageName"
-        | "ImageInspectError"
-        | "RegistryUnavailable" => Some(Stall::ImagePull),
-        "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
-            Some(Stall::ContainerConfig)
+fn container_stall(
+    container: &ContainerStatusWire,
+    pod: &PodStatusWire,
+) -> Option<(Stall, Micros)> {
+    let stall = match container.state.waiting.as_ref()?.reason.as_deref()? {
+        // The pull of a large image can time out, and succeed on a retry.
+        "ErrImagePull" | "ImagePullBackOff" | "RegistryUnavailable" => {
+            return Some((Stall::ImagePull, start_deadline(pod).unwrap_or_default()));
         }
-        _ => None,
-    }
+        "CrashLoopBackOff"
+            if container
+                .restarts
+                .is_none_or(|it| it >= CRASH_LOOP_RESTARTS) =>
+        {
+            Stall::CrashLoopBackOff
+        }
+        "ErrImageNeverPull" | "InvalidImageName" | "ImageInspectError" => Stall::ImagePull,
+        "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
+            Stall::ContainerConfig
+        }
+        _ => return None,
+    };
+    Some((stall, Micros(0)))
 }
 
 #[cfg(test)]
@@ -144,7 +194,8 @@ mod tests {
     /// Returns the stall of a pod on a node, this many seconds after noon.
     fn after(seconds: u64, metadata: &Value, status: &Value) -> Option<Stall> {
         let containers = json!([{"name": "mesh-proxy"}, {"name": "main"}, {"name": "helper"}]);
-        let spec = json!({"nodeName": "n", "containers": containers});
+        let spec = json!({"nodeName": "n", "containers": containers,
+            "initContainers": [{"name": "native", "restartPolicy": "Always"}]});
         let pod = json!({"metadata": metadata, "spec": spec, "status": status});
         let view = super::super::pod(serde_json::from_value(pod).unwrap(), None);
         view.stall(parse_time(NOON).unwrap().after(Span::seconds(seconds)))
@@ -173,14 +224,70 @@ mod tests {
         let annotated = json!({"annotations": {DEFAULT_CONTAINER: "helper"}});
         let rejected = pending("False", Some("Unschedulable"));
         for (metadata, status, delay, stall) in [
-            (&none, rejected, 60, Stall::Unschedulable),
-            (&none, pending("True", None), 300, Stall::NotStarted),
-            (&none, with_exited("main"), 300, Stall::SidecarOnly),
+            (&none, rejected, 900, Stall::Unschedulable),
+            (&none, pending("True", None), 900, Stall::NotStarted),
+            (&none, starting("ContainerCreating"), 900, Stall::NotStarted),
+            (&none, starting("ImagePullBackOff"), 900, Stall::ImagePull),
+            (&none, two("main", "istio-proxy"), 300, Stall::SidecarOnly),
             (&annotated, with_exited("helper"), 300, Stall::SidecarOnly),
             (&deleted, with_exited(""), 30, Stall::NotTerminating),
         ] {
             assert_eq!(after(delay - 1, metadata, &status), None, "{stall:?}");
             assert_eq!(after(delay, metadata, &status), Some(stall));
+        }
+    }
+
+    fn two(exited: &str, running: &str) -> Value {
+        json!({"phase": "Running", "containerStatuses": [
+            {"name": exited, "state": {"terminated": {"finishedAt": NOON}}}, {"name": running, "state": {"running": {}}}]})
+    }
+
+    /// Returns a status in which a native sidecar runs, and the main container is waiting.
+    fn starting(reason: &str) -> Value {
+        let mut status = pending("True", None);
+        status["initContainerStatuses"] = json!([{"name": "native", "state": {"running": {}}}]);
+        status["containerStatuses"] = waiting(reason);
+        status
+    }
+
+    #[test]
+    fn healthy_holders_are_never_reported() {
+        let (none, meshed) = (
+            json!({}),
+            json!({"annotations": {DEFAULT_CONTAINER: "step-clone"}}),
+        );
+        let crashed = |name: &str, restarts: u32| json!([{"name": name, "restartCount": restarts, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
+        let mut restarting = with_exited("");
+        restarting["initContainerStatuses"] = crashed("native", 50);
+        let (day, retrying) = (
+            86_400,
+            json!({"phase": "Running", "containerStatuses": crashed("main", 2)}),
+        );
+        for (holder, metadata, status, seconds) in [
+            (
+                "sequential steps",
+                &none,
+                two("step-clone", "step-deploy"),
+                day,
+            ),
+            (
+                "steps in a mesh",
+                &meshed,
+                two("step-clone", "step-deploy"),
+                day,
+            ),
+            ("parallel scans", &none, two("nginx", "redis"), day),
+            ("a retrying Job", &none, retrying, day),
+            (
+                "an autoscaler's wait",
+                &none,
+                pending("False", Some("Unschedulable")),
+                899,
+            ),
+            ("a large image", &none, starting("ErrImagePull"), 899),
+            ("a restarting native sidecar", &none, restarting, day),
+        ] {
+            assert_eq!(after(seconds, metadata, &status), None, "{holder}");
         }
     }
 

@@ -48,12 +48,14 @@ pub(super) struct PodSpecWire {
     pub(super) priority: Option<i32>,
     pub(super) scheduling_gates: Vec<GateWire>,
     pub(super) containers: Vec<ContainerWire>,
+    pub(super) init_containers: Vec<ContainerWire>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub(super) struct ContainerWire {
     pub(super) name: String,
+    pub(super) restart_policy: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -99,6 +101,8 @@ pub(crate) struct ContainerStatusWire {
     pub(super) name: String,
     #[serde(default)]
     pub(super) state: StateWire,
+    #[serde(rename = "restartCount")]
+    pub(super) restarts: Option<i32>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

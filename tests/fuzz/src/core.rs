@@ -192,6 +192,7 @@ fn respond(effect: Effect, choices: &mut Choices<'_>, version: u64) -> Option<Co
             }
         }
         Effect::ReadHolderPod { uid, .. } => Command::HolderPodRead {
+            stall: None,
             uid,
             found: Found::Absent,
         },

@@ -101,13 +101,16 @@ async fn why_reports_a_holders_image_pull_failure() {
     fixture.granted("a").await;
     fixture.pod("b").slots("gpu").create().await;
     fixture.waiting("gpu", 1).await;
+    let is_described = async || output(&fixture, "why b").contains("cannot be scheduled yet");
+    fixture.eventually("the holder's state", is_described).await;
+    assert!(!output(&fixture, "why b").contains("kubectl delete"));
     fixture.limit("licence", 1).await;
     let pod_ref = json!({"name": "a", "uid": fixture.get("a").await.id()});
     let claim = fixture.claim("c").slots("licence", 1);
     claim.with("podRef", pod_ref).create().await;
     fixture.claim_granted("c").await;
     let container = json!({"name": "main", "image": "none", "imageID": "", "ready": false, "restartCount": 0,
-        "state": {"waiting": {"reason": "ImagePullBackOff"}}});
+        "state": {"waiting": {"reason": "InvalidImageName"}}});
     let status = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
     let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_status("a", &params, &status).await.unwrap();
@@ -115,12 +118,15 @@ async fn why_reports_a_holders_image_pull_failure() {
     assert_eq!(why["reason"], "WaitingForSlots");
     let message = why["message"].as_str().unwrap();
     let problem = format!(
-        "and cannot pull its image (ImagePullBackOff): fix it, or run `kubectl delete pod a -n {}`",
+        "and cannot pull its image (InvalidImageName): fix it, or run `kubectl delete pod a -n {}`",
         fixture.namespace()
     );
     assert!(message.ends_with(&problem), "{message}");
     let text = fixture.sluice("why climit/licence");
     assert!(text.contains("for pod a, which cannot pull"), "{text}");
+    assert!(text.contains("`kubectl delete pod a "), "{text}");
+    fixture.kubectl("delete pod a");
+    fixture.holders("gpu", ["b"]).await;
     fixture.finish().await;
 }
 
@@ -167,7 +173,7 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
         .eventually("the Job's pod", async || !name().is_empty())
         .await;
     let container = json!({"name": "main", "image": "none", "imageID": "", "ready": false, "restartCount": 0,
-        "state": {"waiting": {"reason": "ImagePullBackOff"}}});
+        "state": {"waiting": {"reason": "InvalidImageName"}}});
     let status = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
     let (pods, params, name) = (fixture.pods(), PatchParams::default(), name());
     pods.patch_status(&name, &params, &status).await.unwrap();
@@ -182,5 +188,27 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
             assert!(text.contains(part), "{line}: no {part:?} in {text}");
         }
     }
+    fixture.kubectl("delete job train");
+    fixture.holders("gpu", ["b"]).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn released_holder_is_reported_while_it_runs() {
+    let fixture = Fixture::with_limit("cli-released", "gpu", 1).await;
+    fixture.pod("a").slots("gpu").create().await;
+    fixture.running("a").await;
+    let fix = format!("`kubectl delete pod a -n {}`", fixture.namespace());
+    for line in [
+        "release gpu --holder a --force --reason test",
+        "holders gpu",
+        "check",
+    ] {
+        let text = output(&fixture, line);
+        assert!(text.contains(&fix), "{line}: {text}");
+    }
+    fixture.kubectl("delete pod a");
+    assert!(!output(&fixture, "holders gpu").contains(&fix));
     fixture.finish().await;
 }

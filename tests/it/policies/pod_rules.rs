@@ -110,9 +110,24 @@ async fn pods_wait_for_the_limit(fixture: &Fixture) {
     );
     let check = expect_output(plane, "check", "pod rule tenants applies to 2 pods\n").await;
     assert!(
-        check.contains("pod rule movers applies to 0 pods: rules apply only"),
+        check.contains("pod rule movers applies to 0 pods\n"),
         "{check}"
     );
+    kubectl(
+        plane,
+        "run mover -n default --image=none --labels=created-by=volsync",
+    );
+    expect_output(plane, "check", "cannot start: default/mover (").await;
+    kubectl(plane, "delete pod mover -n default");
+    kubectl(plane, "run late -n default --image=none");
+    kubectl(plane, "label pod late -n default created-by=volsync");
+    expect_output(
+        plane,
+        "check",
+        "running pods that it does not count: default/late",
+    )
+    .await;
+    kubectl(plane, "delete pod late -n default");
 }
 
 async fn workloads_wait_like_pods(fixture: &Fixture) {

@@ -99,6 +99,7 @@ async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     let mut web = serde_json::to_value(fixture.running("web").await).unwrap();
     let mut container = web["status"]["containerStatuses"][0].take();
     container["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+    container["restartCount"] = 3.into();
     let crashed = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
     let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_status("web", &params, &crashed).await.unwrap();

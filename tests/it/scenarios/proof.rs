@@ -163,16 +163,19 @@ async fn terminating_timeout_releases_a_pod_on_a_lost_node() {
     fixture.holders("timed", ["timed"]).await;
     fixture.restart_controller().await;
     fixture.waiting("plain", 1).await;
-    let fix = format!("--holder {} --force", old.id());
+    let fix = "kubectl taint node node-1 node.kubernetes.io/out-of-service";
     for line in ["why plain", "holders plain -o json"] {
         let text = fixture.sluice(line);
         assert!(
-            text.contains("node-1, which is not ready") && text.contains(&fix),
+            text.contains("node-1, which is not ready") && text.contains(fix),
             "{text}"
         );
     }
     fixture.holders("timed", ["timed"]).await;
-    fixture.sluice(&format!("release plain {fix} --reason lost"));
+    fixture.sluice(&format!(
+        "release plain --holder {} --force --reason lost",
+        old.id()
+    ));
     fixture.holders("plain", ["plain"]).await;
     fixture.kubectl("delete pod old --force");
     fixture.finish().await;

@@ -223,6 +223,8 @@ pub(crate) async fn load_description(
         .filter(|_| held_by.holder.is_empty())?;
     // If the claim is unreadable, the message still includes its name.
     let claim = store.get(&name).await.ok()??;
+    // A claim without a grant has only taken the name of a deleted holder.
+    claim.status.grants.first()?;
     let end = claim.spec.hold_until();
     held_by.holder = claim.spec.holder;
     Some((name, end?))

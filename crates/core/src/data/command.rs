@@ -133,6 +133,8 @@ pub enum Command {
         uid: Uid,
         /// The pod's termination state. A pod with another UID counts as absent.
         found: Found<End>,
+        /// The pod's stall, and the time from which it applies.
+        stall: Option<(super::Stall, super::Micros)>,
     },
     /// A list of a deleted Job's pods completed.
     JobPodsRead {

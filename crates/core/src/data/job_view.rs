@@ -8,7 +8,7 @@ pub struct JobView {
     pub suspended: bool,
     /// The Job is active but has never had a pod.
     pub lacks_pods: bool,
-    /// The Job has pods, and none of them is ready.
+    /// Whether one of its pods is terminating or not ready.
     pub is_unready: bool,
     /// The Job has stopped waiting and was resumed without pods, so that the Job controller fails
     /// it.

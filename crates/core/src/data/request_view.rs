@@ -223,7 +223,8 @@ pub struct Progress {
     pub grace: Span,
     /// Set if the pod or Job makes no progress, or will count as such from `stall_from`.
     pub stall: Option<Stall>,
-    /// The time before which the state in `stall` is still normal.
+    /// The time before which the state in `stall` is still normal, or [`Micros::NEVER`] if the
+    /// object does not record when it began.
     pub stall_from: Micros,
 }
 

@@ -31,6 +31,7 @@ pub use request_status::{
 };
 pub use services::BlockingServices;
 pub(crate) use services::Service;
+pub use stall::StallLocation;
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
     Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out,

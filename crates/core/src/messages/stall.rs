@@ -1,6 +1,15 @@
 //! Describes why a holder is stuck, and how to free its slots.
 
-use crate::data::{HolderKind, Lease, LimitKey, Stall};
+use crate::data::{HolderKind, Lease, LimitKey, LimitKind, Name, Stall};
+
+/// The location of a stall, as far as the caller has read it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct StallLocation {
+    /// The affected pod.
+    pub pod: Option<Name>,
+    /// That pod's node, if it is not ready.
+    pub lost_node: Option<Name>,
+}
 
 impl Stall {
     /// Returns the problem as a message states it.
@@ -21,40 +30,79 @@ impl Stall {
         }
     }
 
-    /// Returns the command that frees the slots of `lease`.
-    pub fn command(self, limit: &LimitKey, lease: &Lease) -> String {
+    /// Returns what to do first, and the command that frees the slots of `lease`.
+    ///
+    /// A released holder is never counted again, so only one that cannot restart is released. Any
+    /// other is terminated instead.
+    pub fn steps(
+        self,
+        limit: &LimitKey,
+        lease: &Lease,
+        at: &StallLocation,
+    ) -> (&'static str, String) {
+        const STOPPED: &str = "make sure that its containers have stopped, then";
         let (kind, name, namespace) = (lease.kind.word(), &lease.name, &lease.namespace);
-        let reason = if self.is_unreachable() {
-            "containers have stopped"
-        } else if self == Self::ClaimDeleted {
-            "claim was deleted"
-        } else if lease.kind == HolderKind::Claim {
-            "holder is stuck"
-        } else {
-            return format!("kubectl delete {kind} {name} -n {namespace}");
-        };
+        let target = format!("{} -n {}", limit.short(), limit.namespace);
         // A StatefulSet reuses pod names, so a name could select the successor by the time the
         // command runs.
-        format!(
-            "sluice release {} -n {} --holder {} --force --reason '{reason}'",
-            limit.short(),
-            limit.namespace,
-            lease.uid
-        )
+        let release = |reason| {
+            format!(
+                "sluice release {target} --holder {} --force --reason '{reason}'",
+                lease.uid
+            )
+        };
+        let is_unconfirmed = self.is_unreachable() && self != Self::NodeLost;
+        if let Some(node) = &at.lost_node {
+            let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+            return (
+                "restore the node, or power it off and then",
+                format!("kubectl taint node {node} {taint}"),
+            );
+        }
+        match (lease.kind, &at.pod) {
+            _ if self == Self::ClaimDeleted => (
+                "make sure that its work has stopped, then",
+                release("claim was deleted"),
+            ),
+            (HolderKind::Pod, _) if is_unconfirmed => (STOPPED, release("containers have stopped")),
+            (_, Some(pod)) if is_unconfirmed => (
+                STOPPED,
+                format!("kubectl delete pod {pod} -n {namespace} --force"),
+            ),
+            (HolderKind::Claim, Some(pod)) if !self.is_unreachable() => (
+                "fix it, or",
+                format!("kubectl delete pod {pod} -n {namespace}"),
+            ),
+            (HolderKind::Pod | HolderKind::Job, _) if !self.is_unreachable() => {
+                let advice = if self == Self::Suspended {
+                    "resume it, or"
+                } else {
+                    "fix it, or"
+                };
+                (
+                    advice,
+                    format!("kubectl delete {kind} {name} -n {namespace}"),
+                )
+            }
+            _ if limit.kind == LimitKind::Lock => ("for the fix,", format!("sluice why {target}")),
+            _ => ("for the fix,", format!("sluice why climit/{target}")),
+        }
+    }
+
+    /// Returns the command of [`Self::steps`] if the location is unknown.
+    pub fn command(self, limit: &LimitKey, lease: &Lease) -> String {
+        self.steps(limit, lease, &StallLocation::default()).1
     }
 
     /// Returns the advice that goes with [`Self::command`].
     pub fn remedy(self, limit: &LimitKey, lease: &Lease) -> String {
-        let advice = if self.is_unreachable() {
-            "make sure that its containers have stopped, then"
-        } else if self == Self::ClaimDeleted {
-            "make sure that its work has stopped, then"
-        } else if self == Self::Suspended {
-            "resume it, or"
-        } else {
-            "fix it, or"
-        };
-        format!("{advice} run `{}`", self.command(limit, lease))
+        self.remedy_at(limit, lease, &StallLocation::default())
+    }
+
+    /// Formats [`Self::steps`] as one instruction.
+    pub fn remedy_at(self, limit: &LimitKey, lease: &Lease, at: &StallLocation) -> String {
+        let (advice, command) = self.steps(limit, lease, at);
+        format!("{advice} run `{command}`")
     }
 }
 

@@ -1,10 +1,10 @@
 //! Tracks whether a holder is stuck, and since when. Only events and metrics depend on it.
 //!
-//! The controller does not watch the pods of a whole Job, so it lists them periodically while none
-//! is ready and the Job blocks a request. Tested in `ledger/tests/stuck_holders.rs`.
+//! The controller does not watch the pods of a whole Job, so it lists them periodically while one
+//! is not ready and the Job blocks a request. Tested in `ledger/tests/stuck_holders.rs`.
 
 use super::{Action, Actions, Phase, Request};
-use crate::data::bounds::{JOB_DIAGNOSIS_EVERY, STALL_FORGOTTEN_AFTER};
+use crate::data::bounds::{JOB_DIAGNOSIS_EVERY, PROGRESS_WITHIN, STALL_FORGOTTEN_AFTER};
 use crate::data::{Effect, End, Micros, Span, Stall, Tick};
 use crate::queue::Context;
 
@@ -14,9 +14,11 @@ pub(super) struct StallState {
     current: Option<Stall>,
     /// When this process first observed the stall, ignoring short recoveries.
     since: Micros,
-    /// When the previous stall ended.
+    /// When this process first observed a state whose start the object does not record.
+    undated_since: Option<Micros>,
+    /// When the previous stall ended, if it was a crash loop.
     recovered_at: Option<Tick>,
-    /// The stall of a Job's pods according to the latest list, and the time from which it applies.
+    /// The stall of a Job's or a claim's pods as last read, and the time from which it applies.
     of_pods: Option<(Stall, Micros)>,
     /// When to list a Job's pods next.
     list_at: Option<Tick>,
@@ -28,7 +30,7 @@ impl Request {
         Some((self.stall.current?, self.stall.since))
     }
 
-    /// Handles a list of a Job's pods.
+    /// Handles a list of a Job's pods, or a read of a claim's.
     pub(crate) fn on_job_diagnosed(&mut self, stall: Option<(Stall, Micros)>) {
         self.stall.of_pods = stall;
     }
@@ -38,17 +40,21 @@ impl Request {
         let now = context.now;
         let is_holder = self.phase == Phase::Held && !self.held.is_empty();
         self.diagnose_job(is_holder, context, actions);
-        let progress = &self.view.progress;
-        if is_holder && progress.stall.is_some() && progress.stall_from > now.server {
-            let delay = progress.stall_from.since(now.server).plus(Span(1));
-            actions.push(Action::WakeAt(now.tick.after(delay)));
+        let mut own = is_holder.then(|| self.own_stall(context)).flatten();
+        if let Some((_, from)) = own.take_if(|(_, from)| *from > now.server) {
+            actions.push(Action::WakeAt(
+                now.tick.after(from.since(now.server).plus(Span(1))),
+            ));
         }
-        let stall = is_holder.then(|| self.classify_stall(context)).flatten();
+        let stall = is_holder
+            .then(|| self.classify_stall(own.map(|it| it.0), context))
+            .flatten();
         let state = &mut self.stall;
+        let is_crash = |stall| matches!(stall, Stall::CrashLoopBackOff | Stall::ContainerConfig);
         let is_recent = |at| now.tick.since(at) < STALL_FORGOTTEN_AFTER;
         match (state.current, stall) {
-            (Some(_), None) => state.recovered_at = Some(now.tick),
-            (None, Some(_)) if !state.recovered_at.is_some_and(is_recent) => {
+            (Some(ended), None) => state.recovered_at = is_crash(ended).then_some(now.tick),
+            (None, Some(new)) if !(is_crash(new) && state.recovered_at.is_some_and(is_recent)) => {
                 state.since = now.server;
             }
             _ => {}
@@ -56,7 +62,30 @@ impl Request {
         state.current = stall;
     }
 
-    fn classify_stall(&self, context: &Context) -> Option<Stall> {
+    /// Returns the state in the holder's own status, and the time from which it counts as a stall.
+    fn own_stall(&mut self, context: &Context) -> Option<(Stall, Micros)> {
+        let leases = self
+            .leases(context)
+            .take_while(|_| self.view.progress.stall.is_some());
+        let granted_at = leases.map(|(_, _, lease)| lease.granted_at).min();
+        let undated_since = self
+            .stall
+            .undated_since
+            .take()
+            .unwrap_or(context.now.server);
+        let (stall, from) = self
+            .view
+            .stall_after_grant(granted_at.unwrap_or_default())?;
+        self.stall.undated_since = (from == Micros::NEVER).then_some(undated_since);
+        Some((
+            stall,
+            self.stall
+                .undated_since
+                .map_or(from, |it| it.after(PROGRESS_WITHIN)),
+        ))
+    }
+
+    fn classify_stall(&self, own: Option<Stall>, context: &Context) -> Option<Stall> {
         let now = context.now;
         let of_pods = self.stall.of_pods.filter(|(_, from)| *from <= now.server);
         let of_pods = of_pods.map(|(stall, _)| stall);
@@ -71,12 +100,15 @@ impl Request {
             End::Presumed => limits
                 .any(|limit| self.settles_at(limit, now).is_none())
                 .then_some(Stall::Unconfirmed),
-            End::Live => self.view.stall(now.server).or(of_pods),
+            End::Live => own.or(of_pods),
         }
     }
 
     /// Lists the pods of a Job that may be stuck, at a fixed interval.
     fn diagnose_job(&mut self, is_holder: bool, context: &Context, actions: &mut Actions) {
+        if self.is_claim() {
+            return;
+        }
         let is_unready = self.view.job.is_some_and(|job| job.is_unready);
         if !(is_holder && (is_unready || self.presence.pods_may_remain())) {
             (self.stall.of_pods, self.stall.list_at) = (None, None);

@@ -68,6 +68,7 @@ pub(super) fn lost_response(effect: &Effect) -> Option<Command> {
             outcome: PatchOutcome::Unknown,
         },
         Effect::ReadHolderPod { uid, .. } => Command::HolderPodRead {
+            stall: None,
             uid: uid.clone(),
             found: Found::Unknown,
         },

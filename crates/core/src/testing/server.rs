@@ -294,8 +294,9 @@ impl Server {
                 let managed = self.pods.values().filter(|pod| pod.managed);
                 *listed = Some(managed.cloned().collect());
             }
-            (Effect::ReadHolderPod { pod, .. }, Command::HolderPodRead { found, .. }) => {
+            (Effect::ReadHolderPod { pod, .. }, Command::HolderPodRead { found, stall, .. }) => {
                 let pod = self.pods.get(pod);
+                *stall = crate::Stall::of_pods(pod.into_iter());
                 *found = pod.map_or(Found::Absent, |pod| Found::Present(pod.end()));
             }
             (_, Command::JobPodsRead { job, running }) => {

@@ -1,8 +1,10 @@
 //! Reports holders that are stuck or are waiting for proof of termination. Tested in `tests/it/cli/unhealthy.rs`.
 
+use super::cluster_state::read_failure;
 use super::finding::CheckStatus;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
+use crate::cli::query::released;
 use crate::cli::query::unhealthy::{self, DESCRIBED_MAX};
 use crate::ledger::{LimitKey, LimitObject, Micros};
 
@@ -42,4 +44,15 @@ pub(super) async fn stuck(context: &CheckContext, limits: &[LimitObject]) -> Vec
         });
     }
     findings
+}
+
+/// Returns a warning for each holder that is running after a forced release.
+pub(super) async fn released(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
+    match released::running(&context.client, &Vec::from_iter(limits), None).await {
+        Ok(running) => running
+            .into_iter()
+            .map(|(problem, fix)| Finding::warning(CHECK, problem, fix))
+            .collect(),
+        Err(error) => vec![read_failure(CHECK, &error)],
+    }
 }

@@ -1,36 +1,60 @@
-//! Checks a release's pod rules: that their limits and locks exist, and that they match pods.
+//! Checks a release's pod rules: that their pods can start, and that no selected pod is uncounted.
 //!
 //! Tested in `tests/it/policies/pod_rules`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
-use kube::api::ListParams;
+use kube::api::{DynamicObject, ListParams};
+use kube::core::{Selector, SelectorExt as _};
+use serde::Deserialize;
 
 use super::cluster_state::{join_truncated, read_failure};
 use super::deployment::Release;
 use super::{CheckContext, Finding};
 use crate::api::names;
-use crate::api::request::{self, Mention, MentionKind};
+use crate::api::request::{self, Amount, Mention, MentionKind};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
 use crate::cli::output::format;
-use crate::cli::query::{self, limits};
-use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject};
+use crate::cli::query::snapshot::{self, Snapshot};
+use crate::cli::query::{self, limits, pods};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView};
 use crate::webhook::PodRules;
 use crate::webhook::pod_rules::recorded;
 
 const CHECK: &str = "rules";
+/// The variable in which the chart records the [`Selectors`] of each rule.
+const SELECTORS: &str = "SLUICE_POD_RULE_SELECTORS";
 
-/// Returns one finding for each pod rule.
+type Labels = BTreeMap<String, String>;
+
+#[derive(Deserialize)]
+struct Selectors {
+    namespaces: LabelSelector,
+    pods: LabelSelector,
+}
+
+/// The pods of one rule.
+#[derive(Default)]
+struct RulePods {
+    /// The number of pods that record the rule.
+    matched: usize,
+    /// Those that are waiting.
+    waiting: Vec<RequestView>,
+    /// The namespace and name of each running pod that the rule selects, but was not applied to.
+    unmatched: Vec<(String, String)>,
+}
+
+fn variable<'a>(release: &'a Release, name: &str) -> Option<&'a str> {
+    let mut variables = release.pod()?.containers.first()?.env.iter().flatten();
+    variables.find(|it| it.name == name)?.value.as_deref()
+}
+
+/// Returns the findings of each pod rule.
 pub(super) async fn check(context: &CheckContext, release: &Release) -> Vec<Finding> {
-    let container = release.pod().and_then(|it| it.containers.first());
-    let mut variables = container.into_iter().flat_map(|it| &it.env).flatten();
-    let variable = variables.find(|it| it.name == PodRules::VARIABLE);
-    let rules = match variable
-        .and_then(|it| it.value.as_deref())
-        .map(str::parse::<PodRules>)
-    {
+    let rules = match variable(release, PodRules::VARIABLE).map(str::parse::<PodRules>) {
         None => return Vec::new(),
         Some(Ok(rules)) => rules,
         Some(Err(error)) => {
@@ -39,46 +63,150 @@ pub(super) async fn check(context: &CheckContext, release: &Release) -> Vec<Find
             return vec![Finding::failed(CHECK, found, remedy)];
         }
     };
-    let listed = limits::list_both(&context.client, &context.clock, None);
-    let (limits, pods) = match tokio::try_join!(listed, count_pods(context)) {
-        Ok(both) => both,
-        Err(error) => return vec![read_failure(CHECK, &error)],
-    };
-    let finding = |(rule, entries): (&str, &BTreeMap<String, Vec<String>>)| {
-        let matched = pods.get(rule).copied().unwrap_or(0);
-        evaluate(rule, &missing(entries, &limits), matched)
-    };
-    rules.iter().map(finding).collect()
+    let findings = evaluate_all(context, release, &rules).await;
+    findings.unwrap_or_else(|error| vec![read_failure(CHECK, &error)])
 }
 
-/// Returns the number of existing pods that record each rule.
-async fn count_pods(context: &CheckContext) -> Result<BTreeMap<String, usize>, CliError> {
-    let params = ListParams::default().labels(names::MANAGED);
+async fn evaluate_all(
+    context: &CheckContext,
+    release: &Release,
+    rules: &PodRules,
+) -> Result<Vec<Finding>, CliError> {
+    let limits = limits::list_both(&context.client, &context.clock, None).await?;
+    let labels = snapshot::labels(&context.client).await?;
+    let mut pods = list_pods(context, release, &labels).await?;
+    let waiting = pods.values().flat_map(|it| it.waiting.clone()).collect();
+    let snapshot = Snapshot::of(
+        limits.clone(),
+        waiting,
+        labels,
+        Micros(context.clock.micros()),
+    );
+    let mut findings = Vec::new();
+    for (rule, entries) in rules.iter() {
+        let pods = pods.remove(rule).unwrap_or_default();
+        let annotations = entries
+            .iter()
+            .map(|(key, all)| (key.clone(), all.join(",")));
+        let spec = request::parse(&annotations.collect()).ok().flatten();
+        let mentions = spec.map(|it| it.mentions).unwrap_or_default();
+        findings.push(evaluate(
+            rule,
+            &missing(&mentions, &limits),
+            &pods,
+            &snapshot,
+        ));
+        findings.extend(uncounted(rule, &mentions, &limits, &pods));
+    }
+    Ok(findings)
+}
+
+/// Returns the pods of each rule.
+async fn list_pods(
+    context: &CheckContext,
+    release: &Release,
+    labels: &snapshot::Labels,
+) -> Result<BTreeMap<String, RulePods>, CliError> {
+    // An earlier chart does not record the selectors.
+    let selectors = variable(release, SELECTORS).and_then(|it| serde_json::from_str(it).ok());
+    let selectors: BTreeMap<String, Selectors> = selectors.unwrap_or_default();
+    let selectors = selectors.into_iter().filter_map(|(rule, it)| {
+        let selector = Selector::try_from(it.namespaces).ok()?;
+        let selected = labels.iter().filter(|(_, labels)| {
+            selector.matches(
+                &labels
+                    .iter()
+                    .map(|(key, value)| (key.to_string(), value.to_string()))
+                    .collect::<Labels>(),
+            )
+        });
+        let namespaces: BTreeSet<&str> = selected.map(|it| it.0.as_str()).collect();
+        Some((rule, namespaces, Selector::try_from(it.pods).ok()?))
+    });
+    let selectors: Vec<_> = selectors.collect();
     let api = query::request::api(&context.client, HolderKind::Pod, None);
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    list_pages(&api, "pods", params, |pod| {
-        let record = pod.annotations().get(names::RULES);
-        let pairs = record.into_iter().flat_map(|it| recorded(it));
-        for rule in pairs.map(|it| it.0).collect::<BTreeSet<_>>() {
-            *counts.entry(rule.to_owned()).or_default() += 1;
+    let mut all: BTreeMap<String, RulePods> = BTreeMap::new();
+    list_pages(&api, "pods", ListParams::default(), |pod| {
+        let record = pod.annotations().get(names::RULES).into_iter();
+        let applied: BTreeSet<&str> = record.flat_map(|it| recorded(it)).map(|it| it.0).collect();
+        for rule in &applied {
+            let of_rule = all.entry((*rule).to_owned()).or_default();
+            of_rule.matched += 1;
+            let view = pods::read(&pod, None).ok().map(|it| it.view);
+            of_rule.waiting.extend(view.filter(|it| !it.is_gate_open()));
+        }
+        let namespace = pod.namespace().unwrap_or_default();
+        for (rule, namespaces, selector) in &selectors {
+            let is_selected =
+                namespaces.contains(namespace.as_str()) && selector.matches(pod.labels());
+            if is_selected && !applied.contains(rule.as_str()) && is_running_workload(&pod, release)
+            {
+                all.entry(rule.clone())
+                    .or_default()
+                    .unmatched
+                    .push((namespace.clone(), pod.name_any()));
+            }
         }
     })
     .await?;
-    Ok(counts)
+    Ok(all)
+}
+
+/// Returns whether a pod is running, and is neither a static pod nor Sluice's own.
+fn is_running_workload(pod: &DynamicObject, release: &Release) -> bool {
+    let (namespace, account) = release.account();
+    let is_own =
+        pod.namespace() == Some(namespace) && pod.data["spec"]["serviceAccountName"] == account;
+    pod.data["status"]["phase"] == "Running"
+        && !is_own
+        && !pod
+            .annotations()
+            .contains_key("kubernetes.io/config.mirror")
+}
+
+/// Reports the running pods that lack a rule's request. Rate and startup limits count no running pod.
+fn uncounted(
+    rule: &str,
+    mentions: &[Mention],
+    limits: &[LimitObject],
+    pods: &RulePods,
+) -> Option<Finding> {
+    let counts = |mention: &Mention, namespace: &str| {
+        let in_scope = |it: &&LimitObject| {
+            mention.namespace.is_some() || it.key.namespace.as_str() == namespace
+        };
+        let limit = limits
+            .iter()
+            .filter(in_scope)
+            .find(|it| serves(it, mention));
+        !matches!(mention.amount, Amount::Rate(_))
+            && limit
+                .and_then(|it| it.spec.read())
+                .is_some_and(|it| it.startup_timeout.is_none())
+    };
+    let pods = pods
+        .unmatched
+        .iter()
+        .filter(|pod| mentions.iter().any(|it| counts(it, &pod.0)));
+    let names: Vec<String> = pods
+        .map(|(namespace, name)| format!("{namespace}/{name}"))
+        .collect();
+    (!names.is_empty()).then(|| Finding::warning(
+        CHECK,
+        format!("pod rule {rule} selects running pods that it does not count: {}", join_truncated(&names)),
+        "they were created before the rule, while Sluice was off, or with spec.nodeName; recreate them to apply the rule",
+    ))
 }
 
 /// Returns the limits and locks of a rule that do not exist. A name without a namespace depends on
 /// the pod, so it is missing only if no namespace has it.
-fn missing(entries: &BTreeMap<String, Vec<String>>, limits: &[LimitObject]) -> Vec<String> {
-    let annotations = entries
+fn missing(mentions: &[Mention], limits: &[LimitObject]) -> Vec<String> {
+    let missing = mentions
         .iter()
-        .map(|(key, all)| (key.clone(), all.join(",")));
-    let spec = request::parse(&annotations.collect()).ok().flatten();
-    let mentions = spec.into_iter().flat_map(|it| it.mentions);
-    let missing = mentions.filter(|mention| !limits.iter().any(|it| serves(it, mention)));
-    let describe = |mention: Mention| {
+        .filter(|mention| !limits.iter().any(|it| serves(it, mention)));
+    let describe = |mention: &Mention| {
         let namespace = mention.namespace.as_ref().map(|it| format!("{it}/"));
-        let (kind, namespace) = (kind(&mention).word(), namespace.unwrap_or_default());
+        let (kind, namespace) = (kind(mention).word(), namespace.unwrap_or_default());
         format!("{kind} {namespace}{}", mention.key)
     };
     missing.map(describe).collect()
@@ -104,10 +232,10 @@ fn kind(mention: &Mention) -> LimitKind {
     }
 }
 
-fn evaluate(rule: &str, missing: &[String], matched: usize) -> Finding {
+fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot) -> Finding {
     let found = format!(
         "pod rule {rule} applies to {}",
-        format::counted(matched, "pod")
+        format::counted(pods.matched, "pod")
     );
     if !missing.is_empty() {
         return Finding::warning(
@@ -119,12 +247,25 @@ fn evaluate(rule: &str, missing: &[String], matched: usize) -> Finding {
             "matching pods wait until you create what is missing, or correct admission.podRules and delete them",
         );
     }
-    match matched {
-        0 => Finding::warning(
+    let blocked = pods.waiting.iter().filter_map(|pod| {
+        let status = snapshot
+            .ledger
+            .told(&pod.uid, |_| true)
+            .filter(|it| it.needs_attention)?;
+        Some(format!(
+            "{}/{} ({})",
+            pod.namespace, pod.name, status.reason
+        ))
+    });
+    match blocked.collect::<Vec<_>>().as_slice() {
+        [] => Finding::ok(CHECK, found),
+        blocked => Finding::warning(
             CHECK,
-            found,
-            "rules apply only to new pods; if a matching pod was created since the rule was added, correct its selectors in admission.podRules",
+            format!(
+                "{found}, and these cannot start: {}",
+                join_truncated(blocked)
+            ),
+            "run `sluice why POD -n NAMESPACE` for the fix; if the rule has changed since, delete the pods",
         ),
-        _ => Finding::ok(CHECK, found),
     }
 }

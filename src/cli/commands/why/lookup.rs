@@ -131,7 +131,7 @@ impl PodFallback {
                 ..
             } => format!("{workload} has no pods yet: {}", why.sentence()),
             Self::Unknown | Self::LeftAlone { .. } => format!(
-                "{workload} has no pods in namespace {namespace}; run `kubectl describe` to see why, or use -n to select another namespace"
+                "{workload} has no pods in namespace {namespace}; if they are denied, `kubectl get events -n {namespace} --field-selector reason=FailedCreate` has the cause. Otherwise run `kubectl describe` to see why, or use -n to select another namespace"
             ),
         }
     }

@@ -177,6 +177,11 @@ impl Rollout {
         if self.is_same_template {
             let (replicas, running) = (self.replicas, self.running);
             let delete = match self.surplus.join(" ") {
+                pods if !pods.is_empty() && replicas <= running => {
+                    return Some(format!(
+                        "which is deadlocked, because Kubernetes removes no surplus pod while an earlier one is waiting: run `kubectl delete pod {pods} -n {namespace}`"
+                    ));
+                }
                 pods if pods.is_empty() => pods,
                 pods => format!(
                     " and then, because Kubernetes removes no pod while an earlier one is waiting, `kubectl delete pod {pods} -n {namespace}`"
@@ -313,5 +318,26 @@ mod tests {
                 "{replicas} {strategy} {running} {is_same_template}: {advice:?}"
             );
         }
+    }
+
+    #[test]
+    fn scaled_down_stateful_set_deadlocks_only_with_a_surplus_holder() {
+        let limit = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu".into());
+        let remedy = |surplus| {
+            let rollout = Rollout {
+                replicas: 2,
+                running: 2,
+                is_same_template: true,
+                surplus,
+                ..Rollout::default()
+            };
+            rollout.remedy(&Workload::parse("sts/db").unwrap(), "ns", &limit)
+        };
+        assert!(
+            remedy(vec!["db-2".to_owned()])
+                .unwrap()
+                .ends_with("`kubectl delete pod db-2 -n ns`")
+        );
+        assert_eq!(remedy(Vec::new()), None);
     }
 }

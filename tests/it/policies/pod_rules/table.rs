@@ -151,7 +151,16 @@ async fn request_is_immutable(plane: &ControlPlane) {
             edit("dev", &denied).await,
             "because pod rules apply",
         );
-        edit("operator", &denied).await.unwrap();
+        // An operator can only remove the record, which is a deliberate step.
+        let annotations = denied["metadata"]["annotations"].as_object().unwrap();
+        match annotations.keys().eq(["sluice.dev/rules"]) {
+            true => drop(edit("operator", &denied).await.unwrap()),
+            false => assert_denied(
+                "guard",
+                edit("operator", &denied).await,
+                "because pod rules apply",
+            ),
+        }
     }
     for allowed in [
         annotated("sluice.dev/timeout", "1h"),

@@ -82,6 +82,7 @@ impl EmbeddedServer {
             }
             // An embedded server has no pods, Jobs or nodes.
             Effect::ReadHolderPod { uid, .. } => Command::HolderPodRead {
+                stall: None,
                 uid,
                 found: Found::Unknown,
             },

@@ -22,7 +22,7 @@ fn causes(harness: &Harness) -> Vec<Stall> {
 }
 
 #[test]
-fn delayed_stall_starts_without_an_update() {
+fn delayed_stall_starts_without_an_update_and_counts_from_the_grant() {
     let mut harness = harness(&[("gpu", 1)]);
     let holder = create(&mut harness, pod("holder", "gpu"));
     harness.settle(1);
@@ -30,7 +30,7 @@ fn delayed_stall_starts_without_an_update() {
     change(&mut harness, &holder, |it| {
         (it.progress.stall, it.progress.stall_from) = (Some(Stall::Unschedulable), from);
     });
-    harness.settle(58);
+    harness.settle(897);
     assert_eq!(causes(&harness), []);
     harness.settle(4);
     assert_eq!(causes(&harness), [Stall::Unschedulable]);
@@ -102,7 +102,7 @@ fn pods_of_an_unready_job_are_inspected_only_while_it_blocks_a_request() {
 }
 
 #[test]
-fn job_is_stuck_only_if_all_its_live_pods_are() {
+fn job_is_stuck_if_all_its_live_pods_are_or_one_has_lost_its_node() {
     let with = |stall| {
         let mut view = pod("p", "gpu");
         view.progress.stall = stall;
@@ -114,6 +114,7 @@ fn job_is_stuck_only_if_all_its_live_pods_are() {
     finished.progress.phase = PodPhase::Terminal;
     assert_eq!(of(&[pulling.clone(), with(None)]), None);
     assert_eq!(of(&[pulling.clone(), finished]), Some(Stall::ImagePull));
+    assert_eq!(of(&[with(None), lost.clone()]), Some(Stall::NodeLost));
     assert_eq!(of(&[pulling, lost]), Some(Stall::NodeLost));
     assert_eq!(of(&[]), None);
 }
@@ -153,4 +154,41 @@ fn hold_that_ends_on_time_is_not_a_presumed_release() {
     harness.settle(120);
     let stats = harness.controllers[0].ledger.take_stats();
     assert_eq!((stats.releases_expired, stats.releases_presumed), (1, 0));
+}
+
+#[test]
+fn backoffs_of_a_retrying_job_are_separate_episodes() {
+    let mut harness = harness(&[("gpu", 1)]);
+    let mut view = pod("train", "gpu");
+    view.job = Some(SUSPENDED);
+    let job = create(&mut harness, view);
+    harness.settle(1);
+    let no_pods = Some(Stall::NoPods);
+    for (stall, seconds, expected) in [
+        (no_pods, 600, 0),
+        (None, 5, 0),
+        (no_pods, 600, 0),
+        (no_pods, 310, 1),
+    ] {
+        change(&mut harness, &job, |it| {
+            (it.progress.stall, it.progress.stall_from) = (stall, Micros::NEVER)
+        });
+        harness.settle(seconds);
+        assert_eq!(causes(&harness).len(), expected);
+    }
+}
+
+#[test]
+fn claim_is_stuck_if_its_pod_has_lost_its_node() {
+    let mut harness = harness(&[("gpu", 1), ("db", 1)]);
+    let holder = create(&mut harness, pod("worker", "db"));
+    let mut view = claim("task", "gpu", 60);
+    view.claim.as_mut().unwrap().pod = Some((holder.clone(), "worker".into()));
+    create(&mut harness, view);
+    harness.settle(1);
+    change(&mut harness, &holder, |it| {
+        it.progress.stall = Some(Stall::NodeLost)
+    });
+    harness.settle(20);
+    assert_eq!(causes(&harness), [Stall::NodeLost; 2]);
 }

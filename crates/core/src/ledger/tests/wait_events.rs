@@ -110,10 +110,7 @@ fn stuck_holder_is_listed_first_and_each_change_is_reported() {
     let expected = [
         "a, b, c, 1 more",
         "d (stuck: cannot pull its image), a, b, 1 more; d is stuck: fix it, or run `kubectl delete pod d -n ns`",
-        &format!(
-            "d (stuck: its node is not responding), a, b, 1 more; d is stuck: make sure that its containers have \
-             stopped, then run `sluice release gpu -n ns --holder {last} --force --reason 'containers have stopped'`"
-        ),
+        "d (stuck: its node is not responding), a, b, 1 more; d is stuck: for the fix, run `sluice why climit/gpu -n ns`",
         "a, b, c, 1 more",
     ];
     assert_eq!(named(&harness), expected);
