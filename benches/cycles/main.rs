@@ -1,15 +1,15 @@
 //! How fast processes acquire and release slots, on a real control plane, against bare loops that make the same
-//! requests with no logic: `cargo bench --bench cycles`, or `cargo bench --bench cycles -- a w h` for parts of it.
+//! requests with no logic: `cargo bench --bench cycles`, or `cargo bench --bench cycles -- writes handoff` for parts of it.
 //!
 //! | part | measures |
 //! |---|---|
-//! | `r` | acquire and release by clients that acquire often; how long a pod waits when it competes with them |
-//! | `c` | one such client with 64 tasks on 16 slots |
-//! | `b` | the same clients while the leader is killed, when the limit is paused, and where they share it |
-//! | `t` | acquisitions from a rate limit by twenty clients |
-//! | `a` | acquire and release with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the baseline at equal concurrency |
-//! | `w` | API writes per cycle, alone and with 16 clients on 16 slots |
-//! | `h` | handoff: from the release of a holder to the next one's `acquire` returning, at 10 and 100 slots |
+//! | `pooled`, `r` | acquire and release by clients that acquire often; how long a pod waits when it competes with them |
+//! | `contended`, `c` | one such client with 64 tasks on 16 slots |
+//! | `disturbed`, `b` | the same clients while the leader is killed, when the limit is paused, and where they share it |
+//! | `rate`, `t` | acquisitions from a rate limit by twenty clients |
+//! | `dedicated`, `a` | acquire and release with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the baseline at equal concurrency |
+//! | `writes`, `w` | API writes per cycle, alone and with 16 clients on 16 slots |
+//! | `handoff`, `h` | handoff: from the release of a holder to the next one's `acquire` returning, at 10 and 100 slots |
 //!
 //! The baseline of a cycle is what any design with an object for each acquisition has to send: create, a status PUT of the
 //! limit at its actual size, a patch, a release patch, a delete. Everything is a ratio of medians of interleaved runs.
@@ -45,17 +45,25 @@ use tokio::task::JoinSet;
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-const PARTS: [&str; 7] = ["r", "c", "b", "t", "a", "w", "h"];
+const PARTS: [(&str, &str); 7] = [
+    ("pooled", "r"),
+    ("contended", "c"),
+    ("disturbed", "b"),
+    ("rate", "t"),
+    ("dedicated", "a"),
+    ("writes", "w"),
+    ("handoff", "h"),
+];
 
 #[tokio::main]
 async fn main() -> ExitCode {
     parts::run("cycles", &PARTS, async |part, stage, report| match part {
-        "r" => pooled::run(stage, report).await,
-        "c" => pooled::run_contended(stage, report).await,
-        "b" => busy::run(stage, report).await,
-        "t" => taking::run(stage, report).await,
-        "a" => sdk::run(stage, report).await,
-        "w" => writes::run(stage, report).await,
+        "pooled" => pooled::run(stage, report).await,
+        "contended" => pooled::run_contended(stage, report).await,
+        "disturbed" => busy::run(stage, report).await,
+        "rate" => taking::run(stage, report).await,
+        "dedicated" => sdk::run(stage, report).await,
+        "writes" => writes::run(stage, report).await,
         _ => handoff::run(stage, report).await,
     })
     .await

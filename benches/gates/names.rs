@@ -20,10 +20,10 @@ const EARLIER_BINARY: &str = "SLUICE_EARLIER_BINARY";
 pub(super) async fn against_earlier_version(stage: &Stage, report: &mut Report) -> Result<()> {
     let Some(earlier) = std::env::var_os(EARLIER_BINARY) else {
         let advice = format!("set {EARLIER_BINARY} to the path of an earlier `sluice` binary");
-        if std::env::args().any(|argument| argument == "m") {
-            return Err(format!("cannot run part m: {advice}").into());
+        if std::env::args().any(|argument| argument == "m" || argument == "versions") {
+            return Err(format!("cannot run part versions: {advice}").into());
         }
-        eprintln!("skipping part m: {advice}");
+        eprintln!("skipping part versions: {advice}");
         return Ok(());
     };
     let binaries: [OsString; 2] = [earlier, binary()];

@@ -1,4 +1,4 @@
-//! Runs the parts of a benchmark. Each part has a letter, and command-line arguments select parts.
+//! Runs the parts of a benchmark. Each part has a name and a letter, and either selects it on the command line.
 
 use std::process::ExitCode;
 
@@ -7,9 +7,9 @@ use super::report::Report;
 use super::stage::Stage;
 
 /// Whether a part was chosen; without arguments all are.
-pub(super) fn is_chosen(part: &str) -> bool {
+pub(super) fn is_chosen((name, letter): (&str, &str)) -> bool {
     let mut chosen = arguments().peekable();
-    chosen.peek().is_none() || chosen.any(|it| it == part)
+    chosen.peek().is_none() || chosen.any(|it| it == name || it == letter)
 }
 
 fn arguments() -> impl Iterator<Item = String> {
@@ -20,11 +20,15 @@ fn arguments() -> impl Iterator<Item = String> {
 /// Runs the chosen parts on one control plane, and prints all figures. `run` is called for each part in turn.
 pub(super) async fn run(
     benchmark: &str,
-    parts: &[&str],
+    parts: &[(&str, &str)],
     run: impl AsyncFn(&str, &Stage, &mut Report) -> Result<()>,
 ) -> ExitCode {
-    if let Some(unknown) = arguments().find(|it| !parts.contains(&it.as_str())) {
-        let parts = parts.join(", ");
+    if let Some(unknown) = arguments().find(|it| {
+        !parts
+            .iter()
+            .any(|(name, letter)| it == name || it == letter)
+    }) {
+        let parts = Vec::from_iter(parts.iter().map(|it| it.0)).join(", ");
         eprintln!("{benchmark}: unknown part {unknown}; the parts are {parts}");
         return ExitCode::FAILURE;
     }
@@ -32,7 +36,7 @@ pub(super) async fn run(
         let stage = Stage::set().await?;
         println!("logs: {}", stage.directory().display());
         let mut report = Report::default();
-        for part in parts.iter().filter(|it| is_chosen(it)) {
+        for (part, _) in parts.iter().filter(|it| is_chosen(**it)) {
             run(part, &stage, &mut report).await?;
         }
         report.print();

@@ -91,7 +91,7 @@ fn types() {
         .args(["sluice", "tests", "../release/site", "--cache-dir"])
         .arg(SITE.with_file_name("mypy"))
         .current_dir(PACKAGE));
-    // Type-checks the examples that users copy, unchanged except for defining `MODEL`.
+    // Type-checks the examples that users copy.
     let programs = programs_of("docs/llm-rate-limits.md");
     let python = || Command::new(bin.join("python"));
     run(python()
@@ -115,7 +115,7 @@ fn programs_of(page: &str) -> Vec<PathBuf> {
     let programs = parts.map(|part| part.split("```").next().unwrap());
     let write = |(number, program): (usize, &str)| {
         let file = SITE.join(format!("program_{number}.py"));
-        fs::write(&file, format!("{program}\nMODEL = \"any\"\n")).unwrap();
+        fs::write(&file, program).unwrap();
         file
     };
     let files: Vec<PathBuf> = programs.enumerate().map(write).collect();

@@ -199,7 +199,7 @@ mod tests {
                 let is_documented = document.contains(&format!("`{setting}`"));
                 assert!(
                     is_documented,
-                    "docs/upgrading.md, \"Rollback\", lacks `{setting}`"
+                    "docs/upgrading.md, \"Steps for earlier builds\", lacks `{setting}`"
                 );
             }
         }

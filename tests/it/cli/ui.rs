@@ -217,6 +217,15 @@ async fn busy_cluster() -> Fixture {
         let pod = fixture.pod(job).slots(slots);
         fixture.job(job, pods, pod).await;
     }
+    fixture
+        .limit_with("gpu", json!({"slots": 2, "perWorker": {}}))
+        .await;
+    for (job, pods, worker) in [("train", 3, "worker-1"), ("evaluate", 1, "worker-2")] {
+        fixture
+            .job(job, pods, fixture.pod(job).slots("gpu").worker(worker))
+            .await;
+    }
+    fixture.used("gpu", 3, 1).await;
     fixture.pod("flood-sim").slots("houdini=8").create().await;
     fixture.pod("release").locks("deploy").create().await;
     fixture.granted("release").await;

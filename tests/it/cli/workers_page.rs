@@ -1,4 +1,4 @@
-//! Applies the manifests and runs the commands in docs/workers.md.
+//! Applies the manifests and runs the commands in docs/workers.md, and the README's per-worker example.
 
 use serde_json::{Value, json};
 
@@ -93,5 +93,40 @@ async fn page_behaves_as_documented() {
     shell.run(&drained).await;
     shell.run(&restore).await;
     fixture.granted("next").await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn readme_manifests_produce_its_lease() {
+    let readme = read_repository_file("README.md");
+    let block = |start| {
+        readme
+            .split(start)
+            .nth(1)
+            .unwrap()
+            .split("\n```")
+            .next()
+            .unwrap()
+    };
+    let manifests = Vec::from_iter(block("```yaml\n").split("\n---\n"));
+    let [limit, lock, pod] = manifests.try_into().unwrap();
+    let fixture = Fixture::new("readme").await;
+    fixture.apply(limit).await;
+    fixture.apply(lock).await;
+    apply_gated(&fixture, pod).await;
+    fixture.granted("train").await;
+    let (command, documented) = block("```text\n$ ").split_once('\n').unwrap();
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    let printed = shell.run(command).await;
+    let stable_fields = |text: &str| {
+        let mut lease: Value = serde_json::from_str(text).expect(&printed);
+        for varying in ["uid", "token", "grantedAt"] {
+            assert!(!lease[varying].take().is_null(), "{text}");
+        }
+        // Each recount of a new limit can raise the attempt.
+        lease["attempt"] = Value::Null;
+        lease
+    };
+    assert_eq!(stable_fields(&printed), stable_fields(documented));
     fixture.finish().await;
 }
