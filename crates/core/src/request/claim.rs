@@ -116,6 +116,14 @@ impl Request {
         {
             return Some(Err(key.clone()));
         }
+        // The watch may not have delivered the worker's family yet.
+        if let Cause::NotFound(key) = &cause
+            && let Some((family, _)) = key.parent()
+            && self.referenced.contains(&family)
+            && !self.claim.confirmed.contains(&family)
+        {
+            return Some(Err(family));
+        }
         Some(Ok(cause))
     }
 

@@ -199,3 +199,20 @@ fn total_of_a_rate_follows_the_refill() {
         assert_eq!(status(&harness, "gpu").taken, Some(taken));
     }
 }
+
+#[test]
+fn claim_is_not_denied_if_its_family_is_observed_late() {
+    for seed in 0..300 {
+        let mut harness = Harness::new(seed, 0, 1);
+        harness.settle(1);
+        let spec = crate::testing::scenario::spec("1", &["family=worker"]);
+        harness.server.create_limit(limit("gpu"), spec);
+        let mut view = crate::testing::claim("c", "gpu:a=1");
+        if let Ask::Wants(wants) = &mut view.ask {
+            wants.deny_missing = true;
+        }
+        let uid = harness.server.put_pod(view).uid;
+        harness.settle(2);
+        assert!(harness.server.pods[&uid].granted.is_some(), "seed {seed}");
+    }
+}
