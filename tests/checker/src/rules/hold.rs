@@ -53,7 +53,8 @@ fn moved_end(change: &HolderChange<Claim>) -> Option<String> {
 
 /// Reports a grant with a longer lease than any version of its limits allowed.
 fn excessive_lease(cluster: &ClusterState, change: &HolderChange<Claim>) -> Option<String> {
-    let claim = change.became(Claim::is_granted)?;
+    // A grant of a rate has no lease duration.
+    let claim = change.became(Claim::is_granted).filter(|it| !it.rate)?;
     let default = if cluster.claims.get(&change.uid)?.was_hold {
         HOLD_LEASE_MAX_SECONDS
     } else {
