@@ -59,7 +59,12 @@ where
     let waited = engine.now().at_most_since(started);
     let was_interrupted = engine.responsive_part(waited) < waited;
     let has_timed_out = request.draft.timeout.is_some_and(|it| waited >= it);
-    if has_timed_out && watch.is_queued() {
+    let is_queued = has_timed_out && watch.is_queued();
+    // After an interruption, a probe can overtake a call whose limit is free.
+    let has_recovered = was_interrupted
+        && matches!(error, AcquireError::Timeout { .. })
+        && engine.health.current() == Health::Healthy;
+    if is_queued && !has_recovered {
         return Err(queued_timeout(request, error, waited));
     }
     let has_no_report = was_interrupted || has_timed_out && waited >= REPORT_TIMEOUT;
@@ -69,7 +74,7 @@ where
         _ => false,
     };
     // A timeout can expire before the monitor has a result.
-    if is_in_doubt && watch.confirms_outage().await? {
+    if is_in_doubt && !is_queued && watch.confirms_outage().await? {
         return Ok(Slots::bypassed());
     }
     if !is_in_doubt || !has_no_report {

@@ -113,6 +113,18 @@ fn no_pair_of_options_mistakes_a_disturbance_for_an_outage() {
 }
 
 #[test]
+fn probe_that_overtakes_an_interrupted_call_causes_no_timeout() {
+    for seed in [412, 512] {
+        Outage::generate(seed).check().unwrap();
+    }
+}
+
+#[test]
+fn probe_is_deleted_after_an_outage_that_interrupts_its_deletion() {
+    Outage::generate(759).check().unwrap();
+}
+
+#[test]
 fn seed_replays_exactly() {
     for seed in 1..=20 {
         for workload in [generate(seed), generate_focused(seed)] {

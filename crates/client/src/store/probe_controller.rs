@@ -4,6 +4,8 @@
 //! permission beyond those for any claim. While no controller is running it stays pending, so an
 //! outage costs one claim per client.
 
+use std::time::Duration;
+
 use sluice_api::claim::{ClaimIfMissing, ClaimKind, ClaimPhase, ClaimSlots, SlotClaimSpec};
 
 use super::{NewClaim, Store, StoreError};
@@ -52,11 +54,13 @@ impl ControllerProbe {
         Ok(claim.is_some_and(|it| it.status.phase != ClaimPhase::Pending))
     }
 
-    /// Deletes the claim. If that fails, the next controller grants and later deletes it.
-    pub(crate) async fn delete(self, store: &dyn Store) {
-        if let Some(uid) = &self.uid {
-            let name = self.name();
-            let _ = tokio::time::timeout(store.request_timeout(), store.delete(&name, uid)).await;
+    /// Deletes the claim. Returns the minimum delay before a retry, if the failure is temporary.
+    pub(crate) async fn delete(&self, store: &dyn Store) -> Option<Duration> {
+        let (name, uid) = (self.name(), self.uid.as_ref()?);
+        match tokio::time::timeout(store.request_timeout(), store.delete(&name, uid)).await {
+            Err(_) | Ok(Err(StoreError::Unknown(_))) => Some(Duration::ZERO),
+            Ok(Err(StoreError::Busy { pause, .. })) => Some(pause),
+            Ok(_) => None,
         }
     }
 

@@ -180,12 +180,20 @@ async fn monitor(weak: Weak<Engine>, store: Arc<dyn Store>) {
             let mut probe = ControllerProbe::new();
             let retry_after = run_probe(&weak, store.as_ref(), &mut probe).await;
             sleep(retry_after.unwrap_or_default()).await;
-            let store = Arc::clone(&store);
-            tokio::spawn(async move { probe.delete(store.as_ref()).await });
+            tokio::spawn(delete_probe(Weak::clone(&weak), Arc::clone(&store), probe));
             if retry_after.is_none() {
                 return;
             }
         }
+    }
+}
+
+/// Deletes a probe, with retries while the client is open. A controller deletes any that remain.
+async fn delete_probe(weak: Weak<Engine>, store: Arc<dyn Store>, probe: ControllerProbe) {
+    while let Some(retry_after) = probe.delete(store.as_ref()).await
+        && weak.upgrade().is_some_and(|engine| !engine.is_closed())
+    {
+        sleep(retry_after.max(SLOW_POLL_INTERVAL)).await;
     }
 }
 
