@@ -131,6 +131,8 @@ class Client(_sluice.Client):
 class Worker:
     """A handle for one worker's slots in per-worker limits."""
 
+    name: str
+
     def __init__(self, client: Client, name: str | None) -> None:
         self._client = client
         self.name, self._segment = client._worker(name)
