@@ -284,9 +284,8 @@ fn readme_figures_match_benchmarks() {
         read_repository_file("docs/internals/benchmarks.md"),
     );
     let (_, section) = readme.split_once("## Figures").unwrap();
-    let rows = section.lines().skip_while(|line| !line.starts_with("|---"));
-    let rows = rows.skip(1).take_while(|line| line.starts_with('|'));
-    let figures: Vec<&str> = rows.filter_map(|row| row.split('|').nth(2)).collect();
+    let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
+    let figures: Vec<&str> = rows.map(|row| row.split_once('|').unwrap().1).collect();
     assert!(figures.len() > 2, "{figures:?}");
     for figure in figures {
         let is_there = benchmarks.contains(&format!("| {}", figure.trim()));
