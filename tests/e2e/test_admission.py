@@ -11,8 +11,8 @@ def mechanism(request, installation):
     if request.param == "policies" and installation.default_mechanism != "policies":
         pytest.skip("mutating admission policies need Kubernetes 1.36")
     installation.ensure(request.param)
-    webhooks = run("kubectl get mutatingwebhookconfigurations -o name").stdout
-    assert ("sluice-gate" in webhooks) == (request.param == "webhook")
+    webhooks = run("kubectl get mutatingwebhookconfiguration sluice-gate -o jsonpath={.webhooks}").stdout
+    assert ("clientConfig" in webhooks) == (request.param == "webhook")
     return request.param
 
 

@@ -206,7 +206,9 @@ def test_following_the_advice_for_a_lost_node_causes_no_overlap(cluster, install
         create_successor(namespace, holder, node)
 
     def advice(holder):
-        return re.findall("run `([^`]+)`", namespace.run(f"sluice why climit/{holder}", check=False))
+        commands = re.findall("run `([^`]+)`", namespace.run(f"sluice why climit/{holder}", check=False))
+        # This command is also suggested for a healthy limit, and changes nothing.
+        return [it for it in commands if not it.startswith("sluice holders")]
 
     try:
         with cluster.partitioned(node):

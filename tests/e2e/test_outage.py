@@ -20,11 +20,12 @@ def test_work_survives_an_api_outage(cluster, installation, namespace):
     installation.ensure()
     namespace.allow_claims()
     late = "until [ -e /shared/go ]; do sleep 0.25; done; sluice run --slots late --if-unavailable proceed -- sh -c"
+    late += " 'echo $SLUICE_BYPASSED >/shared/ran'; timeout 3 nc $KUBERNETES_SERVICE_HOST 443; echo $? >/shared/nc"
     holders = {
         "default": sluice_run("default", script()),
         "continue": sluice_run("continue", script(), "--on-loss=continue"),
         "service": service("service"),
-        "late": {**sluice_run("late", ""), "command": ["sh", "-c", f"{late} 'echo $SLUICE_BYPASSED >/shared/ran'"]},
+        "late": {**sluice_run("late", ""), "command": ["sh", "-c", late]},
     }
     for name, holder in holders.items():
         namespace.create_limit(name)
@@ -54,7 +55,10 @@ def test_work_survives_an_api_outage(cluster, installation, namespace):
     assert namespace.granted_at("next") is None
 
     during = [it for it in read_calls(namespace) if began < it[0] < ended]
-    assert max(wait for _, wait, _ in during) < 2.5
+    # Some pod networks lose the TCP reset. The server is then silent, for which docs/outages.md has a longer wait.
+    is_refused = {"1\n": True, "143\n": False}[(namespace.directory / "nc").read_text()]
+    longest = max(wait for _, wait, _ in during)
+    assert longest < 2.5 if is_refused else 5 <= longest < 6.5
     assert all(bypassed and wait < 0.5 for start, wait, bypassed in during if began + 20 < start < ended - 5)
     assert len(during) > OUTAGE_SECONDS * 2
     assert namespace.run("kubectl logs service").count("proceeding without slots") == 1
