@@ -5,7 +5,7 @@ use std::io::{Read, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
@@ -35,6 +35,7 @@ impl RunningRelease {
             page.token
         )
         .unwrap();
+        self.wait_for_pod_watch("looks-at-ui").await;
         wait_for_output(stream, "has been waiting for").await;
         drop(page);
 
@@ -44,6 +45,7 @@ impl RunningRelease {
         top.args(["-qec", &terminal, "/dev/null"]);
         top.env("KUBECONFIG", kubeconfig).env("TERM", "xterm");
         let mut top = Process::start(top.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        self.wait_for_pod_watch("looks-at-top").await;
         wait_for_output(top.child().stdout.take().unwrap(), "gpu").await;
         drop(top);
 
@@ -53,8 +55,19 @@ impl RunningRelease {
             let is_read = |verb: &str| ["get", "list", "watch"].contains(&verb);
             let written: Vec<_> = requests.iter().filter(|it| !is_read(&it.verb)).collect();
             assert!(written.is_empty(), "{account}: {written:#?}");
-            let watches = requests.iter().any(|it| it.permission() == "/pods watch");
-            assert!(watches, "{account}: {requests:#?}");
+        }
+    }
+
+    /// Waits until the account watches pods. A command displays its first list before that.
+    async fn wait_for_pod_watch(&self, account: &str) {
+        let deadline = Instant::now() + OUTPUT_TIMEOUT;
+        loop {
+            let requests = self.audit.requests_by(account);
+            if requests.iter().any(|it| it.permission() == "/pods watch") {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{account}: {requests:#?}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
