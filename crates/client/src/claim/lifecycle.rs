@@ -374,7 +374,10 @@ impl ClaimLifecycle {
             {
                 self.claim = claim;
             }
-            (LifecycleState::Held { .. }, Some(lease)) if is_ours => {
+            // A resumed watch replays an expiry before any later release, so a read must confirm it.
+            (LifecycleState::Held { .. }, Some(lease))
+                if is_ours && !(lease.is_overdue() && claim.has_expired()) =>
+            {
                 lease.observe(&claim, &self.params.session, cx.now, cx.jitter);
             }
             (LifecycleState::Held { .. }, _) => self.stale = true,

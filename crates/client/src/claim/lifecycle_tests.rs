@@ -423,3 +423,29 @@ fn one_of_two_clones_loses_the_claim_and_cannot_release_it() {
         assert_eq!(server.released, None, "seed {seed}");
     }
 }
+
+#[test]
+fn replayed_expiry_does_not_requeue_released_work() {
+    let mut server = Server::default();
+    server.create(SESSION).unwrap();
+    server.control();
+    let (start, later) = (context(LEASE, 0.5), context(3 * LEASE, 0.5));
+    let mut process = ClonedProcess::new(server.claim.as_ref().unwrap(), &start);
+    let params = Arc::make_mut(&mut process.lifecycle.params);
+    Arc::get_mut(&mut params.plan).unwrap().on_loss = OnLoss::Continue;
+    process.step(&mut server, &start);
+
+    let claim = server.claim.as_mut().unwrap();
+    claim.status.phase = ClaimPhase::Revoked;
+    claim.status.reason = "Expired".to_owned();
+    let expired = Arc::new(claim.clone());
+    claim.spec.release = true;
+    process.step(&mut server, &later);
+    process.handle(LifecycleEvent::Watched(expired), &mut server, &later);
+    process.step(&mut server, &later);
+    let state = &process.lifecycle.state;
+    assert!(
+        matches!(state, LifecycleState::Lost(Loss::ReleasedByAnother)),
+        "{state:?}"
+    );
+}
