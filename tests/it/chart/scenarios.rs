@@ -179,6 +179,9 @@ async fn operator_force_releases_a_slot(ns: &TestNamespace) {
     ns.holders("gpu", ["next"]).await;
     let message = ns.event("gpu", "ForcedRelease").await;
     assert!(message.contains("stuck"), "{message}");
+    // `sluice check` warns about a released holder until it terminates.
+    ns.end("stuck").await;
+    ns.succeeded("stuck").await;
 }
 
 /// The *attempt* policy increments the attempt in the same write as the edit, and the controller grants that attempt.
