@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::begin::{AcquireRequest, PendingAcquire, spawn_task};
+use super::begin::{AcquireRequest, PendingAcquire, begin, spawn_task};
 use super::{Slots, wait_in_process};
 use crate::data::AcquireError;
 use crate::engine::{Engine, TaskCountGuard};
@@ -90,6 +90,12 @@ pub(crate) fn begin_in_process(
             spec.user.clear();
             spec.session.clear();
             request.plan.spec = spec;
+            if request.tried_once && !is_take {
+                // A guard with a task releases in the background, and only a task can wait for that.
+                direct.give_back(&id);
+                engine.untrack_task(task);
+                return begin(engine, request);
+            }
             let task_guard = TaskCountGuard::new(engine, task);
             Ok(spawn_task(
                 engine,
@@ -100,5 +106,45 @@ pub(crate) fn begin_in_process(
                 },
             ))
         }
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "testing")]
+mod tests {
+    use futures::poll;
+
+    use crate::Client;
+
+    /// Returns a client whose tasks run only while the test awaits.
+    fn client() -> Client {
+        let builder = Client::builder().runtime(tokio::runtime::Handle::current());
+        builder.embedded([("gpu", 1)]).unwrap()
+    }
+
+    #[tokio::test]
+    async fn try_acquire_waits_for_the_release_of_a_dropped_guard() {
+        let client = client();
+        let first = client.concurrency("gpu").acquire().await.unwrap();
+        let mut second = client.concurrency("gpu").acquire();
+        assert!(poll!(&mut second).is_pending());
+        drop(first);
+        drop(second.await.unwrap());
+
+        let third = client.concurrency("gpu").try_acquire().await;
+        assert!(third.is_ok(), "{third:?}");
+    }
+
+    #[tokio::test]
+    async fn try_acquire_waits_for_the_withdrawal_of_a_cancelled_request() {
+        let client = client();
+        let first = client.concurrency("gpu").acquire().await.unwrap();
+        let mut second = client.concurrency("gpu").acquire();
+        assert!(poll!(&mut second).is_pending());
+        drop(second);
+        drop(first);
+
+        let third = client.concurrency("gpu").try_acquire().await;
+        assert!(third.is_ok(), "{third:?}");
     }
 }
