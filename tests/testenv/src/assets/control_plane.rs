@@ -32,8 +32,8 @@ impl Requirement {
     /// Returns the expected range of CPU minutes for a clean build.
     fn minutes(self) -> (usize, usize) {
         match self {
-            Self::Pinned => (10, 18),
-            Self::Any => (7, 13),
+            Self::Pinned => (10, 36),
+            Self::Any => (7, 26),
         }
     }
 
@@ -76,6 +76,8 @@ pub(super) fn build(requirement: Requirement) -> Result<PathBuf> {
         let mut command = Command::new("go");
         command
             .arg("build")
+            // Git rejects a checkout that another user owns, as in a container mount.
+            .arg("-buildvcs=false")
             .args(build_flags(&sources, requirement)?)
             .arg("-o")
             .arg(directory.join(BINARY))
