@@ -7,14 +7,19 @@ permissions: {contents: read}
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: true
+# A runner guarantees only 14 GB of disk.
+env: {CARGO_INCREMENTAL: "0"}
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
+    # Without it, `cargo test` would build Helm and a second Kubernetes from source.
+    - uses: mamba-org/setup-micromamba@v2
+      with: {init-shell: none}
     # The test control plane and Helm are built once and kept.
     - uses: actions/cache@v4
       with:
@@ -27,11 +32,11 @@ jobs:
     - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
     - run: rustup toolchain install
     - run: .ci/run
-  # What the job above has no time for: two minutes of chaos, a minute without the API server, the integration tests that take
+  # What the job above has no time for: 1,000 seeds, two minutes of chaos, a minute without the API server, the integration tests that take
   # long, and the large models. `.ci/long` lists them. Then the oldest supported Kubernetes.
   long:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
     steps:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5

@@ -125,6 +125,9 @@ macro_rules! all_sdk_tests {
         $crate::all_sdk_tests!($backend, cfg(test));
     };
     ($backend:expr, $tier:meta) => {
+        $crate::sdk_tests! { $backend, ignore = "full";
+            lock_is_held_until_the_last_process_of_its_holder_exits,
+        }
         $crate::sdk_tests! { $backend, $tier;
             slots_are_held_until_they_are_released, dropping_slots_releases_them,
             request_for_no_limit_needs_no_claim, first_waiting_request_is_granted_first,
@@ -153,7 +156,6 @@ macro_rules! all_sdk_tests {
             release_after_the_hold_time_is_an_error, keys_with_dots_are_separate_locks,
             blocking_code_releases_a_lock_of_async_code, only_the_holder_can_release_a_lock,
             acquiring_a_lock_again_does_not_extend_the_hold,
-            lock_is_held_until_the_last_process_of_its_holder_exits,
             any_process_of_a_holder_releases_its_lock,
             released_lock_goes_to_the_waiting_request, missing_locks_are_created_only_on_request,
             each_branch_gets_its_own_lock_in_one_step, advice_follows_from_the_cause,

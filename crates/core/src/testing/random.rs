@@ -305,7 +305,7 @@ fn run_all(seeds: u64, new_check: fn() -> EntryCheck) -> Vec<(u64, Result<Covera
     })
 }
 
-/// Runs the histories for the first 150 seeds, the first `SLUICE_SEEDS` seeds, or only
+/// Runs the histories for 4 seeds (150 in the full tier), the first `SLUICE_SEEDS` seeds, or only
 /// `SLUICE_SEED`, each with a new checker.
 pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
     if let Ok(seed) = std::env::var("SLUICE_SEED") {
@@ -313,7 +313,8 @@ pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
             .unwrap_or_else(|violation| panic!("{violation}"));
         return;
     }
-    let seeds = std::env::var("SLUICE_SEEDS").map_or(150, |it| it.parse().unwrap());
+    let seeds =
+        std::env::var("SLUICE_SEEDS").map_or(super::by_tier(4, 150), |it| it.parse().unwrap());
     let (mut total, mut failures) = (BTreeMap::new(), Vec::new());
     for (seed, result) in run_all(seeds, new_check) {
         let coverage = match result {
@@ -342,7 +343,7 @@ pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
     println!("{seeds} seeds: {total:?}");
     for (what, count) in &total {
         assert!(
-            *count > 20,
+            *count > 20 || !super::is_full_tier(),
             "insufficient coverage: {what} happened only {count} times in {seeds} seeds"
         );
     }

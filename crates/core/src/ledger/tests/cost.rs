@@ -137,6 +137,7 @@ fn blocked_cost_with(holders: usize, priority: i32) -> Cost {
 }
 
 #[test]
+#[ignore = "full"]
 fn cost_of_a_blocked_request_for_several_limits_does_not_grow_with_the_holders() {
     for priority in [0, 1] {
         let [few, many] = [GRANTS, LEASES_MAX].map(|it| blocked_cost_with(it, priority));

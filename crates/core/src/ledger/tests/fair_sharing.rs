@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::testing::by_tier;
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
     create, harness_with_specs, is_gate_open, status, submit, terminate,
@@ -215,7 +216,7 @@ fn competing_shares(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> 
 
 #[test]
 fn busy_namespaces_converge_to_equal_shares() {
-    for seed in 0..12 {
+    for seed in 0..by_tier(3, 12) {
         let largest = 1 + seed % 3;
         for (a, b) in competing_shares(seed, largest, false) {
             assert!(a.abs_diff(b) <= largest, "seed {seed}: {a} and {b}");

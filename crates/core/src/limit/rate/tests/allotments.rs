@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::random::TakeLog;
 use super::*;
+use crate::testing::by_tier;
 use crate::testing::claim_helpers::{phase, release, renew};
 
 /// Returns a reusable claim of kind `RateLimit` for `slots` of `api`.
@@ -174,7 +175,7 @@ fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
 #[test]
 fn pods_and_allotments_together_respect_the_rate() {
     let (mut by_pods, mut by_clients) = (0, 0);
-    for seed in 1..=12 {
+    for seed in 1..=by_tier(1, 12) {
         let mut rng = Rng::new(seed);
         let capacity = 10 + rng.roll(20);
         let rate = decay(20 + u32::try_from(rng.roll(40)).unwrap(), 1);
@@ -221,7 +222,7 @@ fn pods_and_allotments_together_respect_the_rate() {
         by_pods += opened(&harness);
     }
     assert!(
-        by_pods > 500 && by_clients > 500,
+        by_pods > by_tier(40, 500) && by_clients > by_tier(40, 500),
         "pods took {by_pods}, clients {by_clients}"
     );
 }

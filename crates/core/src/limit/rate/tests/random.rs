@@ -1,6 +1,7 @@
 //! Randomized tests that no interval contains more takes than the limit allows.
 
 use super::*;
+use crate::testing::by_tier;
 use crate::testing::server::Change;
 
 /// The tick and slot count of every granted take.
@@ -53,7 +54,7 @@ impl TakeLog {
 #[test]
 fn random_faults_never_exceed_the_rate() {
     let mut total_granted = 0;
-    for seed in 1..=60 {
+    for seed in 1..=by_tier(4, 60) {
         let mut rng = Rng::new(seed);
         let capacity = 2 + rng.roll(8);
         let rate = decay(1 + u32::try_from(rng.roll(7)).unwrap(), 1 + rng.roll(5));
@@ -122,7 +123,7 @@ fn random_faults_never_exceed_the_rate() {
         assert_eq!(status(&harness).units(), 0, "seed {seed}");
     }
     assert!(
-        total_granted > 500,
+        total_granted > by_tier(33, 500),
         "only {total_granted} takes were granted"
     );
 }

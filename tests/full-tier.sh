@@ -1,0 +1,18 @@
+# shellcheck shell=bash
+# How the scripts of the full tier call `cargo test`. Source this file in the repository's root.
+
+# Randomized tests run all their seeds.
+export SLUICE_FULL_TIER=1
+
+# Runs `cargo test` with optimisations. `-p` would select other features, and build the dependencies again.
+optimised_test() {
+  cargo test --config tests/optimised.toml --workspace "$@"
+}
+
+# Runs the unit tests and the suites. Optimising the unit tests would take longer than it saves.
+all_tests() {
+  local status=0
+  cargo test --workspace --exclude=sluice-{fuzz,models,python,sim,workloads} --lib --no-fail-fast "$@" || status=$?
+  optimised_test --test '*' --no-fail-fast "$@" || status=$?
+  return "$status"
+}
