@@ -25,7 +25,7 @@ use super::transport::{
 };
 use super::wire::{
     after_retry_delay, collection, event_manifest, failure, is_out_of_service, lease, lease_events,
-    limit_kind, namespace, path, pod_metadata, resource, watched, within,
+    limit_kind, namespace, path, resource, watched, within,
 };
 use super::{lists, metadata, policy_check, wire};
 use crate::api::{names, served};
@@ -146,9 +146,7 @@ impl KubeTransport {
         after: Option<String>,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
         let api: Api<DynamicObject> = self.api(kind, namespace);
-        let page = metadata::page(&self.client, api.resource_url(), after).await?;
-        let next = page.metadata.continue_.filter(|token| !token.is_empty());
-        Ok((page.items.into_iter().map(pod_metadata).collect(), next))
+        metadata::page(&self.client, api.resource_url(), after).await
     }
 
     /// Creates the election Lease, or replaces the version `base`.

@@ -15,16 +15,16 @@ use kube::api::{ListParams, WatchEvent, WatchParams};
 use kube::runtime::watcher::{self, Config, Error, Event};
 use tracing::debug;
 
-use super::short_watch;
 use super::transport::Failure;
 use super::watch_backoff::with_backoff;
 pub(crate) use super::wire::Listable;
 use super::wire::{after_retry_delay, responds_within};
+use super::{page, short_watch};
 
 /// Timeout for the next page of a list.
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Objects per page. An object can be 1.5 MB, and a full page must fit in memory.
-pub(super) const PAGE_SIZE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 /// Timeout for the next item of a streaming list. A slower server gets paginated lists instead.
 const ITEM_TIMEOUT: Duration = Duration::from_secs(8);
 /// The annotation on the bookmark that ends a streaming list.
@@ -182,12 +182,14 @@ fn paginated<K: Listable>(api: Api<K>, selector: &Config, page_size: u32) -> Lis
         let Some((api, params)) = next else {
             return kube::Result::Ok(None);
         };
-        let page = responds_within(LIST_TIMEOUT, api.list(&params)).await?;
-        let token = page.metadata.continue_.filter(|token| !token.is_empty());
+        let mut objects = Vec::new();
+        let read = page::list(&api, &params, |object| objects.push(object));
+        let metadata = responds_within(LIST_TIMEOUT, read).await?;
+        let token = metadata.continue_.filter(|token| !token.is_empty());
         let next = token.map(|it| (api, params.continue_token(&it)));
-        let version = page.metadata.resource_version.unwrap_or_default();
+        let version = metadata.resource_version.unwrap_or_default();
         let end = next.is_none().then_some(Listed::End(version));
-        let items = page.items.into_iter().map(Listed::Object).chain(end);
+        let items = objects.into_iter().map(Listed::Object).chain(end);
         Ok::<_, kube::Error>(Some((stream::iter(items.map(Ok)), next)))
     });
     stream::iter([Ok(Listed::Start)])

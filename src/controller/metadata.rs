@@ -1,23 +1,20 @@
-//! Paginated metadata-only lists. Metadata is usually small, so these use larger pages.
+//! Paginated metadata-only lists, for the sweep.
 
-use futures::AsyncReadExt as _;
 use kube::Client;
-use kube::api::{DynamicObject, ListParams, ObjectList, PartialObjectMeta};
+use kube::api::ListParams;
 use kube::core::Request;
 
-use super::lists::{LIST_TIMEOUT, PAGE_SIZE};
-use super::transport::Failure;
-use super::wire::{after_retry_delay, within};
-use crate::apiserver;
+use super::lists::LIST_TIMEOUT;
+use super::page;
+use super::translate::{self, MetaOnly};
+use super::transport::{Failure, PodMetadata};
+use super::wire::{after_retry_delay, failure, within};
 
 /// Objects per page.
-const LARGE_PAGE_SIZE: u32 = 500;
-/// Size limit of a large page. An oversized page is requested again with only [`PAGE_SIZE`]
-/// objects.
-const LARGE_PAGE_BYTES_MAX: u64 = 16 << 20;
+const PAGE_SIZE: u32 = 500;
 
-/// Returns one page of metadata for the objects under `path`. `after` is the previous page's
-/// continue token.
+/// Returns one page of metadata for the objects under `path`, and its continue token. `after` is
+/// the previous page's token.
 ///
 /// An expired token is exchanged for a new one. The list may then miss objects created in the
 /// meantime, or include deleted ones.
@@ -25,49 +22,40 @@ pub(super) async fn page(
     client: &Client,
     path: &str,
     after: Option<String>,
-) -> Result<ObjectList<PartialObjectMeta<DynamicObject>>, Failure> {
-    let mut params = ListParams::default().limit(LARGE_PAGE_SIZE);
+) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
+    let mut params = ListParams::default().limit(PAGE_SIZE);
     params.continue_token = after;
     let mut is_exchanged = false;
     loop {
-        let is_large = params.limit == Some(LARGE_PAGE_SIZE);
-        let bytes_max = if is_large {
-            LARGE_PAGE_BYTES_MAX
-        } else {
-            u64::MAX
+        let request = Request::new(path).list_metadata(&params);
+        let request = request.map_err(|error| failure(kube::Error::BuildRequest(error)))?;
+        let mut objects = Vec::new();
+        let read = page::read(client, request, |object| objects.push(summary(object)));
+        let error = match within(LIST_TIMEOUT, read).await? {
+            Ok(list) => return Ok((objects, list.continue_.filter(|token| !token.is_empty()))),
+            Err(error) => error,
         };
-        match within(LIST_TIMEOUT, page_text(client, path, &params, bytes_max)).await? {
-            Ok(Some(text)) => {
-                let read = apiserver::parse(&text);
-                return read.map_err(|error| Failure::Unknown(error.to_string()));
-            }
-            Ok(None) => params.limit = Some(PAGE_SIZE),
-            Err(error) => match replacement_token(&error).filter(|_| !is_exchanged) {
-                Some(token) => {
-                    params.continue_token = Some(token);
-                    is_exchanged = true;
-                }
-                None => return Err(after_retry_delay(error).await),
-            },
+
+        params.continue_token = replacement_token(&error);
+        if is_exchanged || params.continue_token.is_none() {
+            return Err(after_retry_delay(error).await);
         }
+        is_exchanged = true;
     }
 }
 
-/// Returns the raw body of a page, or `None` if it reaches `bytes_max`.
-async fn page_text(
-    client: &Client,
-    path: &str,
-    params: &ListParams,
-    bytes_max: u64,
-) -> kube::Result<Option<Vec<u8>>> {
-    let request = Request::new(path).list_metadata(params);
-    let request = request.map_err(kube::Error::BuildRequest)?;
-    let text = client.request_stream(request).await?;
-    let mut text = std::pin::pin!(text.take(bytes_max));
-    let mut read = Vec::new();
-    let length = text.read_to_end(&mut read).await;
-    let length = length.map_err(kube::Error::ReadEvents)?;
-    Ok((u64::try_from(length).unwrap_or(u64::MAX) < bytes_max).then_some(read))
+fn summary(MetaOnly { metadata }: MetaOnly) -> PodMetadata {
+    PodMetadata {
+        asks: translate::has_request(&metadata.annotations),
+        managed: translate::is_managed(&metadata.labels),
+        labelled: !metadata.labels.is_empty(),
+        mirror: metadata
+            .annotations
+            .contains_key("kubernetes.io/config.mirror"),
+        namespace: metadata.namespace.into(),
+        name: metadata.name.into(),
+        uid: metadata.uid.into(),
+    }
 }
 
 /// Extracts the replacement continue token from a 410 response.
@@ -87,12 +75,12 @@ mod tests {
 
     use super::*;
 
-    /// Returns a mock client whose responses depend on the page size and continue token.
-    fn pods(respond: fn(&str, Option<&str>) -> (u16, String)) -> Client {
+    /// Returns a mock client whose responses depend on the continue token.
+    fn pods(respond: fn(Option<&str>) -> (u16, String)) -> Client {
         let service = tower::service_fn(move |request: Request<Body>| {
             let query = request.uri().query().unwrap().to_owned();
             let value = |key| query.split('&').find_map(|it| it.strip_prefix(key));
-            let (code, body) = respond(value("limit=").unwrap(), value("continue="));
+            let (code, body) = respond(value("continue="));
             let mut response = Response::new(Body::from(body.into_bytes()));
             *response.status_mut() = StatusCode::from_u16(code).unwrap();
             std::future::ready(Ok::<_, std::convert::Infallible>(response))
@@ -107,24 +95,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn page_size_shrinks_for_large_metadata() {
-        let pods = pods(|limit, after| match (limit, after) {
-            ("500", None) => (200, text("small")),
-            // A name long enough to exceed the page size limit.
-            ("500", _) => (200, text(&"x".repeat(LARGE_PAGE_BYTES_MAX as usize))),
-            ("50", Some("large")) => (200, text("large")),
-            other => panic!("{other:?}"),
-        });
-        for (after, name) in [(None, "small"), (Some("large"), "large")] {
-            let read = page(&pods, "/api/v1/pods", after.map(str::to_owned)).await;
-            let found = read.unwrap().items.pop().unwrap().metadata.name;
-            assert_eq!(found.as_deref(), Some(name));
-        }
-    }
-
-    #[tokio::test]
     async fn expired_continue_token_is_retried_once() {
-        let pods = pods(|_, after| {
+        let pods = pods(|after| {
             let expired = |token: &str| {
                 let status = json!({"kind": "Status", "code": 410, "reason": "Expired", "metadata": {"continue": token}});
                 (410, status.to_string())
@@ -136,7 +108,7 @@ mod tests {
             }
         });
         let next = async |after: &str| page(&pods, "/api/v1/pods", Some(after.to_owned())).await;
-        assert_eq!(next("old").await.unwrap().items.len(), 1);
+        assert_eq!(next("old").await.unwrap().0.len(), 1);
         assert!(next("older").await.is_err());
     }
 }

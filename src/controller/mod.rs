@@ -30,6 +30,7 @@ mod leader_only;
 pub(crate) mod lists;
 mod metadata;
 mod metrics;
+pub(crate) mod page;
 mod policy_check;
 mod run;
 mod short_watch;

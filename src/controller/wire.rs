@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use futures::stream::{BoxStream, StreamExt};
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PartialObjectMeta};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use serde_json::{Value, json};
 
 use super::translate;
-use super::transport::{Address, Failure, Kind, NewEvent, Object, PodMetadata, Regarding, Watched};
+use super::transport::{Address, Failure, Kind, NewEvent, Object, Regarding, Watched};
 use crate::api::names;
 use crate::apiserver::{Outcome, outcome, retry_after};
 use crate::client::random;
@@ -20,21 +20,6 @@ use crate::ledger::LimitKind;
 const NAME_BYTES_MAX: usize = 253;
 /// Length of an event name's suffix: a dot and 16 hex digits.
 const EVENT_SUFFIX_BYTES: usize = 17;
-
-pub(super) fn pod_metadata(object: PartialObjectMeta<DynamicObject>) -> PodMetadata {
-    let meta = object.metadata;
-    let annotations = meta.annotations.unwrap_or_default();
-    let labels = meta.labels.unwrap_or_default();
-    PodMetadata {
-        namespace: meta.namespace.unwrap_or_default().into(),
-        name: meta.name.unwrap_or_default().into(),
-        uid: meta.uid.unwrap_or_default().into(),
-        asks: translate::has_request(&annotations),
-        managed: translate::is_managed(&labels),
-        labelled: !labels.is_empty(),
-        mirror: annotations.contains_key("kubernetes.io/config.mirror"),
-    }
-}
 
 /// Generates a unique event name from an object's name, truncating it to fit the API's limit.
 fn event_name(object: &str) -> String {

@@ -25,7 +25,7 @@ pub(crate) use limit::RELEASES_MAX;
 pub(crate) use limit::label_map;
 pub use limit::limit;
 pub(crate) use limit::{LimitWire, limit_of};
-pub(crate) use parse_guard::ParseGuard;
+pub(crate) use parse_guard::{MetaOnly, ParseGuard};
 pub use patch::request_patch;
 pub(crate) use patch::{add, metadata_path, remove};
 pub use pod::pod;

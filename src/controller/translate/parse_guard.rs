@@ -26,9 +26,9 @@ pub(crate) trait Wire: DeserializeOwned {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct MetaWire {
-    pub(super) name: String,
-    pub(super) namespace: String,
-    pub(super) uid: String,
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+    pub(crate) uid: String,
     pub(super) resource_version: String,
     pub(super) creation_timestamp: Option<Time>,
     /// Parsed only on demand, because a huge grace period can exceed the range of a timestamp.
@@ -36,9 +36,15 @@ pub(crate) struct MetaWire {
     pub(super) deletion_grace_period_seconds: Option<i64>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,
-    pub(super) finalizers: Vec<String>,
+    pub(crate) finalizers: Vec<String>,
     pub(super) generation: i64,
     pub(crate) owner_references: Vec<OwnerReference>,
+}
+
+/// An object of which only the metadata is deserialized.
+#[derive(Debug, Deserialize)]
+pub(crate) struct MetaOnly {
+    pub(crate) metadata: MetaWire,
 }
 
 /// An object from a list or watch, which may have failed to parse.
@@ -69,10 +75,6 @@ impl<T: Wire> ParseGuard<T> {
 
 impl<'de, T: Wire> Deserialize<'de> for ParseGuard<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        #[derive(Deserialize)]
-        struct MetaOnly {
-            metadata: MetaWire,
-        }
         let text = Box::<RawValue>::deserialize(deserializer)?;
         let (meta, read) = match serde_json::from_str::<T>(text.get()) {
             Ok(object) => (watcher_metadata(object.metadata()), Ok(object)),
