@@ -2,12 +2,15 @@
 
 use std::fmt::Debug;
 
-use kube::ResourceExt;
 use kube::api::{Api, ListParams, Patch, PatchParams};
+use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::cli::error::{CliError, failed};
+use crate::controller::page;
+use crate::controller::translate::{MetaOnly, MetaWire};
 
 /// Number of objects per list page.
 pub(super) const PAGE_SIZE: u32 = 500;
@@ -26,7 +29,7 @@ pub(super) async fn list_all<K>(
     filter: impl Fn(&K) -> bool,
 ) -> Result<Vec<K>, CliError>
 where
-    K: Clone + DeserializeOwned + Debug,
+    K: Resource + Clone + DeserializeOwned,
 {
     let mut found = Vec::new();
     list_pages(api, what, ListParams::default(), |object| {
@@ -38,30 +41,61 @@ where
     Ok(found)
 }
 
-/// Calls `visit` for each listed object, one page at a time. `what` names the objects in error
-/// messages.
-pub(super) async fn list_pages<K>(
+/// Calls `visit` for each listed object. `what` names the objects in error messages.
+pub(super) async fn list_pages<K: Resource + Clone + DeserializeOwned>(
     api: &Api<K>,
     what: &str,
     params: ListParams,
+    visit: impl FnMut(K),
+) -> Result<(), CliError> {
+    list_as(api, what, params, visit).await
+}
+
+/// Like [`list_pages`], but parses and visits only the objects whose metadata matches `filter`.
+pub(super) async fn list_matching<K: Resource + Clone + DeserializeOwned>(
+    api: &Api<K>,
+    what: &str,
+    params: ListParams,
+    filter: impl Fn(&MetaWire) -> bool,
     mut visit: impl FnMut(K),
-) -> Result<(), CliError>
-where
-    K: Clone + DeserializeOwned + Debug,
-{
+) -> Result<(), CliError> {
+    let mut parse = |text: &str| -> serde_json::Result<()> {
+        let MetaOnly { metadata } = serde_json::from_str(text)?;
+        if filter(&metadata) {
+            visit(serde_json::from_str(text)?);
+        }
+        Ok(())
+    };
+    let mut result = Ok(());
+    let listed = list_as(api, what, params, |object: Box<RawValue>| {
+        if result.is_ok() {
+            result = parse(object.get());
+        }
+    });
+    listed.await?;
+    result.map_err(|error| list_failed(what, kube::Error::SerdeError(error)))
+}
+
+/// Like [`list_pages`], but parses only the fields of `T`. One object is in memory at a time.
+pub(super) async fn list_as<K: Resource + Clone, T: DeserializeOwned>(
+    api: &Api<K>,
+    what: &str,
+    params: ListParams,
+    mut visit: impl FnMut(T),
+) -> Result<(), CliError> {
     let mut params = params.limit(PAGE_SIZE);
     loop {
-        let page = api
-            .list(&params)
-            .await
-            .map_err(|source| failed(format!("failed to list {what}"), source))?;
-        let next = page.metadata.continue_.filter(|token| !token.is_empty());
-        page.items.into_iter().for_each(&mut visit);
-        match next {
+        let listed = page::list(api, &params, &mut visit).await;
+        let metadata = listed.map_err(|source| list_failed(what, source))?;
+        match metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(()),
         }
     }
+}
+
+fn list_failed(what: &str, source: kube::Error) -> CliError {
+    failed(format!("failed to list {what}"), source)
 }
 
 /// Applies a JSON patch to an object. Succeeds if the object no longer exists.

@@ -7,6 +7,7 @@
 
 pub(super) mod bindings;
 mod jobs;
+mod pods;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -15,15 +16,12 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::Api;
-use kube::{Client, Error, Resource, ResourceExt as _};
-use serde_json::{Value, json};
+use kube::{Client, Resource};
 
-use crate::api::names;
 use crate::cli::api_error;
 use crate::cli::args::{Connection, Namespace, ObjectName, namespaces_exist};
 use crate::cli::error::CliError;
 use crate::cli::exit;
-use crate::cli::objects::{list_all, namespaced_name, patch_json};
 use crate::cli::output;
 use crate::cli::output::format::counted;
 
@@ -109,19 +107,23 @@ pub(super) async fn start_all(
         for job in jobs::waiting(&jobs).await? {
             match jobs::resume(client, &job).await {
                 Ok(()) => resumed += 1,
-                Err(error) => record_failure("job", namespaced_name(&job), error),
+                Err(error) => {
+                    record_failure("job", format!("{}/{}", job.namespace, job.name), error)
+                }
             }
         }
-        for pod in list_gated_pods(&pods, finalizers).await? {
-            match ungate(client, &pod, finalizers).await {
+        for pod in pods::gated(&pods, finalizers).await? {
+            match pods::ungate(client, &pod).await {
                 Ok(()) => ungated += 1,
-                Err(error) => record_failure("pod", namespaced_name(&pod), error),
+                Err(error) => {
+                    record_failure("pod", format!("{}/{}", pod.namespace, pod.name), error)
+                }
             }
         }
         let policies_may_act = Instant::now() < policies_may_act_until;
         let is_done = failed.is_empty() && !policies_may_act;
         if is_done
-            && list_gated_pods(&pods, finalizers).await?.is_empty()
+            && pods::gated(&pods, finalizers).await?.is_empty()
             && jobs::waiting(&jobs).await?.is_empty()
         {
             let ungated = counted(ungated, "pod");
@@ -178,8 +180,8 @@ async fn ensure_at_most(
     jobs: &[Api<Job>],
 ) -> Result<(), CliError> {
     let jobs = jobs::waiting(jobs).await?;
-    let of_jobs: usize = jobs.iter().map(jobs::pods).sum();
-    let waiting = of_jobs + list_gated_pods(pods, Finalizers::Retain).await?.len();
+    let of_jobs: usize = jobs.iter().map(|job| job.parallelism).sum();
+    let waiting = of_jobs + pods::gated(pods, Finalizers::Retain).await?.len();
     if waiting <= at_most {
         return Ok(());
     }
@@ -191,45 +193,6 @@ async fn ensure_at_most(
              them waiting, or run `helm rollback` to the current revision to keep Sluice"
         ),
     })
-}
-
-/// Lists all pods that have Sluice's gate or a finalizer to remove, whether or not they have its label.
-async fn list_gated_pods(apis: &[Api<Pod>], finalizers: Finalizers) -> Result<Vec<Pod>, CliError> {
-    let is_ours = |pod: &Pod| gate(pod).is_some() || finalizers.is_removed_from(pod);
-    let mut found = Vec::new();
-    for api in apis {
-        found.extend(list_all(api, "pods", is_ours).await?);
-    }
-    Ok(found)
-}
-
-fn gate(pod: &Pod) -> Option<usize> {
-    let gates = pod.spec.as_ref()?.scheduling_gates.as_ref()?;
-    gates.iter().position(|gate| gate.name == names::GATE)
-}
-
-impl Finalizers {
-    fn is_removed_from(self, pod: &Pod) -> bool {
-        self == Self::Remove && pod.finalizers().iter().any(|it| it == names::FINALIZER)
-    }
-}
-
-async fn ungate(client: &Client, pod: &Pod, finalizers: Finalizers) -> Result<(), Error> {
-    let mut operations = vec![json!({"op": "test", "path": "/metadata/uid", "value": pod.uid()})];
-    if let Some(index) = gate(pod) {
-        let path = format!("/spec/schedulingGates/{index}");
-        operations
-            .push(json!({"op": "test", "path": format!("{path}/name"), "value": names::GATE}));
-        operations.push(json!({"op": "remove", "path": path}));
-    }
-    if finalizers.is_removed_from(pod) {
-        let all = pod.finalizers();
-        let rest: Vec<&String> = all.iter().filter(|it| *it != names::FINALIZER).collect();
-        operations.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));
-        operations.push(json!({"op": "add", "path": "/metadata/finalizers", "value": rest}));
-    }
-    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
-    patch_json(&api, &pod.name_any(), Value::Array(operations)).await
 }
 
 #[cfg(test)]

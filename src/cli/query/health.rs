@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::request::RequestInfo;
 use crate::cli::output::table::printable;
+use crate::controller::translate::PodWire;
 use crate::ledger::bounds::PROGRESS_WITHIN;
 use crate::ledger::{End, Micros, Span, Stall, StallLocation};
 
@@ -25,11 +26,8 @@ pub(in crate::cli) struct Health {
 
 impl Health {
     /// Extracts the health of a pod.
-    pub(super) fn of(pod: &DynamicObject) -> Self {
-        let status = &pod.data["status"];
-        let containers = ["initContainerStatuses", "containerStatuses"].into_iter();
-        let containers = containers.filter_map(|it| status[it].as_array()).flatten();
-        let mut reasons = containers.filter_map(|it| it["state"]["waiting"]["reason"].as_str());
+    pub(super) fn of(pod: &PodWire) -> Self {
+        let mut reasons = pod.waiting_reasons();
         Self {
             waiting_reason: reasons.find(|it| !STARTING.contains(it)).map(printable),
             renewed_at: None,

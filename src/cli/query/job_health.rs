@@ -9,7 +9,8 @@ use kube::api::ListParams;
 use super::health::{self, Problem};
 use super::pods;
 use super::request::{self, ObjectKeys, READS_MAX, RequestInfo};
-use crate::cli::objects::list_pages;
+use crate::cli::objects::list_as;
+use crate::controller::translate::PodWire;
 use crate::ledger::{End, HolderKind, Micros, Name, Stall, Uid};
 
 /// The maximum number of Jobs to inspect.
@@ -50,8 +51,11 @@ async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> O
     let api = request::api(client, HolderKind::Pod, Some(namespace.as_str()));
     let owned = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job}"));
     let mut all = Vec::new();
-    let listed = list_pages(&api, "pods", owned, |pod| {
-        all.extend(pods::read(&pod, None));
+    let listed = list_as(&api, "pods", owned, |wire: PodWire| {
+        let pod = pods::read_wire(wire, None);
+        if pod.view.end() == End::Live {
+            all.push(pod);
+        }
     });
     listed.await.ok()?;
     let (stall, from) = Stall::of_pods(all.iter().map(|it| &it.view))?;

@@ -8,6 +8,7 @@ use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, ResourceExt as _};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::events::EventSummary;
 use super::health::Health;
@@ -15,7 +16,7 @@ use super::request::{self, RequestInfo};
 use super::workload;
 use crate::api::{self, names};
 use crate::cli::error::CliError;
-use crate::cli::objects::list_pages;
+use crate::cli::objects::list_as;
 use crate::cli::output::table::printable;
 use crate::controller::translate::{self, ExternalController, JobWire, LeftAlone};
 use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, Reason, RequestView};
@@ -150,21 +151,21 @@ pub(in crate::cli) async fn list_relevant(
 ) -> Result<Vec<RequestInfo>, CliError> {
     let params =
         ListParams::default().labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE));
+    let classes = classes(client).await;
+    let read_unfinished = |text: &str| {
+        let wire: JobWire = serde_json::from_str(text).ok()?;
+        if wire.is_finished() || wire.left_alone().is_some() {
+            return None;
+        }
+        read(&serde_json::from_str(text).ok()?, &classes, priority_max).ok()
+    };
+
     let mut found = Vec::new();
     let api = request::api(client, HolderKind::Job, namespace);
-    list_pages(&api, "jobs", params, |object| {
-        if unmanaged_reason(&object).is_none() {
-            found.push(object);
-        }
-    })
-    .await?;
-    if found.is_empty() {
-        return Ok(Vec::new());
-    }
-    let classes = classes(client).await;
-    let jobs = found.iter();
-    let jobs = jobs.filter_map(|object| read(object, &classes, priority_max).ok());
-    Ok(jobs
-        .filter(|job| request::affects_order(&job.view))
-        .collect())
+    let listed = list_as(&api, "jobs", params, |object: Box<RawValue>| {
+        let job = read_unfinished(object.get());
+        found.extend(job.filter(|job| request::affects_order(&job.view)));
+    });
+    listed.await?;
+    Ok(found)
 }

@@ -11,9 +11,9 @@ use super::request::{self, HolderInfo, ObjectKeys, RequestInfo};
 use super::workload::{self, OwnerInfo, Workload};
 use crate::api::{self, names};
 use crate::cli::error::CliError;
-use crate::cli::objects::list_pages;
+use crate::cli::objects::list_as;
 use crate::cli::output::table::printable;
-use crate::controller::translate::{self, PodStatusWire, PodWire};
+use crate::controller::translate::{self, ParseGuard, PodStatusWire, PodWire};
 use crate::ledger::{HolderKind, Name, RequestView};
 
 /// The maximum number of holders per namespace to read individually. Above this, the namespace's
@@ -28,7 +28,6 @@ pub(in crate::cli) fn read(
     let value = serde_json::to_value(object).map_err(|error| error.to_string())?;
     let wire = serde_json::from_value(value).map_err(|error| error.to_string())?;
     Ok(RequestInfo {
-        health: Health::of(object),
         is_annotated_later: is_annotated_later(object),
         ..read_wire(wire, priority_max)
     })
@@ -56,6 +55,7 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
     let (reported, unscheduled) = (failure(status), unscheduled(status));
     let phase = status.phase.clone();
     let other_gates = wire.other_gates().map(str::to_owned).collect();
+    let health = Health::of(&wire);
     let view = translate::pod(wire, priority_max);
     let requested = requested.and_then(|spec| spec.priority);
     RequestInfo {
@@ -73,7 +73,7 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
         unknown_annotation,
         rules,
         is_annotated_later: false,
-        health: Health::default(),
+        health,
         view,
     }
 }
@@ -131,15 +131,16 @@ pub(in crate::cli) async fn list_relevant(
         .fields("status.phase!=Succeeded,status.phase!=Failed");
     let mut found = Vec::new();
     let api = request::api(client, HolderKind::Pod, namespace);
-    list_pages(&api, "pods", params, |object| {
-        match read(&object, priority_max) {
+    list_as(
+        &api,
+        "pods",
+        params,
+        |object: ParseGuard<PodWire>| match object.read().map(|wire| read_wire(wire, priority_max))
+        {
             Ok(pod) => found.extend(request::affects_order(&pod.view).then_some(pod)),
-            Err(message) => notes.push(format!(
-                "skipping invalid pod {}: {message}",
-                object.metadata.name.as_deref().unwrap_or_default()
-            )),
-        }
-    })
+            Err(message) => notes.push(message),
+        },
+    )
     .await?;
     Ok(found)
 }
@@ -154,18 +155,30 @@ pub(super) async fn listed(client: &Client, keys: &ObjectKeys) -> HolderInfo {
         *count = count.saturating_add(1);
     }
     for (namespace, _) in by_namespace.iter().filter(|it| *it.1 > GETS_MAX) {
-        let params = ListParams::default().labels(names::MANAGED);
-        let api = request::api(client, HolderKind::Pod, Some(namespace.as_str()));
-        let listed = list_pages(&api, "pods", params, |object| {
-            if let Ok(pod) = read(&object, None) {
-                found.insert(pod.view.uid.clone(), Some(pod));
-            }
-        });
-        // If the list fails, the caller reads the pods individually. If that fails too, their rows
-        // report it.
-        let _ = listed.await;
+        found.extend(list_holders(client, Some(namespace.as_str()), keys).await);
     }
-    found.retain(|uid, _| keys.contains_key(uid));
+    found
+}
+
+/// Finds these pods in a list. The caller reads the remaining pods individually, so a failed list
+/// is not an error.
+pub(super) async fn list_holders(
+    client: &Client,
+    namespace: Option<&str>,
+    keys: &ObjectKeys,
+) -> HolderInfo {
+    let mut found = HolderInfo::new();
+    let params = ListParams::default().labels(names::MANAGED);
+    let api = request::api(client, HolderKind::Pod, namespace);
+    let listed = list_as(&api, "pods", params, |object: ParseGuard<PodWire>| {
+        if let Ok(wire) = object.read()
+            && keys.contains_key(wire.metadata.uid.as_str())
+        {
+            let pod = read_wire(wire, None);
+            found.insert(pod.view.uid.clone(), Some(pod));
+        }
+    });
+    let _ = listed.await;
     found
 }
 

@@ -6,7 +6,8 @@ use kube::{Client, ResourceExt as _};
 use super::request;
 use crate::api::names;
 use crate::cli::error::CliError;
-use crate::cli::objects::list_pages;
+use crate::cli::objects::list_matching;
+use crate::controller::translate::MetaWire;
 use crate::ledger::{End, HolderKind, LimitObject, RequestView, Uid};
 
 /// Returns the command that terminates a holder which is running, or can run again.
@@ -33,6 +34,10 @@ pub(in crate::cli) async fn running(
     namespace: Option<&str>,
 ) -> Result<Vec<(String, String)>, CliError> {
     let limits: Vec<_> = limits.iter().filter(|it| !it.released.is_empty()).collect();
+    let is_released = |object: &MetaWire| {
+        let mut released = limits.iter().flat_map(|limit| &limit.released);
+        released.any(|uid| uid.as_str() == object.uid)
+    };
     let mut found = Vec::new();
     for (kind, plural) in [(HolderKind::Pod, "pods"), (HolderKind::Job, "jobs")]
         .into_iter()
@@ -44,7 +49,7 @@ pub(in crate::cli) async fn running(
                     request::api(client, kind, namespace),
                     ListParams::default().labels(names::MANAGED),
                 );
-                list_pages(&api, plural, managed, |object| {
+                list_matching(&api, plural, managed, is_released, |object| {
                     let uid = Uid::from(object.uid().unwrap_or_default().as_str());
                     let releasing = limits.iter().filter(|it| it.released.contains(&uid));
                     found.extend(releasing.filter_map(|limit| {

@@ -55,7 +55,7 @@ pub(in crate::cli) struct RequestInfo {
     /// Whether the request is known to have been written after the pod was created. Only
     /// [`pods::read`] sets it.
     pub(in crate::cli) is_annotated_later: bool,
-    /// Symptoms of a pod that is not doing its work. Only [`pods::read`] fills them in.
+    /// Symptoms of a pod that is not doing its work.
     pub(in crate::cli) health: Health,
 }
 

@@ -8,14 +8,12 @@ use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _};
 use k8s_openapi::api::core::v1::Node;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use kube::{Client, ResourceExt as _};
+use kube::Client;
+use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::health::{self, Problem, Severity};
 use super::request::{self, HolderInfo, ObjectKeys, READS_MAX, ReadFailure};
 use super::{job_health, limits, pods, rows};
-use crate::api::names;
-use crate::cli::objects::list_pages;
 use crate::controller::translate;
 use crate::ledger::{
     End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Span, Stall, Uid,
@@ -230,18 +228,7 @@ pub(in crate::cli) async fn inspect_where(
 async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<ReadFailure>) {
     let mut holder_info = HolderInfo::new();
     if keys.len() > LOOKUPS_MAX {
-        let api = request::api(client, HolderKind::Pod, None);
-        let managed = ListParams::default().labels(names::MANAGED);
-        let listed = list_pages(&api, "pods", managed, |pod| {
-            let uid = Uid::from(pod.uid().unwrap_or_default().as_str());
-            if keys.contains_key(&uid)
-                && let Ok(pod) = pods::read(&pod, None)
-            {
-                holder_info.insert(uid, Some(pod));
-            }
-        });
-        // Pods that cannot be listed are looked up below, or counted as unread.
-        let _ = listed.await;
+        holder_info = pods::list_holders(client, None, keys).await;
     }
     let mut rest = keys.clone();
     rest.retain(|uid, _| !holder_info.contains_key(uid));

@@ -8,6 +8,7 @@ use kube::api::DynamicObject;
 
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::table::printable;
+use crate::controller::translate::MetaWire;
 
 /// The one workload kind that owns its pods indirectly through Jobs.
 pub(in crate::cli) const CRON_JOB: &str = "CronJob";
@@ -51,6 +52,12 @@ impl<'a> OwnerInfo<'a> {
             controller: owners.iter().find(|it| it.controller == Some(true)),
             template: labels.and_then(|labels| labels.get(HASH)),
         }
+    }
+}
+
+impl<'a> From<&'a MetaWire> for OwnerInfo<'a> {
+    fn from(pod: &'a MetaWire) -> Self {
+        Self::new(&pod.owner_references, Some(&pod.labels))
     }
 }
 

@@ -135,6 +135,12 @@ impl LeftAlone {
 }
 
 impl JobWire {
+    /// Returns the number of pods that the Job runs in parallel.
+    #[cfg(feature = "cli")]
+    pub(crate) fn parallelism(&self) -> usize {
+        usize::try_from(self.spec.parallelism.unwrap_or(1)).unwrap_or(1)
+    }
+
     /// Returns the PriorityClass name of the Job's pods, or an empty string for the default.
     pub(in crate::controller) fn priority_class(&self) -> &str {
         &self.spec.template.spec.priority_class_name
@@ -184,7 +190,8 @@ impl JobWire {
         expects_pods && pods == [0; 4] && !self.is_finished()
     }
 
-    fn is_finished(&self) -> bool {
+    /// Returns whether the Job is complete or has failed.
+    pub(crate) fn is_finished(&self) -> bool {
         let is_terminal = |it: &JobConditionWire| {
             matches!(it.kind.as_str(), "Complete" | "Failed") && it.status == "True"
         };

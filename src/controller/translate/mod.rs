@@ -25,6 +25,8 @@ pub(crate) use limit::RELEASES_MAX;
 pub(crate) use limit::label_map;
 pub use limit::limit;
 pub(crate) use limit::{LimitWire, limit_of};
+#[cfg(feature = "cli")]
+pub(crate) use parse_guard::MetaWire;
 pub(crate) use parse_guard::{MetaOnly, ParseGuard};
 pub use patch::request_patch;
 pub(crate) use patch::{add, metadata_path, remove};

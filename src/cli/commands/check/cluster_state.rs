@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::ResourceExt as _;
-use kube::api::{Api, DynamicObject, ListParams};
+use kube::api::{Api, ListParams};
 
 use super::{CheckContext, Finding};
 use crate::api::{self, names, served};
 use crate::cli::error::CliError;
-use crate::cli::objects::list_pages;
+use crate::cli::objects::list_as;
 use crate::cli::output::format;
 use crate::cli::query::controller_health::{
     ControllerHealth, Controllers, ungate_command, unserved_message,
 };
 use crate::cli::query::snapshot::{self, Snapshot};
-use crate::cli::query::{limits, pods, request};
+use crate::cli::query::{limits, request};
+use crate::controller::translate::{self, PodWire};
 use crate::ledger::{HolderKind, LimitObject, Micros, RequestView, Uid};
 
 /// The version of this binary, and of the CRDs in the matching chart.
@@ -176,18 +177,16 @@ async fn pods(
     let controllers = Controllers::read(&context.client, &context.clock).await;
     let (mut uncounted, mut unserved) = (Vec::new(), BTreeSet::new());
     let api = request::api(&context.client, HolderKind::Pod, None);
-    let listed = list_pages(&api, "pods", live, |pod| {
-        let namespace = pod.namespace().unwrap_or_default();
+    let listed = list_as(&api, "pods", live, |pod: PodWire| {
+        let namespace = pod.metadata.namespace.clone();
         if controllers.health_of(&namespace) == ControllerHealth::Unserved {
             // Ungated pods in an unserved namespace start immediately and are not counted, as
             // documented in operations.md.
-            if is_gated(&pod) {
+            if pod.gate_index().is_some() {
                 unserved.insert(namespace);
             }
-        } else if is_uncounted(&pod, holders)
-            && let Ok(pod) = pods::read(&pod, None)
-        {
-            uncounted.push(pod.view);
+        } else if is_uncounted(&pod, holders) {
+            uncounted.push(translate::pod(pod, None));
         }
     });
     let counted = match listed.await {
@@ -266,8 +265,8 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
 
 /// Returns whether a pod requests slots or locks and is ungated, although no grant is recorded in a
 /// limit or on the pod.
-fn is_uncounted(pod: &DynamicObject, holders: &BTreeSet<Uid>) -> bool {
-    let annotations = pod.annotations();
+fn is_uncounted(pod: &PodWire, holders: &BTreeSet<Uid>) -> bool {
+    let annotations = &pod.metadata.annotations;
     let requests = [names::SLOTS, names::LOCKS]
         .iter()
         .any(|it| annotations.contains_key(*it));
@@ -275,14 +274,7 @@ fn is_uncounted(pod: &DynamicObject, holders: &BTreeSet<Uid>) -> bool {
     if !requests || mirror || annotations.contains_key(names::GRANTED) {
         return false;
     }
-    let uid = pod.uid().unwrap_or_default();
-    !is_gated(pod) && !holders.contains(&Uid::from(uid.as_str()))
-}
-
-/// Returns whether a pod has Sluice's scheduling gate.
-fn is_gated(pod: &DynamicObject) -> bool {
-    let gates = pod.data["spec"]["schedulingGates"].as_array();
-    gates.is_some_and(|gates| gates.iter().any(|it| it["name"] == names::GATE))
+    pod.gate_index().is_none() && !holders.contains(pod.metadata.uid.as_str())
 }
 
 /// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
@@ -296,6 +288,7 @@ pub(super) fn join_truncated(names: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kube::api::DynamicObject;
     use serde_json::json;
 
     use super::*;
@@ -317,7 +310,7 @@ mod tests {
 
     #[test]
     fn running_pod_without_a_grant_is_uncounted() {
-        let pod = |annotations: serde_json::Value, gates: serde_json::Value| -> DynamicObject {
+        let pod = |annotations: serde_json::Value, gates: serde_json::Value| -> PodWire {
             let pod = json!({"apiVersion": "v1", "kind": "Pod",
                 "metadata": {"name": "pod", "uid": "u", "annotations": annotations},
                 "spec": {"schedulingGates": gates}});
@@ -327,7 +320,7 @@ mod tests {
         let granted = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
         let rate = json!({"sluice.dev/rate-limits": "api"});
         let (no_holder, own_uid) = (BTreeSet::new(), BTreeSet::from([Uid::from("u")]));
-        let none = json!(null);
+        let none = json!([]);
         assert!(is_uncounted(
             &pod(requests.clone(), none.clone()),
             &no_holder

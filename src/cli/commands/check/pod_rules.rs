@@ -16,10 +16,11 @@ use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::api::request::{self, Amount, Mention, MentionKind};
 use crate::cli::error::CliError;
-use crate::cli::objects::list_pages;
+use crate::cli::objects::list_matching;
 use crate::cli::output::format;
 use crate::cli::query::snapshot::{self, Snapshot};
 use crate::cli::query::{self, limits, pods};
+use crate::controller::translate::MetaWire;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView};
 use crate::webhook::PodRules;
 use crate::webhook::pod_rules::recorded;
@@ -126,7 +127,14 @@ async fn list_pods(
     let selectors: Vec<_> = selectors.collect();
     let api = query::request::api(&context.client, HolderKind::Pod, None);
     let mut all: BTreeMap<String, RulePods> = BTreeMap::new();
-    list_pages(&api, "pods", ListParams::default(), |pod| {
+    let is_relevant = |pod: &MetaWire| {
+        let mut selectors = selectors.iter();
+        pod.annotations.contains_key(names::RULES)
+            || selectors.any(|(_, namespaces, selector)| {
+                namespaces.contains(pod.namespace.as_str()) && selector.matches(&pod.labels)
+            })
+    };
+    list_matching(&api, "pods", ListParams::default(), is_relevant, |pod| {
         let record = pod.annotations().get(names::RULES).into_iter();
         let applied: BTreeSet<&str> = record.flat_map(|it| recorded(it)).map(|it| it.0).collect();
         for rule in &applied {

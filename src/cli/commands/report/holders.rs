@@ -12,7 +12,7 @@ use crate::api::SlotClaim;
 use crate::api::names::{ADDRESSES, HOST};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
-use crate::cli::objects::list_all;
+use crate::cli::objects::{list_all, list_pages};
 use crate::cli::query::rows;
 use crate::ledger::{HolderKind, Lease, LimitObject};
 
@@ -101,14 +101,11 @@ fn host_in_default_description(description: &str) -> Option<&str> {
 async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError> {
     let api: Api<Pod> = Api::namespaced(server.client.clone(), namespace);
     let what = format!("pods in namespace {namespace}");
-    let all = list_all(&api, &what, |pod| {
-        // The addresses of a terminated pod may belong to another pod by now.
-        let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
-        pod.spec.as_ref().is_some_and(|it| it.node_name.is_some())
-            && !matches!(phase, Some("Succeeded" | "Failed"))
-    });
+    // The addresses of a terminated pod may belong to another pod by now.
+    let running = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
+    let running = kube::api::ListParams::default().fields(running);
     let mut pods = PodHosts::default();
-    for pod in all.await? {
+    let listed = list_pages(&api, &what, running, |pod| {
         let names = names(&pod);
         let owners = pod.owner_references().iter().map(|owner| owner.uid.clone());
         for uid in owners.chain(pod.uid()) {
@@ -124,7 +121,8 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError>
             let known = pods.by_name.entry(normalize_host(&name)).or_default();
             known.extend(names.iter().cloned());
         }
-    }
+    });
+    listed.await?;
     Ok(pods)
 }
 

@@ -7,13 +7,13 @@ use kube::api::{DynamicObject, ListParams};
 
 use crate::cli::args::{Server, kind, target};
 use crate::cli::error::{CliError, failed};
-use crate::cli::objects::list_pages;
+use crate::cli::objects::{list_as, list_matching};
 use crate::cli::output::format;
 use crate::cli::query::explain::holders;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::workload::{CRON_JOB, Workload};
 use crate::cli::query::{claims, jobs, limits, pods};
-use crate::controller::translate::{ExternalController, LeftAlone};
+use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Version};
 
 /// The object to explain.
@@ -179,9 +179,6 @@ async fn read_workload(
     let (mut count, mut waiting) = (0_usize, 0_usize);
     let mut best: Option<((u8, u64, Version), RequestInfo)> = None;
     let visit = |object: DynamicObject| {
-        if !workload.owns(&object) {
-            return;
-        }
         let Ok(pod) = pods::read(&object, priority_max) else {
             return;
         };
@@ -199,7 +196,8 @@ async fn read_workload(
         }
     };
     let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
-    list_pages(&api, "pods", ListParams::default(), visit).await?;
+    let is_owned = |pod: &MetaWire| workload.owns(pod);
+    list_matching(&api, "pods", ListParams::default(), is_owned, visit).await?;
     let Some((_, pod)) = best else {
         return Err(CliError::Missing(
             fallback.without_pods(workload, namespace),
@@ -220,12 +218,12 @@ async fn read_workload(
 /// generated name.
 async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliError> {
     let mut newest: Option<((bool, Option<Timestamp>), String)> = None;
-    let visit = |job: DynamicObject| {
+    let is_owned = |job: &MetaWire| {
         // The owner reference of a manual run is not always marked as the controller.
-        let mut owners = job.owner_references().iter();
-        if !owners.any(|it| it.kind == cron.kind && it.name == cron.name) {
-            return;
-        }
+        let mut owners = job.owner_references.iter();
+        owners.any(|owner| owner.kind == cron.kind && owner.name == cron.name)
+    };
+    let visit = |job: DynamicObject| {
         let mut conditions = job.data["status"]["conditions"]
             .as_array()
             .into_iter()
@@ -239,7 +237,7 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
             .max(Some(((!is_finished, created), job.name_any())));
     };
     let api = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
-    list_pages(&api, "jobs", ListParams::default(), visit).await?;
+    list_matching(&api, "jobs", ListParams::default(), is_owned, visit).await?;
     let (_, name) = newest.ok_or_else(|| {
         CliError::Missing(format!(
             "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, or use -n to select another namespace",
@@ -252,13 +250,13 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
 /// Finds a workload called `name` that has pods, for when the user omitted the kind.
 async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
     let mut found = None;
-    let visit = |pod: DynamicObject| {
-        let workload = Workload::of(&pod).filter(|it| it.name == name);
+    let visit = |pod: MetaOnly| {
+        let workload = Workload::of(&pod.metadata).filter(|it| it.name == name);
         found = found.take().or(workload);
     };
     let api = request::api(&server.client, HolderKind::Pod, Some(&server.namespace));
     // This only provides a hint, so errors are ignored.
-    let _ = list_pages(&api, "pods", ListParams::default(), visit).await;
+    let _ = list_as(&api, "pods", ListParams::default(), visit).await;
     found
 }
 
