@@ -2132,7 +2132,7 @@ rules:
   - validatingadmissionpolicybindings
   - mutatingadmissionpolicies
   - mutatingadmissionpolicybindings
-  verbs: [list]
+  verbs: [list, watch]
 ---
 # Roles for users. None of them includes */status: only the controller writes it.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -101,5 +101,13 @@ pub(super) const RELIST_INTERVAL: Duration = Duration::from_secs(600);
 pub(super) const CRD_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// CRD check interval while fields are missing.
 pub(super) const OUTDATED_CRD_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval between checks that the admission policies are enforced.
+/// Minimum interval between checks that the admission policies are enforced.
 pub(super) const POLICY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between those checks while the watches report no change.
+pub(super) const POLICY_RESYNC_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Duration of the watch requests of a cluster-wide leader. A silent server delays events this long.
+pub(super) const WATCH_SECONDS_MIN: u32 = 8;
+/// Duration of watch requests on which no grant depends: a standby's, and those for policies.
+pub(super) const IDLE_WATCH_SECONDS: u32 = 120;
+/// Maximum duration of watch requests. With jitter, it stays below the 295 s that kube accepts.
+pub(super) const WATCH_SECONDS_MAX: u32 = 250;

@@ -68,6 +68,14 @@ impl<I: Interceptor> Transport for Intercepted<I> {
         self.transport.watch(kind, namespace)
     }
 
+    fn set_watch_seconds(&self, seconds: u32) {
+        self.transport.set_watch_seconds(seconds);
+    }
+
+    fn policy_changes(&self) -> BoxStream<'static, ()> {
+        self.transport.policy_changes()
+    }
+
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {
         let request = self.transport.write_child(write);
         self.interceptor.intercept(WriteKind::Child, request).await

@@ -16,8 +16,11 @@ use kube::{Api, Client};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tracing::warn;
 
+use super::config::WATCH_SECONDS_MIN;
+use super::short_watch::WatchSeconds;
 use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
     Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
@@ -50,6 +53,7 @@ pub struct KubeTransport {
     clock: ServerClock,
     priority_max: Option<i32>,
     priorities: Priorities,
+    watch_seconds: watch::Sender<u32>,
 }
 
 impl KubeTransport {
@@ -60,7 +64,12 @@ impl KubeTransport {
             clock,
             priority_max,
             priorities: Priorities::default(),
+            watch_seconds: watch::Sender::new(WATCH_SECONDS_MIN),
         }
+    }
+
+    fn watch_seconds(&self) -> WatchSeconds {
+        WatchSeconds(self.watch_seconds.subscribe())
     }
 
     /// Sends one request. If the server is overloaded, waits for its `Retry-After` delay before
@@ -173,17 +182,24 @@ impl KubeTransport {
     fn watch_pods(&self, api: Api<ParseGuard<PodWire>>) -> BoxStream<'static, Watched> {
         let this = self.clone();
         watched(
-            lists::watch(api, Config::default().labels(&managed_selector())),
+            lists::watch(
+                api,
+                Config::default().labels(&managed_selector()),
+                self.watch_seconds(),
+            ),
             move |pod| Ok(Object::Request(Box::new(this.pod(pod.read()?)))),
         )
     }
 
     fn watch_claims(&self, api: Api<DynamicObject>) -> BoxStream<'static, Watched> {
         let priority_max = self.priority_max;
-        watched(lists::watch(api, Config::default()), move |object| {
-            let claim = translate::claim(object, priority_max);
-            Ok(Object::Request(Box::new(claim)))
-        })
+        watched(
+            lists::watch(api, Config::default(), self.watch_seconds()),
+            move |object| {
+                let claim = translate::claim(object, priority_max);
+                Ok(Object::Request(Box::new(claim)))
+            },
+        )
     }
 
     fn watch_limits(
@@ -192,10 +208,13 @@ impl KubeTransport {
         api: Api<ParseGuard<LimitWire>>,
     ) -> BoxStream<'static, Watched> {
         let kind = limit_kind(kind);
-        watched(lists::watch(api, Config::default()), move |limit| {
-            let limit = translate::limit_of(kind, limit.read()?);
-            Ok(Object::Limit(Box::new(limit)))
-        })
+        watched(
+            lists::watch(api, Config::default(), self.watch_seconds()),
+            move |limit| {
+                let limit = translate::limit_of(kind, limit.read()?);
+                Ok(Object::Limit(Box::new(limit)))
+            },
+        )
     }
 
     fn api<K>(&self, kind: Kind, namespace: Option<&Name>) -> Api<K>
@@ -255,12 +274,25 @@ impl Transport for KubeTransport {
             Kind::Claim => self.watch_claims(self.api(kind, namespace)),
             Kind::Limit | Kind::Lock => self.watch_limits(kind, self.api(kind, namespace)),
             Kind::Namespace => {
-                let events = lists::watch_newest(self.api(kind, None), Config::default());
+                let events = lists::watch_newest(
+                    self.api(kind, None),
+                    Config::default(),
+                    self.watch_seconds(),
+                );
                 watched(events, |object| Ok(wire::namespace(object)))
             }
             // Nodes and policies are read on demand, and the Lease has a separate watch.
             Kind::Node | Kind::Policy | Kind::Lease => futures::stream::pending().boxed(),
         }
+    }
+
+    fn set_watch_seconds(&self, seconds: u32) {
+        self.watch_seconds
+            .send_if_modified(|current| std::mem::replace(current, seconds) != seconds);
+    }
+
+    fn policy_changes(&self) -> BoxStream<'static, ()> {
+        policy_check::changes(&self.client)
     }
 
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {
@@ -407,7 +439,7 @@ impl Transport for KubeTransport {
         let api: Api<DynamicObject> = self.api(Kind::Lease, at.namespace.as_ref());
         // The controller's role only grants access to this one Lease.
         let config = Config::default().fields(&format!("metadata.name={}", at.name));
-        lease_events(lists::watch_newest(api, config))
+        lease_events(lists::watch_newest(api, config, WatchSeconds::shortest()))
     }
 
     fn server_micros(&self) -> u64 {

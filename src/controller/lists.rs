@@ -15,11 +15,12 @@ use kube::api::{ListParams, WatchEvent, WatchParams};
 use kube::runtime::watcher::{self, Config, Error, Event};
 use tracing::debug;
 
+use super::page;
+use super::short_watch::{self, WatchSeconds};
 use super::transport::Failure;
 use super::watch_backoff::with_backoff;
 pub(crate) use super::wire::Listable;
 use super::wire::{after_retry_delay, responds_within};
-use super::{page, short_watch};
 
 /// Timeout for the next page of a list.
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,36 +47,45 @@ type Listing<K> = BoxStream<'static, kube::Result<Listed<K>>>;
 pub(super) fn watch<K: Listable>(
     api: Api<K>,
     selector: Config,
+    seconds: WatchSeconds,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    list_and_watch(api, selector, streamed)
+    list_and_watch(api, selector, seconds, streamed)
 }
 
 /// Like [`watch`], but starts with a paginated list.
 pub(super) fn watch_newest<K: Listable>(
     api: Api<K>,
     selector: Config,
+    seconds: WatchSeconds,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    watch_pages(api, selector, PAGE_SIZE)
+    list_and_watch(api, selector, seconds, |api, selector| {
+        paginated(api, selector, PAGE_SIZE)
+    })
 }
 
 /// Like [`watch_newest`], with a custom page size for objects small enough to allow larger pages.
 ///
 /// This is faster than a streaming list, which costs the API server twice the CPU time and finishes
 /// up to a second late.
+#[cfg(feature = "cli")]
 pub(crate) fn watch_pages<K: Listable>(
     api: Api<K>,
     selector: Config,
     page_size: u32,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    list_and_watch(api, selector, move |api, selector| {
-        paginated(api, selector, page_size)
-    })
+    list_and_watch(
+        api,
+        selector,
+        WatchSeconds::shortest(),
+        move |api, selector| paginated(api, selector, page_size),
+    )
 }
 
 /// kube's watcher cannot do this, because it has one timeout for a streaming list and its watches.
 fn list_and_watch<K: Listable>(
     api: Api<K>,
     selector: Config,
+    seconds: WatchSeconds,
     list: impl Fn(Api<K>, &Config) -> Listing<K> + Send + 'static,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
     let (watched, params) = (api.clone(), watch_params(&selector, WatchParams::default()));
@@ -87,8 +97,9 @@ fn list_and_watch<K: Listable>(
             Ok(Listed::End(version)) => (Ok(Event::InitDone), Some(version)),
             Err(error) => (Err(Error::InitialListFailed(error)), None),
         };
-        let changes =
-            version.map(|it| short_watch::changes(watched.clone(), params.clone(), it).boxed());
+        let changes = version.map(|it| {
+            short_watch::changes(watched.clone(), params.clone(), it, seconds.clone()).boxed()
+        });
         stream::iter([event]).chain(stream::iter(changes).flatten())
     });
     with_backoff(events.boxed()).boxed()
@@ -260,7 +271,11 @@ mod tests {
 
     /// Renders the events of a watch up to the end of its initial list.
     async fn rendered(responses: &[(u16, String)]) -> String {
-        let mut watch = watch(server(responses), Config::default());
+        let mut watch = watch(
+            server(responses),
+            Config::default(),
+            WatchSeconds::shortest(),
+        );
         let mut rendered = String::new();
         loop {
             match watch.next().await.unwrap().unwrap() {
@@ -314,7 +329,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn watch_uses_paged_list_after_stream_error() {
         let responses = [failing(), (200, page("a", ""))];
-        let mut watch = watch(server(&responses), Config::default());
+        let mut watch = watch(
+            server(&responses),
+            Config::default(),
+            WatchSeconds::shortest(),
+        );
         let mut listed = Vec::new();
         loop {
             match watch.next().await.unwrap() {

@@ -40,6 +40,7 @@ pub mod translate;
 #[doc(hidden)]
 pub mod transport;
 mod watch_backoff;
+mod watch_pacing;
 mod watches;
 mod wire;
 

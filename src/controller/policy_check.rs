@@ -8,26 +8,35 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, future};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kube::core::GroupVersionKind;
+use kube::runtime::watcher::{Config, Error, Event};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::config::POLICY_CHECK_INTERVAL;
+use super::config::{IDLE_WATCH_SECONDS, POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
 use super::kube_transport::SharedTransport;
+use super::lists;
+use super::short_watch::WatchSeconds;
+use super::translate::{MetaOnly, ParseGuard};
 use super::transport::{Failure, Kind, Object};
 use super::watches::DriverMessage;
-use super::wire::failure;
+use super::wire::{Listable, failure};
 use crate::ledger::{Command, Name};
 
 /// Grace period after startup during which missing policies cause no warning: an install creates
 /// them after the Deployment.
 const INSTALL_GRACE: Duration = Duration::from_secs(10);
+const POLICY_KINDS: [&str; 2] = ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"];
+/// The maximum number of changes that are merged into one check.
+const MERGED_CHANGES_MAX: usize = 256;
 
-/// Checks the `expected` policies periodically and reports missing ones to the ledger. Sets
-/// `unguarded` while any is missing.
+/// Checks the `expected` policies after each change, and reports missing ones to the ledger.
+/// Sets `unguarded` while any is missing.
 pub(super) async fn check_periodically(
     transport: SharedTransport,
     expected: Vec<Name>,
@@ -38,6 +47,7 @@ pub(super) async fn check_periodically(
     let mut readable = true;
     let mut logged = String::new();
     let warn_from = Instant::now() + INSTALL_GRACE;
+    let mut changes = transport.policy_changes().ready_chunks(MERGED_CHANGES_MAX);
     loop {
         match transport.list(Kind::Policy, None).await {
             Ok(found) => {
@@ -68,6 +78,10 @@ pub(super) async fn check_periodically(
             Err(_) => {}
         }
         tokio::time::sleep(POLICY_CHECK_INTERVAL).await;
+        // Keep polling until the last result has been read and logged.
+        if readable && reported.as_ref() == Some(&logged) {
+            let _ = tokio::time::timeout(POLICY_RESYNC_INTERVAL, changes.next()).await;
+        }
     }
 }
 
@@ -89,16 +103,41 @@ fn missing(expected: &[Name], found: &[Object]) -> String {
     missing.map(Name::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// Lists the enforced admission policies. Reads from the API server's cache because this runs every
-/// few seconds.
+fn api<K: Listable>(client: &kube::Client, kind: &str) -> Api<K> {
+    let kind = GroupVersionKind::gvk("admissionregistration.k8s.io", "v1", kind);
+    Api::all_with(client.clone(), &ApiResource::from_gvk(&kind))
+}
+
+/// Yields when a policy or binding changes. It also yields for each watch error, so that a
+/// controller without permission to watch them falls back to polling.
+pub(super) fn changes(client: &kube::Client) -> BoxStream<'static, ()> {
+    let kinds = POLICY_KINDS
+        .into_iter()
+        .flat_map(|kind| [kind.to_owned(), format!("{kind}Binding")]);
+    let watches = kinds.map(|kind| {
+        let api: Api<ParseGuard<MetaOnly>> = api(client, &kind);
+        let seconds = WatchSeconds::fixed(IDLE_WATCH_SECONDS);
+        // Older servers do not have mutating policies.
+        lists::watch_newest(api, Config::default(), seconds)
+            .take_while(|event| future::ready(!event.as_ref().is_err_and(is_not_served)))
+    });
+    stream::select_all(watches)
+        .filter(|event| future::ready(!matches!(event, Ok(Event::Init | Event::InitApply(_)))))
+        .map(drop)
+        .boxed()
+}
+
+fn is_not_served(error: &Error) -> bool {
+    matches!(error, Error::InitialListFailed(kube::Error::Api(status)) if status.code == 404)
+}
+
+/// Lists the enforced admission policies. The lists are consistent, because a cache could predate
+/// the change that triggered the check.
 pub(super) async fn list_enforced(client: &kube::Client) -> Result<Vec<Object>, Failure> {
-    let params = ListParams::default().match_any();
+    let params = ListParams::default();
+    let api = |kind: &str| api::<DynamicObject>(client, kind);
     let mut found = Vec::new();
-    for kind in ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"] {
-        let api = |kind: &str| -> Api<DynamicObject> {
-            let kind = GroupVersionKind::gvk("admissionregistration.k8s.io", "v1", kind);
-            Api::all_with(client.clone(), &ApiResource::from_gvk(&kind))
-        };
+    for kind in POLICY_KINDS {
         let policies = match api(kind).list_metadata(&params).await.map_err(failure) {
             Ok(policies) => policies,
             // Older servers do not have mutating policies.

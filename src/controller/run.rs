@@ -23,7 +23,7 @@ use super::leader_election::{self, Candidacy};
 use super::metrics::Metrics;
 use super::transport::{Kind, Transport};
 use super::watches::{self, DriverMessage};
-use super::{crd_check, events, faults, leader_only, policy_check, sweep};
+use super::{crd_check, events, faults, leader_only, policy_check, sweep, watch_pacing};
 use crate::client::random;
 use crate::election::{Heartbeat, Loss};
 use crate::ledger::{Ledger, Name, Options};
@@ -117,6 +117,8 @@ pub async fn run_with_history(
         metrics.clone(),
     ));
     let mandate = candidacy.as_ref().map(|it| it.mandate.clone());
+    let pacing = watch_pacing::pace(Arc::clone(&transport), pending_lists, mandate.clone());
+    tasks.spawn(pacing);
     let (terms, terms_rx) = mpsc::channel(TERMS_MAX);
     if let Some(election) = &config.election {
         tasks.spawn(leader_election::announce(

@@ -4,7 +4,6 @@
 //! client opens a new connection for each watch request, so such a server delays events only until
 //! the next one. Tested by `tests/it/faults/api_servers.rs`.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
@@ -12,23 +11,46 @@ use futures::{Stream, StreamExt as _};
 use kube::api::{WatchEvent, WatchParams};
 use kube::runtime::watcher::{self, Error, Event};
 use kube::{Api, ResourceExt as _};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::config::WATCH_SECONDS_MIN;
 use super::wire::{Listable, responds_within};
+use crate::election::changed;
 
-/// The server-side timeout of a request. It varies, so that watches do not reconnect together.
-const SECONDS: RangeInclusive<u32> = 7..=9;
 /// How long a request may be silent after its timeout.
 const END_MARGIN: Duration = Duration::from_secs(1);
-/// Timeout for the response headers.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the response headers. API Priority and Fairness queues a request for up to 15 s.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The minimum interval between requests, for a proxy that ends each immediately.
 const START_INTERVAL: Duration = Duration::from_millis(100);
 /// After no server has responded for this long, etcd may have been restored from a backup. A watch
 /// from a version that does not exist yet reports no error, so only a list reveals that.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
+/// The average duration of a watch request. A change also ends the current request.
+#[derive(Clone)]
+pub(super) struct WatchSeconds(pub(super) watch::Receiver<u32>);
+
+impl WatchSeconds {
+    pub(super) fn fixed(seconds: u32) -> Self {
+        Self(watch::channel(seconds).1)
+    }
+
+    pub(super) fn shortest() -> Self {
+        Self::fixed(WATCH_SECONDS_MIN)
+    }
+
+    /// Returns the next timeout. It varies, so that watches do not reconnect together.
+    fn next(&mut self) -> u32 {
+        let average = *self.0.borrow_and_update();
+        let jitter = average / 8;
+        fastrand::u32(average - jitter..=average + jitter)
+    }
+}
+
 struct ShortWatch<K> {
+    seconds: WatchSeconds,
     api: Api<K>,
     params: WatchParams,
     /// The version to resume from, or `None` if the caller must list again.
@@ -46,8 +68,10 @@ pub(super) fn changes<K: Listable>(
     api: Api<K>,
     params: WatchParams,
     version: String,
+    seconds: WatchSeconds,
 ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
     let watch = ShortWatch {
+        seconds,
         api,
         params,
         version: Some(version),
@@ -64,8 +88,12 @@ impl<K: Listable> ShortWatch<K> {
         loop {
             self.version.as_ref()?;
             let deadline = self.ends_at.max(Instant::now()) + END_MARGIN;
-            let event = timeout_at(deadline, self.events.next()).await;
-            let error = match event.unwrap_or(None) {
+            let event = tokio::select! {
+                biased;
+                () = changed(&mut self.seconds.0) => None,
+                event = timeout_at(deadline, self.events.next()) => event.unwrap_or(None),
+            };
+            let error = match event {
                 None => match self.start().await {
                     Ok(()) => continue,
                     Err(error) => error,
@@ -97,7 +125,7 @@ impl<K: Listable> ShortWatch<K> {
         self.events = stream::empty().boxed();
         sleep_until(self.next_start).await;
         self.next_start = Instant::now() + START_INTERVAL;
-        let seconds = fastrand::u32(SECONDS);
+        let seconds = self.seconds.next();
         let params = self.params.clone().timeout(seconds);
         let version = self.version.clone().unwrap_or_default();
         let started = responds_within(START_TIMEOUT, self.api.watch(&params, &version)).await;
@@ -139,7 +167,7 @@ mod tests {
 
     /// Watches a server that sends one event per request and then goes silent, and finally refuses
     /// connections. Returns the second and version of each request until the watch ends.
-    async fn requests(events: &'static [&str]) -> Vec<(u64, String)> {
+    async fn requests(events: &'static [&str], seconds: WatchSeconds) -> Vec<(u64, String)> {
         let (started, (sender, requests)) = (Instant::now(), mpsc::channel());
         let mut events = events.iter().zip(2..);
         let server = tower::service_fn(move |request: Request<Body>| {
@@ -163,15 +191,24 @@ mod tests {
         });
         let api =
             Api::<DynamicObject>::all_with(kube::Client::new(server, "ns"), &resource(Kind::Claim));
-        with_backoff(changes(api, WatchParams::default(), "1".to_owned()))
-            .count()
-            .await;
+        with_backoff(changes(
+            api,
+            WatchParams::default(),
+            "1".to_owned(),
+            seconds,
+        ))
+        .count()
+        .await;
         requests.try_iter().collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn silent_watch_resumes_until_its_version_expires() {
-        let requests = requests(&["ADDED", "BOOKMARK", "DELETED", "ERROR"]).await;
+        let requests = requests(
+            &["ADDED", "BOOKMARK", "DELETED", "ERROR"],
+            WatchSeconds::shortest(),
+        )
+        .await;
         assert!(
             requests.iter().map(|it| &it.1).eq(["1", "2", "3", "4"]),
             "{requests:?}"
@@ -184,7 +221,26 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn new_leader_does_not_wait_for_the_end_of_a_long_watch() {
+        let (seconds, receiver) = watch::channel(120);
+        tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_secs(30)).await;
+            seconds.send_replace(WATCH_SECONDS_MIN);
+        });
+        let requests = requests(&["ADDED", "ADDED", "ERROR"], WatchSeconds(receiver)).await;
+        assert_eq!(requests[1], (30, "2".to_owned()));
+        assert!(requests[2].0 <= 40, "{requests:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn outage_requires_a_list() {
-        assert_eq!(requests(&[]).await.last().unwrap().0, OUTAGE_MIN.as_secs());
+        assert_eq!(
+            requests(&[], WatchSeconds::shortest())
+                .await
+                .last()
+                .unwrap()
+                .0,
+            OUTAGE_MIN.as_secs()
+        );
     }
 }

@@ -243,6 +243,14 @@ pub trait Transport: Send + Sync + 'static {
     /// Watches all objects of a kind. The stream never ends, and relists whenever necessary.
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched>;
 
+    /// Sets how long the requests of [`Self::watch`] last. The default suits simulated servers.
+    fn set_watch_seconds(&self, _seconds: u32) {}
+
+    /// Yields whenever an admission policy may have changed. The default makes the controller poll.
+    fn policy_changes(&self) -> BoxStream<'static, ()> {
+        Box::pin(futures::stream::repeat(()))
+    }
+
     /// Creates, updates or deletes a derived limit, subject to the preconditions in `write`.
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure>;
 

@@ -56,7 +56,7 @@ rules:
   - validatingadmissionpolicybindings
   - mutatingadmissionpolicies
   - mutatingadmissionpolicybindings
-  verbs: [list]
+  verbs: [list, watch]
 {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -26,8 +26,8 @@ use crate::webhook::Webhook;
 /// Connection timeout, including the TLS handshake. Short, so that an attempt made just before the
 /// API server recovers fails quickly, but over three seconds so that slow servers stay reachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Maximum idle time on a connection. A healthy watch is never silent for this long.
-const READ_TIMEOUT: Duration = Duration::from_secs(70);
+/// Maximum idle time on a connection. It exceeds the longest watch request, which can be silent.
+const READ_TIMEOUT: Duration = Duration::from_secs(290);
 /// The API server derives the field manager of a write from this header.
 const USER_AGENT: &str = concat!("sluice-controller/", env!("CARGO_PKG_VERSION"));
 /// The admission policies of a Helm release named `sluice`.

@@ -43,7 +43,11 @@ impl KubeTransport {
 
     pub(super) fn watch_jobs(&self, api: Api<ParseGuard<JobWire>>) -> BoxStream<'static, Watched> {
         let (this, reader) = (self.clone(), self.clone());
-        let events = lists::watch(api, Config::default().labels(&managed_selector()));
+        let events = lists::watch(
+            api,
+            Config::default().labels(&managed_selector()),
+            self.watch_seconds(),
+        );
         let events = events.then(move |event| {
             let this = this.clone();
             async move {

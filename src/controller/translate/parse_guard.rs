@@ -42,9 +42,17 @@ pub(crate) struct MetaWire {
 }
 
 /// An object of which only the metadata is deserialized.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct MetaOnly {
     pub(crate) metadata: MetaWire,
+}
+
+impl Wire for MetaOnly {
+    const KIND_NAME: &'static str = "object";
+
+    fn metadata(&self) -> &MetaWire {
+        &self.metadata
+    }
 }
 
 /// An object from a list or watch, which may have failed to parse.

@@ -38,10 +38,10 @@ pub(super) const CLUSTER_WIDE: [&str; 1] = ["/namespaces list watch"];
 pub(super) const CLUSTER_SCOPED: [&str; 6] = [
     "/nodes get",
     "scheduling.k8s.io/priorityclasses list",
-    "admissionregistration.k8s.io/validatingadmissionpolicies list",
-    "admissionregistration.k8s.io/validatingadmissionpolicybindings list",
-    "admissionregistration.k8s.io/mutatingadmissionpolicies list",
-    "admissionregistration.k8s.io/mutatingadmissionpolicybindings list",
+    "admissionregistration.k8s.io/validatingadmissionpolicies list watch",
+    "admissionregistration.k8s.io/validatingadmissionpolicybindings list watch",
+    "admissionregistration.k8s.io/mutatingadmissionpolicies list watch",
+    "admissionregistration.k8s.io/mutatingadmissionpolicybindings list watch",
 ];
 /// The controller's permissions in the release namespace, for leader election.
 pub(super) const LEADER_ELECTION: [&str; 3] = [
