@@ -3,7 +3,7 @@
 //! `request/observe.rs` updates the request itself. This module only bounds the number of
 //! concurrent live reads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::Ledger;
 use crate::data::bounds::READS_IN_FLIGHT;
@@ -15,12 +15,26 @@ use crate::request::{DeletionEvidence, Request, classify};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct RequestReads {
     pending: BTreeSet<Uid>,
+    /// The order of arrival, so that repeated reads cannot starve a release. It can include requests
+    /// that are no longer pending.
+    order: VecDeque<Uid>,
     in_flight: usize,
 }
 
 impl RequestReads {
     pub(super) fn enqueue(&mut self, uid: &Uid) {
-        self.pending.insert(uid.clone());
+        if self.pending.insert(uid.clone()) {
+            self.order.push_back(uid.clone());
+        }
+    }
+
+    fn pop(&mut self) -> Option<Uid> {
+        while let Some(uid) = self.order.pop_front() {
+            if self.pending.remove(&uid) {
+                return Some(uid);
+            }
+        }
+        None
     }
 
     pub(super) fn forget(&mut self, uid: &Uid) {
@@ -33,7 +47,7 @@ impl Ledger {
     pub(super) fn start_reads(&mut self) -> bool {
         let mut started = false;
         while self.reads.in_flight < READS_IN_FLIGHT {
-            let Some(uid) = self.reads.pending.pop_first() else {
+            let Some(uid) = self.reads.pop() else {
                 break;
             };
             let request = self.requests.get_mut(&uid);
@@ -254,5 +268,21 @@ impl Ledger {
                 self.work_queue.request(uid);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_start_in_order_of_arrival() {
+        let mut reads = RequestReads::default();
+        for uid in ["c", "a", "forgotten", "c", "b"] {
+            reads.enqueue(&uid.into());
+        }
+        reads.forget(&"forgotten".into());
+        let started: Vec<Uid> = std::iter::from_fn(|| reads.pop()).collect();
+        assert_eq!(started, ["c", "a", "b"].map(Uid::from));
     }
 }
