@@ -112,7 +112,7 @@ pub fn run_many(batch: &Batch, progress: impl Fn(u64) + Sync) -> Summary {
 
 /// Coverage targets for a batch of a few thousand seeds: each fault, and each row of the recovery table. A missed target
 /// indicates a gap in the simulation.
-pub const MUST_BE_REACHED: [&str; 109] = [
+pub const MUST_BE_REACHED: [&str; 110] = [
     "response: 409",
     "response: 422",
     "response: 429",
@@ -220,6 +220,7 @@ pub const MUST_BE_REACHED: [&str; 109] = [
     "tenant: a webhook hangs",
     "tenant: pod patches are rejected",
     "watch: compacted, relists",
+    "recounted beside a finished pod",
     "watch: loses an event",
     "watch: silent",
 ];

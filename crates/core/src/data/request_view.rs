@@ -316,6 +316,12 @@ impl RequestView {
         self.gates.ours.is_none()
     }
 
+    /// Returns `true` if the controller must still write to the object after it has finished, to
+    /// remove our finalizer or to delete the claim.
+    pub(crate) fn needs_cleanup(&self) -> bool {
+        self.finalizer || self.claim.is_some()
+    }
+
     /// Returns the reuse settings, if this is a reusable claim.
     pub fn reuse(&self) -> Option<&Reuse> {
         self.claim.as_ref()?.reuse.as_ref()

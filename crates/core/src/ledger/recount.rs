@@ -125,8 +125,7 @@ impl Ledger {
         let Some(limit) = self.context.limits.get(key) else {
             return Some(WritePurpose::Plain);
         };
-        let is_family = limit.spec().is_none_or(|spec| spec.family.is_some());
-        if is_family || limit.is_disabled() || limit.manual_quarantine().is_some() {
+        if !limit.can_recount() {
             return Some(WritePurpose::Plain);
         }
         let is_raising = match limit.recount() {

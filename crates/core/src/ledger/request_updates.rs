@@ -90,6 +90,10 @@ impl Ledger {
             self.work_queue.request(&uid);
             return;
         }
+        // A lease would have made the request known, so nothing remains to be released.
+        if view.end() == End::Confirmed && !view.needs_cleanup() {
+            return;
+        }
         if is_waiting {
             if !self.admit_request(&view) {
                 return;
@@ -182,7 +186,7 @@ impl Ledger {
                 if request.on_read_found(&view, now) {
                     self.on_request_restored(view);
                 } else {
-                    let unwatched = request.is_unwatched();
+                    let unwatched = request.stays_unwatched(&view);
                     self.observe_request(view.clone());
                     self.with_request(uid, |request, _, actions| {
                         request.apply_live_read(view, unwatched, now, actions);

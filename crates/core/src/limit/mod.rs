@@ -267,6 +267,17 @@ impl Limit {
         self.recount == RecountPhase::Done
     }
 
+    /// Returns `true` if the limit needs a recount, and nothing in its object prevents one.
+    pub(crate) fn is_recounting(&self) -> bool {
+        self.can_recount() && !self.is_counted()
+    }
+
+    /// Returns `false` for a family, and for a missing, disabled or manually quarantined limit.
+    pub(crate) fn can_recount(&self) -> bool {
+        let grants_slots = self.spec().is_some_and(|spec| spec.family.is_none());
+        grants_slots && !self.is_disabled() && self.manual_quarantine().is_none()
+    }
+
     /// Returns `true` if the status may be overwritten: it parses, is not from a later schema
     /// version, and has a plausible epoch.
     pub(crate) fn is_writable(&self) -> bool {

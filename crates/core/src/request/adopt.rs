@@ -10,6 +10,8 @@
 //! proves nothing, because users may have forged it. Until a live read confirms that an uncounted
 //! holder is still running, its slots are reserved tentatively.
 
+use std::collections::BTreeSet;
+
 use super::linger::Linger;
 use super::resolve::{resolve, worker_of};
 use super::{Action, Actions, Request};
@@ -18,6 +20,14 @@ use crate::data::{
 };
 use crate::limit::{Limit, NewLease};
 use crate::queue::Context;
+
+/// The limits that concern a running holder.
+pub(super) struct HeldLimits {
+    /// The limits that must count it.
+    pub(super) keys: Vec<LimitKey>,
+    /// The limits whose changes can affect `keys`.
+    referenced: BTreeSet<LimitKey>,
+}
 
 impl Request {
     /// Returns the lease that this running holder should have on a limit, or `None` if it does not
@@ -159,16 +169,25 @@ impl Request {
     /// Registers and returns the limits that the request holds, or held until its presumed
     /// termination. A recount of those limits includes it.
     pub(super) fn register_held(&self, context: &Context, actions: &mut Actions) -> Vec<LimitKey> {
-        if let Some(granted) = &self.view.granted {
-            let leases = granted.leases.iter();
-            let moved = leases.clone().filter_map(|it| self.moved_to(it, context));
-            let keys: Vec<LimitKey> = leases.map(|it| it.limit.clone()).chain(moved).collect();
-            actions.push(Action::References(keys.iter().cloned().collect()));
-            keys
-        } else {
+        let held = self.held_limits(context);
+        actions.push(Action::References(held.referenced));
+        held.keys
+    }
+
+    pub(super) fn held_limits(&self, context: &Context) -> HeldLimits {
+        let Some(granted) = &self.view.granted else {
             let resolved = resolve(&self.view, context);
-            actions.push(Action::References(resolved.referenced.clone()));
-            resolved.into_demand().into_keys().collect()
+            return HeldLimits {
+                referenced: resolved.referenced.clone(),
+                keys: resolved.into_demand().into_keys().collect(),
+            };
+        };
+        let leases = granted.leases.iter();
+        let moved = leases.clone().filter_map(|it| self.moved_to(it, context));
+        let keys: Vec<LimitKey> = leases.map(|it| it.limit.clone()).chain(moved).collect();
+        HeldLimits {
+            referenced: keys.iter().cloned().collect(),
+            keys,
         }
     }
 

@@ -299,9 +299,12 @@ impl Request {
     /// claims are retained, because a leader must remove the finalizer and eventually delete the
     /// claim.
     pub(crate) fn can_forget(&self) -> bool {
-        let ended = self.termination() == End::Confirmed;
-        let needs_cleanup = self.view.finalizer || self.is_claim();
-        (self.is_unwatched() || ended && !needs_cleanup) && self.held.is_empty()
+        self.is_finished() || self.is_unwatched() && self.held.is_empty()
+    }
+
+    /// Returns `true` if the request has terminated, has no lease, and needs no cleanup.
+    fn is_finished(&self) -> bool {
+        self.termination() != End::Live && self.held.is_empty() && !self.view.needs_cleanup()
     }
 
     pub(crate) fn queue_state(&self) -> &QueueState {

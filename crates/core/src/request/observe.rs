@@ -53,10 +53,10 @@ impl Request {
         contradicted
     }
 
-    /// Marks a request that was discovered by a list as unwatched, so that it is polled until the
-    /// watch delivers it. The list may be older than the watch, so the object may already be gone.
+    /// Schedules a live read of a request that was discovered by a list, unless the watch delivers
+    /// it first. The list may be older than the watch, so the object may already be gone.
     pub(crate) fn on_discovered_by_list(&mut self, now: Tick) {
-        self.presence.mark_unwatched();
+        self.presence.mark_listed();
         self.live_read.schedule(now.after(RECHECK_EVERY));
     }
 
@@ -138,8 +138,19 @@ impl Request {
         self.presence.is_unwatched()
     }
 
+    /// Returns `true` if the watch may not cover the object even though a live read found `view`.
+    ///
+    /// A listed object that still has our label needs no more reads: the watch has yet to deliver
+    /// its deletion.
+    pub(crate) fn stays_unwatched(&self, view: &RequestView) -> bool {
+        if self.presence.is_only_listed() {
+            return !view.managed;
+        }
+        self.is_unwatched()
+    }
+
     /// Applies the result of a live read, after `view` has been passed to
-    /// [`observe`](Self::observe). `unwatched` is the value of [`is_unwatched`](Self::is_unwatched)
+    /// [`observe`](Self::observe). `unwatched` is the value of [`Self::stays_unwatched`]
     /// before that call.
     pub(crate) fn apply_live_read(
         &mut self,

@@ -38,6 +38,9 @@ struct Observed {
 enum WatchState {
     /// The watch delivers changes to the object.
     Watched,
+    /// Only a recount's list has delivered the object. The watch may have delivered its deletion
+    /// before that.
+    Listed,
     /// The object may have changed since it was last observed.
     Unwatched,
     /// The watch delivered a DELETED event for the latest known version. If the object is gone,
@@ -131,13 +134,16 @@ impl Presence {
         }
     }
 
-    /// Records that the watch may not cover the object.
-    pub(super) fn mark_unwatched(&mut self) {
-        if let Some(observed) = &mut self.observed
-            && observed.watch == WatchState::Watched
-        {
-            observed.watch = WatchState::Unwatched;
+    /// Records that a list, and not the watch, has delivered the object.
+    pub(super) fn mark_listed(&mut self) {
+        if let Some(observed) = &mut self.observed {
+            observed.watch = WatchState::Listed;
         }
+    }
+
+    /// Returns `true` if nothing has been observed since [`mark_listed`](Self::mark_listed).
+    pub(super) fn is_only_listed(&self) -> bool {
+        self.watch() == WatchState::Listed
     }
 
     /// Records a DELETED event that carried version `last`, while `known` was the latest version.
@@ -162,13 +168,14 @@ impl Presence {
             return false;
         };
         observed.lost_at = known;
-        self.mark_unwatched();
+        if observed.watch != WatchState::Deleted {
+            observed.watch = WatchState::Unwatched;
+        }
         true
     }
 
-    /// Records that a live read found the object. A live read is no evidence about the watch, so
-    /// the caller passes the value of [`is_unwatched`](Self::is_unwatched) from before it observed
-    /// the version that was read.
+    /// Records that a live read found the object. The caller determines `was_unwatched` before it
+    /// observes the version that was read, which is no evidence about the watch.
     pub(super) fn on_found(&mut self, was_unwatched: bool) {
         if let Some(observed) = &mut self.observed {
             observed.watch = if was_unwatched {
@@ -188,7 +195,9 @@ impl Presence {
     pub(super) fn on_not_found(&mut self, may_leave_pods: impl FnOnce(DeletionEvidence) -> bool) {
         let evidence = match self.watch() {
             WatchState::Deleted => DeletionEvidence::Watched,
-            WatchState::Watched | WatchState::Unwatched => DeletionEvidence::Missed,
+            WatchState::Watched | WatchState::Listed | WatchState::Unwatched => {
+                DeletionEvidence::Missed
+            }
         };
         if !may_leave_pods(evidence) {
             self.mark_gone(evidence);

@@ -198,6 +198,9 @@ impl Request {
 
     /// Polls a request that the watch does not cover, and restores its label.
     fn poll_if_unwatched(&mut self, context: &Context, actions: &mut Actions) {
+        if self.is_finished() {
+            return;
+        }
         let may_exist = self.presence.may_exist();
         if self.is_unwatched() && !self.is_unresolved() && may_exist && !self.is_being_deleted() {
             self.request_read(context, actions);

@@ -301,11 +301,28 @@ impl Request {
                 }
                 return;
             }
-            if end == End::Live || self.is_unwatched() {
+            if end == End::Live {
                 return;
             }
         }
+        if self.awaits_recount(context) {
+            actions.push(Action::WakeAt(context.now.tick.after(RECHECK_EVERY)));
+            return;
+        }
         actions.push(Action::Forget);
+    }
+
+    /// Returns `true` if a recount in progress must count this holder, because its termination is
+    /// only presumed.
+    fn awaits_recount(&self, context: &Context) -> bool {
+        if self.termination() == End::Confirmed {
+            return false;
+        }
+        // The references of a holder that was just listed are not indexed yet.
+        self.held_limits(context).keys.iter().any(|key| {
+            let limit = context.limits.get(key);
+            limit.is_some_and(Limit::is_recounting) && self.running_lease(key, context).is_some()
+        })
     }
 
     /// Returns `true` if an in-flight status write may still create a lease for this request.

@@ -55,6 +55,8 @@ pub(crate) struct Harness {
     pub(crate) events: Vec<String>,
     /// The number of times controllers have listed all requests.
     pub(crate) lists: u64,
+    /// If set, records the reads and writes that reach the server.
+    pub(crate) traffic: Option<Vec<Effect>>,
     /// Whether to apply the next write but lose its response.
     pub(crate) lose_next: bool,
     /// Whether a policy denies the next patch of a pod.
@@ -302,6 +304,11 @@ impl Harness {
 
     /// Executes an effect on the server, unless a policy denies it, and returns the response.
     fn apply(&mut self, effect: &Effect) -> Option<Command> {
+        if let Some(traffic) = &mut self.traffic
+            && !matches!(effect, Effect::Event(_))
+        {
+            traffic.push(effect.clone());
+        }
         match effect {
             Effect::WriteStatus(write) => {
                 let mut entries = write.status.entries();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::*;
 
 mod actors;
+pub(crate) mod at_rest;
 pub(crate) mod claim_helpers;
 #[cfg(test)]
 pub(crate) mod cost;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::*;
 use super::actors::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
+use super::at_rest;
 pub use super::coverage::EntryCheck;
 use super::coverage::{Coverage, LogReader};
 use super::harness::Harness;
@@ -72,6 +73,7 @@ fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
         }
     }
     converge(seed, &mut harness, &mut reader)?;
+    at_rest::assert_finished_requests_cost_nothing(seed, &mut harness);
     let mut coverage = reader.coverage;
     for controller in &mut harness.controllers {
         let stats = controller.ledger.take_stats();

@@ -47,6 +47,9 @@ impl Simulation {
         self.until("every lease of a terminated holder is removed", |sim| {
             sim.left_over()
         })?;
+        if self.plan.nemesis_interval_ms > 0 {
+            self.check_finished_pods_cost_nothing()?;
+        }
         self.reach("healed");
         Ok(())
     }

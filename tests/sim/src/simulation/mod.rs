@@ -19,6 +19,7 @@
 //! Event order depends only on the seed. [`Outcome::trace`] is a hash of all events and must match
 //! between two runs of the same seed.
 
+mod at_rest;
 mod claimants;
 mod clones;
 mod heal;
@@ -163,6 +164,8 @@ pub struct Simulation {
     disturbed_at: Option<u64>,
     /// Faults have stopped.
     calm: bool,
+    /// If set, records the pods that controllers read or patch.
+    accessed_pods: Option<Vec<sluice::ledger::Name>>,
     /// The scripted crash points.
     script: Option<Script>,
 }

@@ -320,6 +320,12 @@ impl Simulation {
                 event.reason, event.note
             ));
         }
+        if let Call::Get(at) | Call::Patch(at, ..) = call
+            && at.kind == Kind::Pod
+            && let Some(accessed) = &mut self.accessed_pods
+        {
+            accessed.push(at.name.clone());
+        }
         if let Some(by) = self.denied(call) {
             self.exempt_released(call);
             return Err(Failure::Refused(format!("denied by {by}")));

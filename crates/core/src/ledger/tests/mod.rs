@@ -16,6 +16,7 @@ mod leadership;
 mod lists;
 mod loop_guard;
 mod named_slots;
+mod old_clusters;
 mod only_latest;
 mod overtakers;
 mod prefect_parity;
