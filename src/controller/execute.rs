@@ -299,25 +299,36 @@ impl EffectRunner {
         let mut lists = Vec::new();
         for scope in scopes {
             for kind in [Kind::Pod, Kind::Claim, Kind::Job] {
-                lists.push(self.transport.list(kind, scope));
+                lists.push(self.forward_list(ticket, kind, scope));
             }
         }
         let lists = futures::stream::iter(lists).buffered(LISTS_IN_FLIGHT);
-        let responses = lists.try_concat().await;
-        let listed = responses.map(|objects| {
-            let request = |object| match object {
-                Object::Request(view) => Some(*view),
-                _ => None,
-            };
-            objects.into_iter().filter_map(request).collect()
-        });
+        let listed: Result<(), Failure> = lists.try_collect().await;
         if let Err(failure) = &listed {
             warn!(%failure, "failed to list pods, claims and Jobs");
         }
         Command::RequestsListed {
             ticket,
-            listed: listed.ok(),
+            listed: listed.is_ok().then(Vec::new),
         }
+    }
+
+    /// Sends each listed request to the ledger, which retains only those that it needs.
+    async fn forward_list(
+        &self,
+        ticket: u64,
+        kind: Kind,
+        scope: Option<&Name>,
+    ) -> Result<(), Failure> {
+        let mut objects = self.transport.stream_list(kind, scope);
+        while let Some(object) = objects.try_next().await? {
+            if let Object::Request(view) = object {
+                let command = Command::RequestListed { ticket, view };
+                // The receiver is gone during shutdown.
+                let _ = self.responses.send(DriverMessage::Command(command)).await;
+            }
+        }
+        Ok(())
     }
 
     async fn read_node(&self, node: Name) -> Command {

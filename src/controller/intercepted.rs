@@ -10,8 +10,8 @@ use futures::stream::BoxStream;
 
 use super::kube_transport::SharedTransport;
 use super::transport::{
-    Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
-    Watched,
+    Address, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
+    Subresource, Transport, Watched,
 };
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, Uid};
@@ -58,6 +58,10 @@ impl<I: Interceptor> Transport for Intercepted<I> {
 
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
         self.transport.list(kind, namespace).await
+    }
+
+    fn stream_list<'a>(&'a self, kind: Kind, namespace: Option<&'a Name>) -> ObjectStream<'a> {
+        self.transport.stream_list(kind, namespace)
     }
 
     async fn crds_lacking(&self) -> Result<String, Failure> {

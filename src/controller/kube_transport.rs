@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use http::Method;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::Config;
@@ -21,10 +21,10 @@ use tracing::warn;
 
 use super::config::WATCH_SECONDS_MIN;
 use super::short_watch::WatchSeconds;
-use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
+use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire, Wire};
 use super::transport::{
-    Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
-    Watched,
+    Address, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
+    Subresource, Transport, Watched,
 };
 use super::wire::{
     after_retry_delay, collection, event_manifest, failure, is_out_of_service, lease, lease_events,
@@ -245,26 +245,33 @@ impl Transport for KubeTransport {
         if kind == Kind::Policy {
             return within(REQUEST_TIMEOUT, policy_check::list_enforced(&self.client)).await?;
         }
-        if kind == Kind::Job {
-            return self.list_jobs(namespace).await;
-        }
-        if kind == Kind::Claim {
-            let api: Api<DynamicObject> = self.api(kind, namespace);
-            let read = |object| {
-                let claim = translate::claim(object, self.priority_max);
-                Some(Object::Request(Box::new(claim)))
-            };
-            return lists::list(&api, None, read).await;
-        }
-        let api: Api<ParseGuard<PodWire>> = self.api(kind, namespace);
-        let read = |pod: ParseGuard<PodWire>| match pod.read() {
-            Ok(wire) => Some(Object::Request(Box::new(self.pod(wire)))),
-            Err(why) => {
-                warn!("{why}");
-                None
+        self.stream_list(kind, namespace).try_collect().await
+    }
+
+    fn stream_list<'a>(&'a self, kind: Kind, namespace: Option<&'a Name>) -> ObjectStream<'a> {
+        let request = |view| Object::Request(Box::new(view));
+        match kind {
+            Kind::Pod => {
+                let pods = lists::list(self.api(kind, namespace), Some(&managed_selector()));
+                skip_invalid(pods)
+                    .map_ok(move |wire| request(self.pod(wire)))
+                    .boxed()
             }
-        };
-        lists::list(&api, Some(&managed_selector()), read).await
+            Kind::Job => self.list_jobs(namespace),
+            Kind::Claim => lists::list(self.api(kind, namespace), None)
+                .map_ok(move |claim| request(translate::claim(claim, self.priority_max)))
+                .boxed(),
+            Kind::Limit | Kind::Lock => skip_invalid(lists::list_pages(self.api(kind, namespace)))
+                .map_ok(move |wire| {
+                    Object::Limit(Box::new(translate::limit_of(limit_kind(kind), wire)))
+                })
+                .boxed(),
+            Kind::Namespace | Kind::Node | Kind::Policy | Kind::Lease => {
+                let unsupported =
+                    Failure::Refused(format!("cannot stream a list of kind {kind:?}"));
+                futures::stream::iter([Err(unsupported)]).boxed()
+            }
+        }
     }
 
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched> {
@@ -445,6 +452,17 @@ impl Transport for KubeTransport {
     fn server_micros(&self) -> u64 {
         self.clock.agreed_micros()
     }
+}
+
+/// Logs and skips the objects that failed to parse.
+fn skip_invalid<T: Wire + Send + 'static>(
+    objects: lists::Objects<ParseGuard<T>>,
+) -> lists::Objects<T> {
+    let valid = objects.try_filter_map(|object| {
+        let parsed = object.read().inspect_err(|why| warn!("{why}"));
+        std::future::ready(Ok(parsed.ok()))
+    });
+    valid.boxed()
 }
 
 /// Returns the label selector for watched pods and Jobs.

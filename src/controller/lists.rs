@@ -113,24 +113,34 @@ fn watch_params(selector: &Config, params: WatchParams) -> WatchParams {
     }
 }
 
-/// Lists all objects, as consistently as a read from etcd. `read` extracts the part of each object
-/// to retain.
-pub(super) async fn list<K: Listable, T: Send>(
-    api: &Api<K>,
-    labels: Option<&str>,
-    read: impl Fn(K) -> Option<T> + Send + Sync,
-) -> Result<Vec<T>, Failure> {
+/// The objects of a list, which is complete if the stream ends without an error.
+pub(super) type Objects<K> = BoxStream<'static, Result<K, Failure>>;
+
+/// Lists all objects, as consistently as a read from etcd. If a streaming list breaks off, its
+/// objects are followed by a complete paginated list.
+pub(super) fn list<K: Listable>(api: Api<K>, labels: Option<&str>) -> Objects<K> {
     let selector = labels.map_or_else(Config::default, |it| Config::default().labels(it));
-    let (mut items, mut listed) = (streamed(api.clone(), &selector), Vec::new());
-    while let Some(item) = items.next().await {
-        match item {
-            Ok(Listed::Start) => listed.clear(),
-            Ok(Listed::Object(object)) => listed.extend(read(object)),
-            Ok(Listed::End(_)) => return Ok(listed),
-            Err(error) => return Err(after_retry_delay(error).await),
+    objects(streamed(api, &selector))
+}
+
+/// Like [`list`], but with pagination, which needs no new connection.
+pub(super) fn list_pages<K: Listable>(api: Api<K>) -> Objects<K> {
+    objects(paginated(api, &Config::default(), PAGE_SIZE))
+}
+
+fn objects<K: Listable>(listing: Listing<K>) -> Objects<K> {
+    let objects = stream::try_unfold(listing, |mut listing| async move {
+        loop {
+            return match listing.next().await {
+                Some(Ok(Listed::Start)) => continue,
+                Some(Ok(Listed::Object(object))) => Ok(Some((object, listing))),
+                Some(Ok(Listed::End(_))) => Ok(None),
+                Some(Err(error)) => Err(after_retry_delay(error).await),
+                None => Err(Failure::Unknown("the list ended early".to_owned())),
+            };
         }
-    }
-    Err(Failure::Unknown("the list ended early".to_owned()))
+    });
+    objects.boxed()
 }
 
 /// Streams a list, and falls back to pagination if that fails, as client-go does. Some servers accept
@@ -311,17 +321,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn list_is_complete_or_an_error() {
         let listed = async |responses: Vec<(u16, String)>| {
-            let name = |claim: DynamicObject| claim.metadata.name;
-            let names = list(&server(&responses), None, name).await;
-            names.map(|names| names.concat())
+            let names = list(server(&responses), None).map_ok(|claim| claim.metadata.name.unwrap());
+            names.try_collect::<String>().await
         };
         let stream = (200, added("a") + &added("b") + &end());
         assert_eq!(listed(vec![stream]).await.unwrap(), "ab");
         let pages = [(200, page("a", "more")), (200, page("b", ""))];
         let broken = (200, added("x"));
-        for reply in [unsupported(), failing(), broken.clone()] {
+        for (reply, expected) in [
+            (unsupported(), "ab"),
+            (failing(), "xab"),
+            (broken.clone(), "xab"),
+        ] {
             let responses = [vec![reply], pages.to_vec()].concat();
-            assert_eq!(listed(responses).await.unwrap(), "ab");
+            assert_eq!(listed(responses).await.unwrap(), expected);
         }
         assert!(listed(vec![broken, pages[0].clone()]).await.is_err());
     }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use serde_json::Value;
 
@@ -128,6 +129,9 @@ pub enum Object {
     Other,
 }
 
+/// The objects of a list.
+pub type ObjectStream<'a> = BoxStream<'a, Result<Object, Failure>>;
+
 /// A watch event.
 ///
 /// A list starts with [`Watched::Listing`], delivers each object as [`Watched::Listed`], and ends
@@ -240,6 +244,14 @@ pub trait Transport: Send + Sync + 'static {
     /// Performs a consistent list of a kind, in one namespace or cluster-wide.
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure>;
 
+    /// Like [`Self::list`], but yields each object as it arrives. The list is complete if the stream
+    /// ends without an error. Objects of an earlier, interrupted attempt may precede it.
+    fn stream_list<'a>(&'a self, kind: Kind, namespace: Option<&'a Name>) -> ObjectStream<'a> {
+        let list = futures::stream::once(self.list(kind, namespace));
+        let objects = list.map_ok(|objects| futures::stream::iter(objects.into_iter().map(Ok)));
+        Box::pin(objects.try_flatten())
+    }
+
     /// Watches all objects of a kind. The stream never ends, and relists whenever necessary.
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched>;
 
@@ -287,7 +299,7 @@ pub trait Transport: Send + Sync + 'static {
         Ok((Vec::new(), None))
     }
 
-    /// Performs a consistent list of a Job's remaining pods.
+    /// Performs a consistent list of a Job's pods. Terminated pods may be omitted.
     async fn list_job_pods(
         &self,
         _namespace: &Name,

@@ -16,7 +16,7 @@ use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::transport::{Kind, Object, Watched};
 use super::wire::limit_kind;
-use crate::ledger::{Command, HolderKind, LimitObject, Name, Uid};
+use crate::ledger::{Command, End, HolderKind, LimitObject, Name, Uid};
 
 /// A message to the driver.
 #[derive(Debug)]
@@ -103,7 +103,11 @@ impl Listing {
                 None
             }
             Object::Request(view) => {
-                self.requests.insert(view.uid.clone());
+                // The set must not grow with the cluster's history. Omitting a finished request
+                // costs at most a live read, if it still has a lease.
+                if view.end() != End::Confirmed || view.needs_cleanup() {
+                    self.requests.insert(view.uid.clone());
+                }
                 Some(Command::RequestRelisted(view))
             }
             other => on_applied(other),

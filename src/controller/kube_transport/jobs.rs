@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::api::ListParams;
 use kube::runtime::watcher::{Config, Event};
@@ -17,12 +17,12 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::{KubeTransport, managed_selector};
+use super::{KubeTransport, managed_selector, skip_invalid};
 use crate::controller::lists;
 use crate::controller::translate::{self, JobWire, ParseGuard, PodWire};
-use crate::controller::transport::{Failure, Kind, Object, Watched};
+use crate::controller::transport::{Failure, Kind, Object, ObjectStream, Watched};
 use crate::controller::wire::watched;
-use crate::ledger::{Name, RequestView, Uid};
+use crate::ledger::{End, Name, RequestView, Uid};
 
 /// The label that Kubernetes sets on a Job's pods.
 const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
@@ -67,23 +67,22 @@ impl KubeTransport {
         })
     }
 
-    pub(super) async fn list_jobs(&self, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
-        let api: Api<ParseGuard<JobWire>> = self.api(Kind::Job, namespace);
-        let read = |job: ParseGuard<JobWire>| job.read().map_err(|why| warn!("{why}")).ok();
-        let listed = match lists::list(&api, Some(&managed_selector()), read).await {
-            Ok(listed) => listed,
-            // Without permission to list Jobs, no Job can have been granted slots.
-            Err(Failure::Refused(why)) => {
-                debug!(%why, "not serving Jobs: list was rejected");
-                return Ok(Vec::new());
+    pub(super) fn list_jobs(&self, namespace: Option<&Name>) -> ObjectStream<'_> {
+        let listed = lists::list(self.api(Kind::Job, namespace), Some(&managed_selector()));
+        let jobs = skip_invalid(listed).enumerate();
+        let jobs = jobs.filter_map(move |(index, listed)| async move {
+            match listed {
+                Ok(wire) => Some(Ok(Object::Request(Box::new(self.job(wire).await)))),
+                // Without permission to list Jobs, no Job can have been granted slots. A later
+                // rejection, such as an expired continue token, leaves the list incomplete.
+                Err(Failure::Refused(why)) if index == 0 => {
+                    debug!(%why, "not serving Jobs: list was rejected");
+                    None
+                }
+                Err(failure) => Some(Err(failure)),
             }
-            Err(failure) => return Err(failure),
-        };
-        let mut jobs = Vec::with_capacity(listed.len());
-        for wire in listed {
-            jobs.push(Object::Request(Box::new(self.job(wire).await)));
-        }
-        Ok(jobs)
+        });
+        jobs.boxed()
     }
 
     pub(super) async fn pods_of_job(
@@ -93,10 +92,16 @@ impl KubeTransport {
     ) -> Result<Vec<RequestView>, Failure> {
         let api: Api<ParseGuard<PodWire>> = self.api(Kind::Pod, Some(namespace));
         let label = format!("{CONTROLLER_UID}={job}");
-        let pods = lists::list(&api, Some(&label), |pod| Some(pod.read())).await?;
-        // A pod that fails to parse may still be running, so fail the whole list.
-        let read = pods.into_iter().map(|pod| pod.map(|wire| self.pod(wire)));
-        read.collect::<Result<_, _>>().map_err(Failure::Unknown)
+        let mut pods = lists::list(api, Some(&label));
+        let mut live = Vec::new();
+        while let Some(pod) = pods.try_next().await? {
+            // A pod that fails to parse may still be running, so fail the whole list.
+            let view = self.pod(pod.read().map_err(Failure::Unknown)?);
+            if view.end() == End::Live {
+                live.push(view);
+            }
+        }
+        Ok(live)
     }
 }
 

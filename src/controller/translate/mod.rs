@@ -27,7 +27,7 @@ pub use limit::limit;
 pub(crate) use limit::{LimitWire, limit_of};
 #[cfg(feature = "cli")]
 pub(crate) use parse_guard::MetaWire;
-pub(crate) use parse_guard::{MetaOnly, ParseGuard};
+pub(crate) use parse_guard::{MetaOnly, ParseGuard, Wire};
 pub use patch::request_patch;
 pub(crate) use patch::{add, metadata_path, remove};
 pub use pod::pod;

@@ -98,11 +98,19 @@ pub enum Command {
         /// The result of the read.
         found: Found<Box<RequestView>>,
     },
-    /// The response to [`super::Effect::ListRequests`].
+    /// One item of the list for [`super::Effect::ListRequests`].
+    RequestListed {
+        /// The correlation ID from the effect.
+        ticket: u64,
+        /// The listed version.
+        view: Box<RequestView>,
+    },
+    /// The end of the response to [`super::Effect::ListRequests`].
     RequestsListed {
         /// The correlation ID from the effect.
         ticket: u64,
-        /// A consistent list of all requests, or `None` if the list failed.
+        /// The items of the consistent list that were not delivered as [`Command::RequestListed`], or
+        /// `None` if the list failed.
         listed: Option<Vec<RequestView>>,
     },
     /// A live read of a node completed.

@@ -318,7 +318,7 @@ impl RequestView {
 
     /// Returns `true` if the controller must still write to the object after it has finished, to
     /// remove our finalizer or to delete the claim.
-    pub(crate) fn needs_cleanup(&self) -> bool {
+    pub fn needs_cleanup(&self) -> bool {
         self.finalizer || self.claim.is_some()
     }
 

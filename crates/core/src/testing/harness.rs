@@ -286,8 +286,29 @@ impl Harness {
             4 if is_write(&effect) => overloaded_response(&effect),
             _ => self.apply(&effect),
         };
-        self.controllers[index].inbox.extend(response);
+        let commands = self.stream(response);
+        self.controllers[index].inbox.extend(commands);
         true
+    }
+
+    /// With faults enabled, splits a list into one message per item, and may break it off.
+    fn stream(&mut self, mut response: Option<Command>) -> Vec<Command> {
+        let mut commands = Vec::new();
+        if let Some(Command::RequestsListed { ticket, listed }) = &mut response
+            && self.faults > 0
+            && let Some(mut views) = listed.as_mut().map(std::mem::take)
+        {
+            if self.rng.one_in(self.faults) {
+                views.truncate(views.len() / 2);
+                *listed = None;
+            }
+            commands.extend(views.into_iter().map(|view| Command::RequestListed {
+                ticket: *ticket,
+                view: Box::new(view),
+            }));
+        }
+        commands.extend(response);
+        commands
     }
 
     /// Delivers the next response to a controller.
@@ -297,8 +318,13 @@ impl Harness {
         let Some(command) = controller.inbox.pop_front() else {
             return false;
         };
+        let is_list_item = matches!(command, Command::RequestListed { .. });
         controller.ledger.handle(now, command);
         collect(controller, self.seed, &self.server);
+        // Items arrive in bursts, so that lists do not use up the steps of a history.
+        if is_list_item && !self.rng.one_in(10) {
+            self.deliver_response(index);
+        }
         true
     }
 

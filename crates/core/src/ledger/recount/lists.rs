@@ -43,7 +43,8 @@ impl Ledger {
         if self.recounts.listing.is_some() || self.recounts.list_after > now {
             return false;
         }
-        let mut wanted = self.take_relist_needed();
+        // The failed list may have been for requests that the memory quota had rejected.
+        let mut wanted = self.take_relist_needed() || self.recounts.list_failures > 0;
         let recounts = &mut self.recounts;
         recounts.throttled_until.retain(|_, until| *until > now);
         let ticket = recounts.tickets.saturating_add(1);
@@ -72,12 +73,27 @@ impl Ledger {
         wanted
     }
 
+    /// Handles one listed request. It is a real version even if the list later fails, so it needs
+    /// no buffering.
+    pub(crate) fn on_list_item(&mut self, ticket: u64, view: Box<RequestView>) {
+        let is_deleted = !view.is_gate_open() && self.recounts.deleted_claims.contains(&view.uid);
+        if self.recounts.listing == Some(ticket) && !is_deleted {
+            self.on_request_listed(view);
+        }
+    }
+
+    /// Handles the end of a list. Only a complete list advances a recount.
     pub(crate) fn on_requests_listed(&mut self, ticket: u64, listed: Option<Vec<RequestView>>) {
         if self.recounts.listing != Some(ticket) {
             return;
         }
+        let is_complete = listed.is_some();
+        for view in listed.into_iter().flatten() {
+            self.on_list_item(ticket, Box::new(view));
+        }
         self.recounts.listing = None;
-        let deleted = std::mem::take(&mut self.recounts.deleted_claims);
+        self.recounts.deleted_claims.clear();
+
         let limits = &self.context.limits;
         let is_listed = |limit: &Limit| *limit.recount() == RecountPhase::Listing(ticket);
         let counting = self.recounts.counting.iter();
@@ -85,19 +101,16 @@ impl Ledger {
             .filter(|key| limits.get(key).is_some_and(is_listed))
             .cloned()
             .collect();
-        let Some(listed) = listed else {
+        if !is_complete {
             self.retry_list(keys);
             return;
-        };
+        }
+
         self.recounts.list_failures = 0;
         self.throttle_lists();
         let at = self.context.now.tick;
         let changed = self.recounts.changed.take();
         self.recounts.last_list = changed.map(|changed| CompletedList { at, changed });
-        let still_exists = |view: &RequestView| view.is_gate_open() || !deleted.contains(&view.uid);
-        for view in listed.into_iter().filter(still_exists) {
-            self.on_request_listed(Box::new(view));
-        }
         for key in keys {
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 limit.set_recount(RecountPhase::Listed);
