@@ -39,6 +39,7 @@ mod sweep;
 pub mod translate;
 #[doc(hidden)]
 pub mod transport;
+mod watch_audit;
 mod watch_backoff;
 mod watch_pacing;
 mod watches;

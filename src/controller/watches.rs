@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use futures::StreamExt;
+use futures::future::Fuse;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -15,6 +16,7 @@ use super::config::RELIST_INTERVAL;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::transport::{Kind, Object, Watched};
+use super::watch_audit::{self, WatchAudit};
 use super::wire::limit_kind;
 use crate::ledger::{Command, End, HolderKind, LimitObject, Name, Uid};
 
@@ -39,17 +41,31 @@ pub(super) async fn watch(
 ) {
     let mut first = true;
     while !driver.is_closed() {
-        // Jitter keeps replicas that started together from relisting at the same time.
-        let relist_at = Instant::now() + RELIST_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0);
+        let mut relist_at = next_relist();
+        let mut audit = WatchAudit::default();
+        let mut audit_list = Fuse::terminated();
         let mut events = transport.watch(kind, scope.as_ref());
         let mut listing = Some(Listing::default());
         loop {
             let event = tokio::select! {
                 biased;
                 event = events.next() => event,
-                () = sleep_until(relist_at), if listing.is_none() => break,
+                () = sleep_until(relist_at), if listing.is_none() => {
+                    if !matches!(kind, Kind::Limit | Kind::Lock) {
+                        break;
+                    }
+                    relist_at = next_relist();
+                    audit.start();
+                    audit_list = watch_audit::list(&transport, kind, scope.as_ref()).boxed().fuse();
+                    continue;
+                }
+                listed = &mut audit_list => match listed {
+                    Some(versions) if audit.matches(&versions) => continue,
+                    _ => break,
+                },
             };
             let Some(event) = event else { return };
+            audit.record(&event);
             let complete = event == Watched::ListEnd;
             let command = match event {
                 Watched::Listing => {
@@ -86,6 +102,11 @@ pub(super) async fn watch(
             }
         }
     }
+}
+
+/// Returns the time of the next relist. Jitter separates replicas that started together.
+fn next_relist() -> Instant {
+    Instant::now() + RELIST_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0)
 }
 
 /// The objects received so far in a list.
