@@ -210,16 +210,7 @@ impl Caller {
                 self.fail(AcquireError::Cancelled { request });
             }
             GiveUpReason::TimedOut if self.tried_once || self.was_never_queued() => {
-                let cause = match self.hold.uid().is_empty() {
-                    true => "the API server did not respond",
-                    false => explain::NO_CONTROLLER,
-                };
-                let why = format!(
-                    "{}: {cause} after {} s",
-                    self.plan.summary,
-                    self.waited().as_secs()
-                );
-                self.fail(AcquireError::Unavailable(why));
+                self.fail_without_decision();
             }
             GiveUpReason::TimedOut => match self.had_no_claim.take() {
                 Some(had_no_claim) => {
@@ -232,6 +223,41 @@ impl Caller {
                 }
                 None => self.fail_with_timeout(false),
             },
+        }
+    }
+
+    /// Reports that the controller has neither granted the request nor found it blocked.
+    fn fail_without_decision(&mut self) {
+        let request = self.plan.summary.clone();
+        let waited = self.waited();
+        let unavailable = move |request: &str, cause: &str| {
+            AcquireError::Unavailable(format!("{request}: {cause} after {} s", waited.as_secs()))
+        };
+        if self.hold.uid().is_empty() {
+            return self.fail(unavailable(&request, "the API server did not respond"));
+        }
+
+        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, false);
+        self.fail_after_diagnosis(async move {
+            match diagnosis.await {
+                Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
+                _ => unavailable(&request, explain::NO_CONTROLLER),
+            }
+        });
+    }
+
+    /// Sends the error that a diagnosis produces.
+    fn fail_after_diagnosis(&mut self, error: impl Future<Output = AcquireError> + Send + 'static) {
+        let Some(reply) = self.reply.take() else {
+            return;
+        };
+        let mut respond = Box::pin(async move {
+            // The caller may be gone by now.
+            let _ = reply.send(Err(error.await));
+        });
+        // Start the diagnosis before the claim is released and loses its queue position.
+        if respond.as_mut().now_or_never().is_none() {
+            self.engine.spawn(respond);
         }
     }
 
@@ -268,9 +294,9 @@ impl Caller {
     /// Sends a timeout error that explains what blocked the request. Unless the controller reported
     /// the timeout (`from_controller`), also checks that the API server is still responding.
     fn fail_with_timeout(&mut self, from_controller: bool) {
-        let Some(reply) = self.reply.take() else {
+        if !self.is_waiting() {
             return;
-        };
+        }
         let waited = self.waited();
         let claim = self.hold.name().to_owned();
         let uid = Some(self.hold.uid()).filter(|uid| !uid.is_empty());
@@ -287,8 +313,9 @@ impl Caller {
             !from_controller,
         );
         let explanation = self.explanation.clone();
-        let mut respond = Box::pin(async move {
-            let error = match diagnosis.await {
+        self.fail_after_diagnosis(async move {
+            match diagnosis.await {
+                Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
                 Ok((detail, obstacles)) => {
                     if let Some(explanation) = explanation {
                         explanation.fill(obstacles);
@@ -303,14 +330,8 @@ impl Caller {
                     "{request}: the API server did not respond after {}: {why}",
                     seconds(waited)
                 )),
-            };
-            // The caller may be gone by now.
-            let _ = reply.send(Err(error));
+            }
         });
-        // Start the diagnosis before the claim is released and loses its queue position.
-        if respond.as_mut().now_or_never().is_none() {
-            self.engine.spawn(respond);
-        }
     }
 
     /// Sends the result, at most once. Returns whether the caller received it.
@@ -318,4 +339,11 @@ impl Caller {
         let reply = self.reply.take();
         reply.is_some_and(|reply| reply.send(result).is_ok())
     }
+}
+
+fn unfinished_recount(request: &str) -> AcquireError {
+    AcquireError::Unavailable(format!(
+        "{request}: the controller is still counting the running pods of a new limit or lock; retry, or use a \
+         longer timeout"
+    ))
 }

@@ -19,6 +19,8 @@ pub struct Obstacles {
     /// Number of requests that were ahead in the queue. `None` if the controller has not reported
     /// it yet, which takes a few seconds.
     pub ahead: Option<u32>,
+    /// Whether a new limit is still counting its holders, so its slots may be free.
+    pub(crate) is_recounting: bool,
 }
 
 /// A handle that receives the [`Obstacles`] of a failed request. Pass it to

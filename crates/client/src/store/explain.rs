@@ -76,8 +76,19 @@ pub(crate) async fn explain(
         Some(outage) => outage,
         None => detail(waited, &state.displayed(), &state.names, reported.as_ref()),
     };
-    let (limits, ahead) = (state.limits, reported.and_then(|reported| reported.ahead));
-    (text, Obstacles { limits, ahead })
+    // The reason can be seconds old. A limit that has holders has finished its recount since.
+    let has_no_holders =
+        |limit: &LimitStatus| limit.found.as_ref().is_none_or(|it| it.holders.is_empty());
+    let is_recounting = reported
+        .as_ref()
+        .is_some_and(|it| it.reason == Reason::LimitNotCounted)
+        && state.limits.iter().any(has_no_holders);
+    let obstacles = Obstacles {
+        limits: state.limits,
+        ahead: reported.and_then(|reported| reported.ahead),
+        is_recounting,
+    };
+    (text, obstacles)
 }
 
 /// Like [`explain`], but returns only the message, with holders shortened by [`abbreviate`].

@@ -48,6 +48,7 @@ enum Situation {
 impl Request {
     /// Takes the step that the recovery table specifies for the request's current state.
     pub(crate) fn reconcile(&mut self, context: &Context, actions: &mut Actions) {
+        self.record_wait_for_list(context);
         let situation = self.situation(context);
         if !matches!(situation, Situation::Ended(_)) && !self.view.is_gate_open() {
             // Leases of older attempts can never be granted.

@@ -9,9 +9,10 @@
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
     CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECALL_TIMEOUT,
-    TRY_ONCE_RECALL_TIMEOUT,
+    RECOUNT_TIMEOUT_GRACE, TRY_ONCE_RECALL_TIMEOUT,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
+use crate::limit::RecountPhase;
 use crate::messages::{Cause, EventMessage, WaitMessage, timed_out};
 use crate::queue::{Context, RecallRequester};
 
@@ -79,8 +80,32 @@ impl Request {
             Some(_) => false,
         };
         let waited = self.waited(context.now);
-        waited >= timeout.plus(CLAIM_TIMEOUT_GRACE)
+        waited >= timeout.plus(self.timeout_grace())
             || waited >= timeout && self.plan().is_none() && !is_transient()
+    }
+
+    fn timeout_grace(&self) -> Span {
+        if self.claim.waited_for_list {
+            return RECOUNT_TIMEOUT_GRACE;
+        }
+        CLAIM_TIMEOUT_GRACE
+    }
+
+    /// Records whether a claim is waiting for a recount's list. It then needs time to be granted
+    /// after the list, too.
+    pub(super) fn record_wait_for_list(&mut self, context: &Context) {
+        if self.is_claim() && self.is_waiting() {
+            let mut limits = self
+                .referenced
+                .iter()
+                .filter_map(|key| context.limits.get(key));
+            self.claim.waited_for_list |= limits.any(|limit| {
+                matches!(
+                    limit.recount(),
+                    RecountPhase::ListWanted | RecountPhase::Listing(_)
+                )
+            });
+        }
     }
 
     /// Handles the wait timeout, and cleans up a finished claim. Schedules a wakeup for the

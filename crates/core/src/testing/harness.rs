@@ -55,6 +55,8 @@ pub(crate) struct Harness {
     pub(crate) events: Vec<String>,
     /// The number of times controllers have listed all requests.
     pub(crate) lists: u64,
+    /// Whether every list of all requests fails.
+    pub(crate) lists_fail: bool,
     /// If set, records the reads and writes that reach the server.
     pub(crate) traffic: Option<Vec<Effect>>,
     /// Whether to apply the next write but lose its response.
@@ -355,6 +357,7 @@ impl Harness {
                     running: Some(false),
                 });
             }
+            Effect::ListRequests { .. } if self.lists_fail => return lost_response(effect),
             Effect::ListRequests { .. } => self.lists += 1,
             Effect::Event(event) => self.events.push(format!("{} {}", event.reason, event.note)),
             _ => {}

@@ -4,7 +4,7 @@ use crate::testing::at_rest::assert_finished_requests_cost_nothing;
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{create, harness, holders, is_gate_open, terminate};
 use crate::testing::server::limit;
-use crate::testing::{limit_spec, pod};
+use crate::testing::{claim, limit_spec, pod};
 use crate::*;
 
 /// Fails a pod as PodGC would, without proof that its containers have stopped.
@@ -57,4 +57,22 @@ fn waiting_pod_that_only_a_list_delivered_is_read_once() {
     let traffic = harness.traffic.iter().flatten();
     let reads = traffic.filter(|it| matches!(it, Effect::ReadRequest { .. }));
     assert_eq!(reads.count(), 1);
+}
+
+#[test]
+fn try_once_claim_outlasts_a_slow_recount() {
+    let mut harness = harness(&[]);
+    harness.lists_fail = true;
+    harness.server.create_limit(limit("new"), limit_spec(1));
+    let mut view = claim("once", "new=1");
+    if let Ask::Wants(wants) = &mut view.ask {
+        wants.timeout = Some(Span(0));
+    }
+    let once = create(&mut harness, view);
+    harness.settle(10);
+    assert!(!is_gate_open(&harness, &once));
+
+    harness.lists_fail = false;
+    harness.settle(20);
+    assert_eq!(holders(&harness, "new"), ["once"]);
 }
