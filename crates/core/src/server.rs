@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::data::{
     Attempt, ChildOutcome, ChildWrite, ClaimAction, ClaimPhase, FamilyRef, Gates, Granted, Guard,
-    LimitKey, LimitObject, LimitSpec, OpenGate, Owner, Parsed, PodPhase, RequestAction,
+    LimitKey, LimitObject, LimitSpec, Name, OpenGate, Owner, Parsed, PodPhase, RequestAction,
     RequestText, RequestView, RevokeReason, StatusWrite, Uid, Version, WriteOutcome,
 };
 
@@ -141,7 +141,9 @@ pub fn patch(view: &mut RequestView, action: RequestAction) -> bool {
 
 fn open_gate(view: &mut RequestView, opening: OpenGate) -> bool {
     let labels = &view.labels;
-    let same = |(label, value): &(_, _)| labels.get(label) == Option::as_ref(value);
+    let same = |(label, value): &(Name, Option<Name>)| {
+        labels.get(label.as_str()) == value.as_ref().map(Name::as_str)
+    };
     let alone = Gates {
         ours: Some(0),
         others: false,

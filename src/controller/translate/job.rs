@@ -19,8 +19,8 @@ use super::pod_stall::parse_time;
 use crate::api::names;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
-    Ask, Attempt, Containers, Gates, JobView, Micros, OpenGate, ParsedRequest, PodPhase, Progress,
-    RequestAction, RequestView, Span, Stall,
+    Ask, Attempt, Containers, Gates, JobView, Labels, Micros, OpenGate, ParsedRequest, PodPhase,
+    Progress, RequestAction, RequestView, Span, Stall,
 };
 
 /// How long after its start a Job may have no pod before it counts as stuck.
@@ -202,7 +202,7 @@ impl JobWire {
 /// Converts a Job to a request. `own_priority` is the priority from its pods' PriorityClass.
 pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> RequestView {
     let mut view = from_metadata(&wire.metadata, own_priority, priority_max);
-    inherit_labels(&mut view, &wire.spec.template.metadata.labels);
+    inherit_labels(&mut view, &wire);
     let is_left_alone = wire.left_alone().is_some();
     let has_grant_record = wire.metadata.annotations.contains_key(names::GRANTED);
     let suspended = wire.spec.suspend;
@@ -256,17 +256,14 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
 }
 
 /// Adds the labels that only the pod template has, so that they can select a worker.
-fn inherit_labels(view: &mut RequestView, template: &BTreeMap<String, String>) {
-    let (labels, mut inherited) = (Arc::make_mut(&mut view.labels), BTreeSet::new());
-    for (label, value) in template {
-        labels
-            .entry(label.as_str().into())
-            .or_insert_with_key(|label| {
-                inherited.insert(label.clone());
-                value.as_str().into()
-            });
-    }
-    view.worker_labels = super::pod::worker_labels(labels, inherited);
+fn inherit_labels(view: &mut RequestView, job: &JobWire) {
+    let template = job.spec.template.metadata.labels.iter();
+    let inherited = template.filter(|(key, _)| !job.metadata.labels.contains_key(*key));
+    let inherited = inherited.map(|(key, value)| (key.as_str(), value.as_str()));
+    let keys: BTreeSet<_> = inherited.clone().map(|(key, _)| key.into()).collect();
+
+    view.labels = Arc::new(Labels::new(inherited.chain(view.labels.iter())));
+    view.worker_labels = super::pod::worker_labels(&view.labels, keys);
 }
 
 const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably: move the annotations to spec.template.metadata";

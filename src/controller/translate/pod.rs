@@ -16,8 +16,9 @@ use crate::api::worker;
 use crate::api::{names, request};
 use crate::convert::slot_names;
 use crate::ledger::{
-    Amount, Ask, Attempt, Gates, Granted, GrantedLease, LimitKey, LimitKind, Mention, Micros, Name,
-    ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version, WorkerLabels,
+    Amount, Ask, Attempt, Gates, Granted, GrantedLease, Labels, LimitKey, LimitKind, Mention,
+    Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
+    WorkerLabels,
 };
 
 /// Converts a pod to a request. `priority_max` is the highest priority that an annotation can
@@ -122,24 +123,26 @@ pub(super) fn arrival(created: Option<&Time>) -> Micros {
     created.map_or(Micros(0), micros)
 }
 
-fn labels(meta: &MetaWire) -> BTreeMap<Name, Name> {
-    let pair =
-        |(key, value): (&String, &String)| (Name::from(key.as_str()), Name::from(value.as_str()));
-    meta.labels.iter().map(pair).collect()
+fn labels(meta: &MetaWire) -> Labels {
+    Labels::new(
+        meta.labels
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str())),
+    )
 }
 
 /// Maps every label value that is not a key segment, because a family can use any label.
 pub(super) fn worker_labels(
-    labels: &BTreeMap<Name, Name>,
+    labels: &Labels,
     inherited: BTreeSet<Name>,
 ) -> Option<Arc<WorkerLabels>> {
     let segments = labels.iter().filter_map(|(label, value)| {
-        let segment = worker::segment(value.as_str()).ok()?;
-        (segment != value.as_str()).then(|| (label.clone(), Name::from(&*segment)))
+        let segment = worker::segment(value).ok()?;
+        (segment != value).then_some((label, segment))
     });
-    let segments = segments.collect();
+    let segments: Vec<_> = segments.collect();
     let labels = WorkerLabels {
-        segments,
+        segments: Labels::new(segments.iter().map(|(label, segment)| (*label, &**segment))),
         inherited,
     };
     (labels != WorkerLabels::default()).then(|| Arc::new(labels))

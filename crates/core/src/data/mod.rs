@@ -10,6 +10,7 @@ mod effect;
 mod history;
 mod ids;
 mod job_view;
+mod labels;
 mod limit_key;
 mod limit_object;
 mod misspelt;
@@ -35,6 +36,7 @@ pub use ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, LOCK_UNITS, Name, Token, Uid, Units, Version,
 };
 pub use job_view::JobView;
+pub use labels::Labels;
 pub use limit_key::{LimitKey, LimitKeyParts, LimitKind, SEGMENT_SEPARATOR};
 pub use limit_object::{
     Condition, Decay, ExternalUsage, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec,

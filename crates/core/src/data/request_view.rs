@@ -3,13 +3,14 @@
 //! The shell parses the object. The raw annotations are retained as well, because the patch that
 //! opens the gate tests their exact values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use super::bounds::{REQUEST_KB, REQUEST_NAMES_MAX};
 use super::claim_view::{ClaimPhase, ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
+use super::labels::Labels;
 use super::limit_key::LimitKey;
 use super::named_slots::LeaseSlotNames;
 use super::stall::Stall;
@@ -35,7 +36,7 @@ pub struct RequestView {
     /// The raw annotations.
     pub text: Arc<RequestText>,
     /// All labels, because a family may use any of them as its worker label.
-    pub labels: Arc<BTreeMap<Name, Name>>,
+    pub labels: Arc<Labels>,
     /// How `labels` select workers, or `None` if each is the object's own and a valid key segment.
     pub worker_labels: Option<Arc<WorkerLabels>>,
     /// Whether the object has the label that the watch selects.
@@ -68,7 +69,7 @@ pub struct RequestView {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct WorkerLabels {
     /// The key segment for each label whose value is not one.
-    pub segments: BTreeMap<Name, Name>,
+    pub segments: Labels,
     /// The labels that a whole Job has only in its pod template.
     pub inherited: BTreeSet<Name>,
 }
@@ -236,7 +237,7 @@ impl RequestView {
     /// allocate once they are initialized.
     pub fn for_claim(uid: Uid, namespace: Name, name: Name, ask: Ask, claim: ClaimView) -> Self {
         static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Arc::default);
-        static LABELS: LazyLock<Arc<BTreeMap<Name, Name>>> = LazyLock::new(Arc::default);
+        static LABELS: LazyLock<Arc<Labels>> = LazyLock::new(Arc::default);
         static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(Arc::default);
         Self {
             uid,
@@ -268,7 +269,7 @@ impl RequestView {
     }
 
     /// Returns the key segment of the worker that a label selects.
-    pub(crate) fn worker(&self, label: &Name) -> Option<&Name> {
+    pub(crate) fn worker(&self, label: &str) -> Option<&str> {
         let mapped = self.worker_labels.as_ref();
         let mapped = mapped.and_then(|it| it.segments.get(label));
         mapped.or_else(|| self.labels.get(label))
@@ -286,11 +287,11 @@ impl RequestView {
             .flatten();
         let claim = self.claim.iter();
         let holder = claim.flat_map(|claim| claim.description.iter().chain(&claim.user));
-        let segments = self.worker_labels.iter().flat_map(|it| &it.segments);
-        let labels = self.labels.iter().chain(segments);
+        let segments = self.worker_labels.iter().map(|it| &it.segments);
         let bytes = |text: &Name| text.as_str().len();
-        let bytes = labels
-            .map(|(label, value)| bytes(label).saturating_add(bytes(value)))
+        let bytes = segments
+            .chain([&*self.labels])
+            .map(Labels::len_bytes)
             .chain(annotations.chain(holder).map(bytes))
             .fold(0, usize::saturating_add);
         let names = mentions.saturating_mul(REQUEST_KB);

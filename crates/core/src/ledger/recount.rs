@@ -362,8 +362,9 @@ fn names_limit(view: &RequestView, wants: &ParsedRequest, key: &LimitKey) -> boo
     wants.mentions.iter().any(|mention| {
         mention.limit == *key
             || family.as_ref().is_some_and(|(parent, worker)| {
-                let mut labels = view.labels.keys();
-                mention.limit == *parent && labels.any(|label| view.worker(label) == Some(worker))
+                let mut labels = view.labels.iter();
+                mention.limit == *parent
+                    && labels.any(|(label, _)| view.worker(label) == Some(worker.as_str()))
             })
     })
 }

@@ -24,13 +24,13 @@ pub(crate) fn service_kind(request: &RequestView) -> Option<&'static str> {
         (REVISION, "DaemonSet"),
     ];
     let mut kinds = kinds.into_iter();
-    let (_, kind) = kinds.find(|(label, _)| request.labels.contains_key(*label))?;
+    let (_, kind) = kinds.find(|(label, _)| request.labels.get(label).is_some())?;
     (request.kind() == HolderKind::Pod).then_some(kind)
 }
 
 /// Returns the ID of the template from which a service or Job created a pod. Correcting the template
 /// changes the ID.
-pub(crate) fn template_of(pod: &RequestView) -> Option<&Name> {
+pub(crate) fn template_of(pod: &RequestView) -> Option<&str> {
     let mut labels = [TEMPLATE_HASH, REVISION, JOB_UID].into_iter();
     labels.find_map(|label| pod.labels.get(label))
 }
@@ -39,7 +39,7 @@ pub(crate) fn template_of(pod: &RequestView) -> Option<&Name> {
 /// Returns `None` for other pods.
 pub(crate) fn workload_of(pod: &RequestView) -> Option<Name> {
     let name = pod.name.as_str();
-    let label = |key: &str| pod.labels.get(key).map(Name::as_str);
+    let label = |key: &str| pod.labels.get(key);
     if label(STATEFUL_SET_POD).is_some() {
         return name.rsplit_once('-').map(|(set, _)| set.into());
     }
@@ -98,12 +98,7 @@ mod tests {
             ("ab", vec![(TEMPLATE_HASH, "x")], None),
         ] {
             let mut view = pod(name, "gpu=1");
-            let labels = labels.into_iter();
-            view.labels = Arc::new(
-                labels
-                    .map(|(key, value)| (key.into(), value.into()))
-                    .collect(),
-            );
+            view.labels = Arc::new(crate::Labels::new(labels));
             assert_eq!(workload_of(&view), workload.map(Name::from), "{name}");
         }
     }

@@ -21,7 +21,9 @@ impl Queues {
             return;
         };
         self.update_namespace(limit, &pod.namespace, |it| {
-            if it.shape.template.as_ref() == Some(template) && it.shape.workload == workload {
+            if it.shape.template.as_ref().map(Name::as_str) == Some(template)
+                && it.shape.workload == workload
+            {
                 it.timed_out_at = now;
             }
         });

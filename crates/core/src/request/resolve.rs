@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Request;
 use crate::data::bounds::OBJECT_NAME_BYTES_MAX;
 use crate::data::{
-    Amount, Ask, End, HolderKind, LimitKey, LimitKind, Name, ParsedRequest, RequestText,
+    Amount, Ask, End, HolderKind, Labels, LimitKey, LimitKind, Name, ParsedRequest, RequestText,
     RequestView, ReusePurpose,
 };
 use crate::limit::Limit;
@@ -18,7 +18,7 @@ use crate::messages::Cause;
 use crate::queue::{Context, Shape, template_of, workload_of};
 
 /// The inputs of resolution: the annotations and the labels.
-pub(super) type ResolveInput = (Arc<RequestText>, Arc<BTreeMap<Name, Name>>);
+pub(super) type ResolveInput = (Arc<RequestText>, Arc<Labels>);
 
 /// The result of resolving a request.
 #[derive(Debug)]
@@ -148,7 +148,7 @@ impl Resolved {
                 workload: Some(view)
                     .filter(|it| it.kind() == HolderKind::Pod)
                     .and_then(workload_of),
-                template: template.cloned(),
+                template: template.map(Name::from),
             }),
         }
     }
@@ -168,7 +168,7 @@ impl Resolved {
         }
         let spec = context.limits.get(referenced).and_then(Limit::spec);
         if let Some(family) = spec.and_then(|spec| spec.family.as_ref()) {
-            let value = view.labels.get(&family.label).cloned();
+            let value = view.labels.get(family.label.as_str()).map(Name::from);
             let worker = worker_of(referenced, &family.label, view);
             self.labels.push((family.label.clone(), value));
             return self.worker_limit(referenced, &worker?, context);
@@ -212,18 +212,23 @@ pub(super) fn worker_of(
 ) -> Result<Name, Cause> {
     let unknown =
         |message: &str| Cause::WorkerUnknown(family.clone(), label.clone(), message.into());
-    let Some((value, worker)) = view.labels.get(label).zip(view.worker(label)) else {
+    let Some((value, worker)) = view
+        .labels
+        .get(label.as_str())
+        .zip(view.worker(label.as_str()))
+    else {
         return Err(unknown("is missing"));
     };
     // An empty value usually comes from an unset variable, so unrelated pods would share a limit.
-    if value.as_str().is_empty() {
+    if value.is_empty() {
         return Err(unknown("is empty"));
     }
-    let length = family.child(worker).name.as_str().len();
+    let worker = Name::from(worker);
+    let length = family.child(&worker).name.as_str().len();
     if length > OBJECT_NAME_BYTES_MAX {
         return Err(unknown(&format!(
             "has the value {value:?}, which would make the name of the worker's limit {length} characters long; the maximum is {OBJECT_NAME_BYTES_MAX}"
         )));
     }
-    Ok(worker.clone())
+    Ok(worker)
 }

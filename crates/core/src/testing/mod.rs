@@ -1,6 +1,5 @@
 //! The test harness: an in-memory cluster and builders for test objects. The simulation and the
 //! benchmark use parts of it.
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
@@ -83,7 +82,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
             slots: Some(slots.into()),
             ..Default::default()
         }),
-        labels: Arc::new(BTreeMap::new()),
+        labels: Arc::default(),
         managed: true,
         attempt: Some(Attempt::Number(0)),
         gates: Gates {

@@ -253,10 +253,10 @@ fn assert_all_counted(seed: u64, harness: &Harness) {
         for mention in wants.mentions.iter() {
             let spec = |key: &LimitKey| harness.server.limits.get(key)?.spec.read();
             let family = spec(&mention.limit).and_then(|spec| spec.family.as_ref());
-            let worker = family.and_then(|family| pod.labels.get(&family.label));
+            let worker = family.and_then(|family| pod.labels.get(family.label.as_str()));
             let key = worker.map_or_else(
                 || mention.limit.clone(),
-                |worker| mention.limit.child(worker),
+                |worker| mention.limit.child(&worker.into()),
             );
             // Pods with a grant record are checked only for the family, which may have reassigned
             // them to another worker since.
