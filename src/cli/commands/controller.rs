@@ -159,6 +159,7 @@ impl Arguments {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     init_logging(arguments.log_format)?;
+    memory_limit::disable_huge_pages();
     let timing = arguments.timing()?;
     let required_policies = arguments.required_policies();
     let mut server = client::configuration().await?;

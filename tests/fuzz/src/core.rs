@@ -47,7 +47,7 @@ pub fn core(data: &[u8]) {
         spares_etcd: true,
         memory: MemoryBounds {
             namespace: 16,
-            total: 24,
+            total: 64,
         },
     });
     let mut pending: Vec<Effect> = Vec::new();

@@ -53,7 +53,7 @@ impl Labels {
     }
 
     /// Returns the size of the stored text.
-    pub(super) fn len_bytes(&self) -> usize {
+    pub(crate) fn len_bytes(&self) -> usize {
         self.0.len()
     }
 }

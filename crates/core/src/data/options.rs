@@ -20,12 +20,12 @@ pub struct Options {
     pub spares_etcd: bool,
 }
 
-/// Memory quotas for tracked requests, in kilobytes. A waiting pod uses one to three.
+/// Memory quotas for tracked requests, in kilobytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct MemoryBounds {
-    /// The quota for the requests of one namespace.
+    /// The quota for the nominal size of the requests of one namespace: 2 per limit of a request.
     pub namespace: usize,
-    /// The quota for all requests.
+    /// The quota for the real size of all requests.
     pub total: usize,
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use super::bounds::{REQUEST_KB, REQUEST_NAMES_MAX};
+use super::bounds::REQUEST_NAMES_MAX;
 use super::claim_view::{ClaimPhase, ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
@@ -273,29 +273,6 @@ impl RequestView {
         let mapped = self.worker_labels.as_ref();
         let mapped = mapped.and_then(|it| it.segments.get(label));
         mapped.or_else(|| self.labels.get(label))
-    }
-
-    /// Returns the estimated memory needed to track the request, in kilobytes.
-    pub(crate) fn weight(&self) -> usize {
-        let mentions = match &self.ask {
-            Ask::Wants(wants) => wants.mentions.len().max(1),
-            Ask::Bad(_) => 1,
-        };
-        let text = &self.text;
-        let annotations = [&text.slots, &text.locks, &text.rates]
-            .into_iter()
-            .flatten();
-        let claim = self.claim.iter();
-        let holder = claim.flat_map(|claim| claim.description.iter().chain(&claim.user));
-        let segments = self.worker_labels.iter().map(|it| &it.segments);
-        let bytes = |text: &Name| text.as_str().len();
-        let bytes = segments
-            .chain([&*self.labels])
-            .map(Labels::len_bytes)
-            .chain(annotations.chain(holder).map(bytes))
-            .fold(0, usize::saturating_add);
-        let names = mentions.saturating_mul(REQUEST_KB);
-        names.saturating_add(bytes / 1024)
     }
 
     /// Discards the request's contents to save memory, and marks it invalid with `message`.

@@ -1,54 +1,113 @@
 //! Memory quotas for requests, per namespace and in total.
 //!
-//! The weight of a request approximates its size in kilobytes: the limits it names, its labels and
-//! its annotations. A request is tracked if the ledger keeps it in memory. Once either quota is
+//! Each request that the ledger tracks is charged its [`Footprint`]. Once either quota is
 //! reached, new waiting requests are not tracked: their gates stay closed, an event reports why,
 //! and all requests are relisted when memory becomes available.
 //!
-//! Holders are always tracked, whatever their weight, because they occupy slots. This module makes
+//! Holders are always tracked, whatever their size, because they occupy slots. This module makes
 //! no decisions about slots. Tested in `ledger/tests/bounds.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
-use crate::data::{About, Name, RequestView, Uid};
+use crate::data::{About, MemoryBounds, Name, RequestView, Uid};
 use crate::messages::{Cause, EventMessage};
+use crate::request::Footprint;
 
-/// The total weight of tracked requests, in kilobytes.
+/// The sums of the footprints of all tracked requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct MemoryQuota {
-    weights: BTreeMap<Name, usize>,
-    total: usize,
+    nominal_kb: BTreeMap<Name, usize>,
+    total_bytes: usize,
+    /// The number of requests that share each queue.
+    queues: BTreeMap<u64, usize>,
     /// Namespaces in which a request was rejected for exceeding a quota.
     rejected: BTreeSet<Name>,
 }
 
 impl MemoryQuota {
-    /// Records a change in the weight of a request in `namespace`. An untracked request weighs 0.
-    pub(super) fn update(&mut self, namespace: &Name, old: usize, new: usize) {
-        if old == new {
-            return;
-        }
-        self.total = self.total.saturating_sub(old).saturating_add(new);
-        let Some(sum) = self.weights.get_mut(namespace) else {
-            self.weights.insert(namespace.clone(), new);
-            return;
-        };
-        *sum = sum.saturating_sub(old).saturating_add(new);
-        if *sum == 0 {
-            self.weights.remove(namespace);
-        }
+    fn charge(&mut self, namespace: &Name, footprint: Footprint) {
+        self.total_bytes = self.total_bytes.saturating_add(self.added_bytes(footprint));
+        add(
+            &mut self.nominal_kb,
+            namespace.clone(),
+            footprint.nominal_kb,
+        );
+        add(&mut self.queues, footprint.queue, 1);
     }
 
-    fn weight_of(&self, namespace: &Name) -> usize {
-        self.weights.get(namespace).copied().unwrap_or_default()
+    /// Reverts a charge.
+    pub(super) fn refund(&mut self, namespace: &Name, footprint: Footprint) {
+        subtract(&mut self.nominal_kb, namespace, footprint.nominal_kb);
+        subtract(&mut self.queues, &footprint.queue, 1);
+        self.total_bytes = self.total_bytes.saturating_sub(self.added_bytes(footprint));
+    }
+
+    /// Returns the memory that one more request would need.
+    fn added_bytes(&self, footprint: Footprint) -> usize {
+        if self.queues.contains_key(&footprint.queue) {
+            return footprint.bytes;
+        }
+        footprint.bytes.saturating_add(footprint.queue_bytes)
+    }
+
+    fn fits(&self, namespace: &Name, footprint: Footprint, max: MemoryBounds) -> bool {
+        let nominal_kb = self
+            .nominal_kb(namespace)
+            .saturating_add(footprint.nominal_kb);
+        let total_bytes = self.total_bytes.saturating_add(self.added_bytes(footprint));
+        nominal_kb <= max.namespace && total_bytes.div_ceil(1024) <= max.total
+    }
+
+    fn nominal_kb(&self, namespace: &Name) -> usize {
+        self.nominal_kb.get(namespace).copied().unwrap_or_default()
+    }
+}
+
+fn add<K: Ord>(sums: &mut BTreeMap<K, usize>, key: K, amount: usize) {
+    let sum = sums.entry(key).or_default();
+    *sum = sum.saturating_add(amount);
+}
+
+fn subtract<K: Ord>(sums: &mut BTreeMap<K, usize>, key: &K, amount: usize) {
+    let Some(sum) = sums.get_mut(key) else {
+        return;
+    };
+    *sum = sum.saturating_sub(amount);
+    if *sum == 0 {
+        sums.remove(key);
     }
 }
 
 impl Ledger {
+    /// Replaces a request's charge with that for its latest version.
+    pub(super) fn charge_memory(&mut self, uid: &Uid) {
+        if self.has_quota()
+            && let Some(request) = self.requests.get_mut(uid)
+        {
+            let view = request.view();
+            let footprint = Footprint::of(view, &self.context.limits);
+            self.memory_quota
+                .refund(&view.namespace, request.footprint());
+            self.memory_quota.charge(&view.namespace, footprint);
+            request.set_footprint(footprint);
+        }
+    }
+
+    fn has_quota(&self) -> bool {
+        self.options.memory != MemoryBounds::NONE
+    }
+
     /// Returns whether a waiting request fits in the quota, and emits an event if it does not.
     pub(super) fn admit_request(&mut self, view: &RequestView) -> bool {
-        if self.fits_quota(&view.namespace, view.weight()) {
+        if !self.has_quota() {
+            return true;
+        }
+        let footprint = Footprint::of(view, &self.context.limits);
+        if self
+            .memory_quota
+            .fits(&view.namespace, footprint, self.options.memory)
+        {
             return true;
         }
         self.stats.requests_beyond_bound = self.stats.requests_beyond_bound.saturating_add(1);
@@ -70,23 +129,27 @@ impl Ledger {
         false
     }
 
-    fn fits_quota(&self, namespace: &Name, weight: usize) -> bool {
-        let namespace_total = self
-            .memory_quota
-            .weight_of(namespace)
-            .saturating_add(weight);
-        let total = self.memory_quota.total.saturating_add(weight);
-        let max = self.options.memory;
-        namespace_total <= max.namespace && total <= max.total
-    }
-
     /// Drops the parsed contents of a waiting request if an edit has pushed it over the quota.
     pub(super) fn truncate_if_over_quota(&self, uid: &Uid, view: &mut RequestView) {
         let Some(tracked) = self.requests.get(uid) else {
             return;
         };
-        let growth = view.weight().saturating_sub(tracked.weight());
-        if growth > 0 && !view.is_gate_open() && !self.fits_quota(&view.namespace, growth) {
+        if !self.has_quota() || view.is_gate_open() {
+            return;
+        }
+        let old = tracked.footprint();
+        let new = Footprint::of(view, &self.context.limits);
+        let growth = Footprint {
+            nominal_kb: new.nominal_kb.saturating_sub(old.nominal_kb),
+            bytes: new.bytes.saturating_sub(old.bytes),
+            ..new
+        };
+        // Small edits are exempt, because other controllers make them too.
+        if growth.nominal_kb > 0
+            && !self
+                .memory_quota
+                .fits(&view.namespace, growth, self.options.memory)
+        {
             view.discard_contents(Cause::TooManyRequests.sentence());
         }
     }
@@ -96,9 +159,10 @@ impl Ledger {
     pub(super) fn take_relist_needed(&mut self) -> bool {
         let quota = &self.memory_quota;
         let max = self.options.memory;
-        let is_free = |namespace: &Name| quota.weight_of(namespace) <= low_watermark(max.namespace);
-        let has_capacity =
-            quota.total <= low_watermark(max.total) && quota.rejected.iter().any(is_free);
+        let is_free =
+            |namespace: &Name| quota.nominal_kb(namespace) <= low_watermark(max.namespace);
+        let has_capacity = quota.total_bytes / 1024 <= low_watermark(max.total)
+            && quota.rejected.iter().any(is_free);
         if has_capacity {
             self.memory_quota.rejected.clear();
         }

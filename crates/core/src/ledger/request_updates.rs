@@ -67,13 +67,9 @@ impl Ledger {
         self.truncate_if_over_quota(&uid, &mut view);
         if let Some(request) = self.requests.get_mut(&uid) {
             let was_unresolved = request.is_unresolved();
-            let old_weight = request.weight();
             if !request.observe(view, now) {
                 return;
             }
-            let new_weight = request.update_weight();
-            let namespace = &request.view().namespace;
-            self.memory_quota.update(namespace, old_weight, new_weight);
             if was_unresolved {
                 // From now on the pod or claim, not the lease's linger time, determines when the
                 // holder has terminated.
@@ -87,6 +83,7 @@ impl Ledger {
                     self.schedule_wait_event(&uid);
                 }
             }
+            self.charge_memory(&uid);
             self.work_queue.request(&uid);
             return;
         }
@@ -101,9 +98,8 @@ impl Ledger {
             self.schedule_wait_event(&uid);
         }
         let request = Box::new(Request::new(view, now));
-        let namespace = &request.view().namespace;
-        self.memory_quota.update(namespace, 0, request.weight());
         self.requests.insert(uid.clone(), request);
+        self.charge_memory(&uid);
         self.work_queue.request(&uid);
     }
 
@@ -208,12 +204,9 @@ impl Ledger {
         self.set_queue_state_and_enqueue(&uid, QueueState::NotWaiting);
         self.unblock_recounts(&uid);
         if let Some(request) = self.requests.get_mut(&uid) {
-            let old_weight = request.weight();
             request.restore(view, self.context.now.tick);
-            let namespace = &request.view().namespace;
-            self.memory_quota
-                .update(namespace, old_weight, request.weight());
         }
+        self.charge_memory(&uid);
         self.schedule_wait_event(&uid);
     }
 

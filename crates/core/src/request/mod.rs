@@ -29,6 +29,7 @@
 //! | `prompt_status.rs` | causes that a claim's client needs immediately |
 //! | `job.rs` | whole Jobs |
 //! | `stuck.rs` | holders that make no progress |
+//! | `footprint.rs` | the memory that a request needs |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,6 +48,7 @@ mod back_off;
 mod claim;
 mod claim_expiry;
 mod copies;
+mod footprint;
 mod grant;
 mod hold;
 mod job;
@@ -74,7 +76,7 @@ mod wait_report;
 
 pub(crate) use termination::{DeletionEvidence, classify};
 pub use uncounted::Uncounted;
-pub(crate) use values::{Action, Actions, Release, ReleaseReason};
+pub(crate) use values::{Action, Actions, Footprint, Release, ReleaseReason};
 
 use abort::Abort;
 use claim::ClaimObservations;
@@ -94,8 +96,8 @@ pub(crate) struct Request {
     view: Box<RequestView>,
     /// The first observed version.
     first_version: Version,
-    /// The estimated memory use, in kilobytes.
-    weight: usize,
+    /// What the memory quotas have been charged.
+    footprint: Footprint,
     /// Whether the object exists. While it is unresolved, `view` is synthesized from a lease.
     presence: Presence,
     /// The progress of the grant.
@@ -174,7 +176,7 @@ impl Request {
     pub(crate) fn new(view: Box<RequestView>, now: Tick) -> Self {
         Self {
             first_version: view.version,
-            weight: view.weight(),
+            footprint: Footprint::default(),
             view,
             presence: Presence::watched(),
             phase: Phase::Waiting,
@@ -253,6 +255,7 @@ impl Request {
     pub(crate) fn restore(&mut self, view: Box<RequestView>, now: Tick) {
         let old = std::mem::replace(self, Self::new(view, now));
         self.held = old.held;
+        self.footprint = old.footprint;
         self.referenced = old.referenced;
         self.live_read = old.live_read.without_schedule();
         self.side_patch = old.side_patch;
@@ -274,15 +277,14 @@ impl Request {
         self.view.job.is_some()
     }
 
-    /// Returns the most recent memory estimate, in kilobytes.
-    pub(crate) fn weight(&self) -> usize {
-        self.weight
+    /// Returns what the memory quotas have been charged.
+    pub(crate) fn footprint(&self) -> Footprint {
+        self.footprint
     }
 
-    /// Recomputes and returns the memory estimate.
-    pub(crate) fn update_weight(&mut self) -> usize {
-        self.weight = self.view.weight();
-        self.weight
+    /// Records a new charge.
+    pub(crate) fn set_footprint(&mut self, footprint: Footprint) {
+        self.footprint = footprint;
     }
 
     /// Returns `true` if the request is known only from its leases.

@@ -22,6 +22,7 @@ impl Request {
             let held = std::mem::take(&mut self.held);
             *self = Self {
                 held,
+                footprint: self.footprint,
                 ..Self::new(view, now)
             };
             return true;

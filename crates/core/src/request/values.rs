@@ -1,4 +1,4 @@
-//! The actions that a request returns. The ledger applies them in order (`ledger/actions.rs`).
+//! The values that a request returns. The ledger applies actions in order (`ledger/actions.rs`).
 
 use std::collections::BTreeSet;
 
@@ -97,4 +97,18 @@ pub(crate) enum ReleaseReason {
     Ready,
     /// The pod was not Ready within this timeout of a startup limit.
     StartupTimeout(Span),
+}
+
+/// What a request is charged in the memory quotas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Footprint {
+    /// The charge to the namespace. It is independent of the memory layout, because users configure
+    /// that quota as a number of requests.
+    pub(crate) nominal_kb: usize,
+    /// The memory that only this request needs.
+    pub(crate) bytes: usize,
+    /// A hash that is equal for requests that share a queue.
+    pub(crate) queue: u64,
+    /// The memory of that queue, which is charged once.
+    pub(crate) queue_bytes: usize,
 }

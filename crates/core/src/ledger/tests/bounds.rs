@@ -183,11 +183,10 @@ fn many_waiting_pods_are_summarized_in_one_event() {
     assert!(many.contains("300 pods and claims are waiting"), "{many}");
 }
 
-/// Returns a ledger that tracks up to `pods` waiting pods per namespace, and half as many again in
-/// total.
+/// Returns a ledger that tracks up to `pods` waiting pods per namespace.
 fn small_ledger(pods: usize) -> Ledger {
     let namespace = pods * 2;
-    let total = namespace / 2 * 3;
+    let total = MemoryBounds::default().total;
     Ledger::new(Options {
         memory: MemoryBounds { namespace, total },
         ..options("p")
@@ -269,4 +268,32 @@ fn memory_quota_weighs_pods_by_their_limits_after_edits_too() {
     assert_eq!(ledger.requests_len(), 2, "b is not tracked");
     assert_eq!(cause("a"), "LimitNotFound");
     assert_eq!(cause("c"), "BadAnnotation");
+}
+
+/// Returns how many of these pods a follower tracks within a total quota of 1 MiB.
+fn admitted_per_mib(new_pod: impl Fn(&str) -> RequestView) -> usize {
+    let mut ledger = Ledger::new(Options {
+        memory: MemoryBounds {
+            total: 1024,
+            ..MemoryBounds::NONE
+        },
+        ..options("p")
+    });
+    for number in 1..=1_000 {
+        observe(&mut ledger, number, new_pod(&format!("p{number}")));
+    }
+    ledger.requests_len()
+}
+
+#[test]
+fn total_quota_charges_labels_and_separate_queues() {
+    let plain = admitted_per_mib(|name| pod(name, "gpu=1"));
+    let labelled = admitted_per_mib(|name| RequestView {
+        labels: Labels::new([("large", "x".repeat(800).as_str())]).into(),
+        ..pod(name, "gpu=1")
+    });
+    let separate = admitted_per_mib(|name| pod(name, name));
+    assert!(labelled < plain && separate < plain / 2);
+    // The chart's memory limit leaves 169 MiB for requests.
+    assert!(labelled * 169 >= 50_000, "{labelled} per MiB");
 }

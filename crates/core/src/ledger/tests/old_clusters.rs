@@ -74,5 +74,5 @@ fn try_once_claim_outlasts_a_slow_recount() {
 
     harness.lists_fail = false;
     harness.settle(20);
-    assert_eq!(holders(&harness, "new"), ["once"]);
+    assert!(harness.server.pods[&once].granted.is_some());
 }
