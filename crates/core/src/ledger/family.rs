@@ -7,7 +7,7 @@
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::{Effect, FamilyRef, LimitKey, LimitState, Span, Uid, sum};
+use crate::data::{Effect, FamilyRef, LimitKey, LimitState, Span, sum};
 use crate::limit::{ChildAction, DesiredWorker, FamilyTotals, Limit, StaleReason};
 use crate::messages::EventMessage;
 
@@ -22,15 +22,6 @@ impl Ledger {
         if let Some((family, _)) = self.context.limits.parent_family(key) {
             self.work_queue.write(&family);
         }
-    }
-
-    /// Enqueues the holders of a family's worker limits, which may count against a different limit
-    /// after the family has changed.
-    pub(super) fn enqueue_worker_holders(&mut self, family: &LimitKey) {
-        let workers = self.context.limits.workers(family);
-        let holders = workers.flat_map(|(_, limit)| limit.holders().cloned());
-        let holders: Vec<Uid> = holders.collect();
-        self.work_queue.requests(holders);
     }
 
     /// Returns the totals to display in a family's status, or `None` if the limit is not a family.

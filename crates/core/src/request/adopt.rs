@@ -16,7 +16,7 @@ use super::linger::Linger;
 use super::resolve::{resolve, worker_of};
 use super::{Action, Actions, Request};
 use crate::data::{
-    Amount, Ask, Attempt, End, GrantedLease, Lease, LeaseSlotNames, LimitKey, Mode, Token,
+    Amount, Ask, Attempt, End, Granted, GrantedLease, Lease, LeaseSlotNames, LimitKey, Mode, Token,
 };
 use crate::limit::{Limit, NewLease};
 use crate::queue::Context;
@@ -186,7 +186,7 @@ impl Request {
         let moved = leases.clone().filter_map(|it| self.moved_to(it, context));
         let keys: Vec<LimitKey> = leases.map(|it| it.limit.clone()).chain(moved).collect();
         HeldLimits {
-            referenced: keys.iter().cloned().collect(),
+            referenced: keys.iter().cloned().chain(families(granted)).collect(),
             keys,
         }
     }
@@ -242,7 +242,7 @@ impl Request {
     }
 
     /// Returns `true` in the common case: every lease in the grant record is durable, and the
-    /// request references no other limit.
+    /// request references only those limits and their families.
     fn is_counted_as_recorded(&self, context: &Context) -> bool {
         let Some(granted) = &self.view.granted else {
             return false;
@@ -258,9 +258,13 @@ impl Request {
                 && limit.is_some_and(is_counted)
                 && self.moved_to(lease, context).is_none()
         };
-        let recorded = || granted.leases.iter().map(|lease| &lease.limit);
-        let is_recorded = |key: &LimitKey| recorded().any(|it| it == key);
-        granted.leases.iter().all(is_durable) && self.referenced.iter().all(is_recorded)
+        let is_recorded = |key: &LimitKey| {
+            granted.leases.iter().any(|lease| lease.limit == *key)
+                || families(granted).any(|it| it == *key)
+        };
+        granted.leases.iter().all(is_durable)
+            && families(granted).all(|family| self.referenced.contains(&family))
+            && self.referenced.iter().all(is_recorded)
     }
 
     /// Returns `true` if the holder counts in this limit only because it was moved there, and still
@@ -273,4 +277,14 @@ impl Request {
         let stays = |lease: &GrantedLease| lease.limit != *key && self.held.contains(&lease.limit);
         granted.leases.iter().all(stays)
     }
+}
+
+/// Returns the keys that are or were the families of the granted limits. A limit that is created
+/// under such a key must find the holder, even if the worker's limit is gone.
+fn families(granted: &Granted) -> impl Iterator<Item = LimitKey> {
+    let parents = granted
+        .leases
+        .iter()
+        .filter_map(|lease| lease.limit.parent());
+    parents.map(|(family, _)| family)
 }

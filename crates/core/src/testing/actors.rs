@@ -103,7 +103,6 @@ pub(super) fn user_acts(harness: &mut Harness, pods: &mut u64) {
             }
         }
         (20, _) => force_delete(harness),
-        (22, _) if harness.rng.one_in(2) => change_family(harness),
         (21, _) => {
             let limit = harness.server.limits.get(&key);
             let is_granting = limit.is_some_and(|it| it.set_aside.is_none());
@@ -180,10 +179,42 @@ fn create_pod(harness: &mut Harness, pods: &mut u64) {
     harness.server.put_pod(view);
 }
 
-/// Switches the family to another label, to a plain limit, or back to a family.
-fn change_family(harness: &mut Harness) {
+/// Switches the family to another label, to a plain limit, or back to a family, in place or by
+/// deleting and later recreating it. Or deletes the limit of a worker.
+pub(super) fn change_family(harness: &mut Harness) {
     let label = [None, Some("worker"), Some("crew")][harness.rng.roll(3) as usize];
-    edit(harness, "fam", |spec| spec.family = label.map(family));
+    let workers = ["fam--w1", "fam--w2", "fam--w3"].map(limit);
+    if !harness.server.limits.contains_key(&limit("fam")) {
+        return create_family(harness, label);
+    }
+    match harness.rng.roll(3) {
+        0 => edit(harness, "fam", |spec| spec.family = label.map(family)),
+        1 => drop(harness.server.delete_limit(&workers[harness.rng.index(3)])),
+        _ => drop(harness.server.delete_limit(&limit("fam"))),
+    }
+    collect_garbage(harness);
+}
+
+/// Creates the family with this worker label, or as a plain limit, unless it exists.
+pub(super) fn create_family(harness: &mut Harness, label: Option<&str>) {
+    if !harness.server.limits.contains_key(&limit("fam")) {
+        let mut spec = limit_spec(1);
+        spec.family = label.map(family);
+        harness.server.create_limit(limit("fam"), spec);
+    }
+}
+
+/// Deletes the limits whose owner is gone, as Kubernetes' garbage collector does.
+pub(super) fn collect_garbage(harness: &mut Harness) {
+    let limits = &harness.server.limits;
+    let is_gone = |owner: &Owner| limits.values().all(|it| it.uid != owner.uid);
+    let garbage = limits
+        .values()
+        .filter(|it| it.owner.as_ref().is_some_and(is_gone));
+    let garbage: Vec<LimitKey> = garbage.map(|it| it.key.clone()).collect();
+    for key in garbage {
+        harness.server.delete_limit(&key);
+    }
 }
 
 /// Creates, renews, shrinks, releases or deletes a claim, as a client would.

@@ -1,8 +1,10 @@
 //! Invariants that hold once a history has converged.
 
+use std::collections::BTreeMap;
+
 use super::harness::Harness;
 use super::limit_spec;
-use super::server::limit;
+use super::server::{entries, limit};
 use crate::bounds::RECHECK_EVERY;
 use crate::*;
 
@@ -46,4 +48,53 @@ fn is_outstanding_work(harness: &Harness, effect: &Effect) -> bool {
         Effect::DeleteClaim(_) => true,
         _ => false,
     }
+}
+
+/// Asserts that a new ledger that reads the same objects counts the same running holders, and
+/// grants nothing more.
+///
+/// The exceptions are the state that only a leader has (docs/internals/design.md, 5.4): the turns
+/// and reservations of the queue, the delay after a rejected patch, and settling times.
+pub(crate) fn assert_restart_changes_nothing(seed: u64, harness: &Harness) {
+    let mut restarted = harness.restarted();
+    restarted.drain();
+    let log = restarted.server.format_log(40);
+
+    let before = running_holders(harness, harness);
+    let after = running_holders(&restarted, harness);
+    assert_eq!(
+        before, after,
+        "seed {seed}: a restart changed the counts\n{log}"
+    );
+
+    for (uid, view) in &restarted.server.pods {
+        if view.granted.is_none() || harness.server.pods[uid].granted.is_some() {
+            continue;
+        }
+        let state = harness.controllers[0].ledger.request_state(uid);
+        let is_exempt = matches!(
+            state,
+            Some(RequestState::Waiting(Some(
+                Cause::Reserved(_) | Cause::RevealRefused(_)
+            )))
+        );
+        assert!(
+            is_exempt,
+            "seed {seed}: a restart granted {uid}, which was {state:?}\n{log}"
+        );
+    }
+}
+
+/// Returns the leases in `cluster` whose holders are running in `original`.
+fn running_holders(cluster: &Harness, original: &Harness) -> BTreeMap<(LimitKey, Uid), Amount> {
+    let mut holders = BTreeMap::new();
+    for (key, object) in &cluster.server.limits {
+        for lease in entries(object) {
+            let view = original.server.pods.get(&lease.uid);
+            if view.is_some_and(|it| it.is_gate_open() && it.end() == End::Live) {
+                holders.insert((key.clone(), lease.uid.clone()), lease.amount);
+            }
+        }
+    }
+    holders
 }

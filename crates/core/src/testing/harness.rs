@@ -106,6 +106,21 @@ impl Harness {
         harness
     }
 
+    /// Returns a copy of the cluster with one new controller, and without faults.
+    pub(crate) fn restarted(&self) -> Self {
+        let mut copy = Self {
+            server: self.server.clone(),
+            tick: self.tick,
+            seed: self.seed,
+            starts: self.starts,
+            unpatchable: self.unpatchable.clone(),
+            ..Self::default()
+        };
+        let controller = copy.start();
+        copy.controllers.push(controller);
+        copy
+    }
+
     fn now(&self) -> Now {
         let is_frozen = self.bug == Some(SeededBug::ClockFrozen);
         Now {

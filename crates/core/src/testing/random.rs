@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::*;
-use super::actors::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
+use super::actors::{
+    change_family, collect_garbage, create_family, holders_act, kubelet_acts, operator_acts, sweep,
+    user_acts,
+};
 use super::at_rest;
 pub use super::coverage::EntryCheck;
 use super::coverage::{Coverage, LogReader};
@@ -55,6 +58,9 @@ fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
         }
         if step < STEPS * 3 / 4 && harness.rng.one_in(25) {
             holders_act(&mut harness, &mut claims);
+        }
+        if harness.rng.one_in(200) {
+            change_family(&mut harness);
         }
         if harness.rng.one_in(10) {
             kubelet_acts(&mut harness);
@@ -138,6 +144,17 @@ fn freeze_a_tenant(harness: &mut Harness) {
 /// and no lease is leaked.
 fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<(), String> {
     harness.faults = 0;
+    sweep(harness);
+    for _ in 0..2 {
+        harness.settle(20);
+        change_family(harness);
+    }
+    create_family(harness, None);
+    harness.settle(5);
+    collect_garbage(harness);
+    harness.settle(30);
+    at_rest::assert_restart_changes_nothing(seed, harness);
+
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
         if !harness.server.limits.contains_key(&limit(name)) {
             harness.server.create_limit(limit(name), limit_spec(slots));
@@ -152,7 +169,6 @@ fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<
     if has_names(seed) {
         restore_named_limits(harness);
     }
-    sweep(harness);
     harness.settle(30);
     assert_all_counted(seed, harness);
     terminate_all(seed, harness, reader)?;

@@ -216,3 +216,23 @@ fn claim_is_not_denied_if_its_family_is_observed_late() {
         assert!(harness.server.pods[&uid].granted.is_some(), "seed {seed}");
     }
 }
+
+/// Deletes the family and the limit of its worker `w`. Returns the family's spec.
+fn delete_family(harness: &mut Harness) -> LimitSpec {
+    let family = harness.server.delete_limit(&limit("gpu")).unwrap();
+    harness.server.delete_limit(&limit("gpu--w"));
+    harness.settle(1);
+    family.spec.read().unwrap().clone()
+}
+
+#[test]
+fn family_that_is_recreated_as_a_plain_limit_counts_its_holders() {
+    let mut harness = family(3);
+    submit(&mut harness, "w", 0);
+    delete_family(&mut harness);
+    harness.server.create_limit(limit("gpu"), limit_spec(1));
+
+    let next = submit(&mut harness, "w", 0);
+    assert!(!is_gate_open(&harness, &next));
+    assert_eq!(status(&harness, "gpu").held(), 1);
+}
