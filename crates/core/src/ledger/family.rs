@@ -79,14 +79,14 @@ impl Ledger {
         let workers = status.map(|it| it.workers.clone()).unwrap_or_default();
         for worker in workers {
             let worker_key = key.child(&worker);
-            let waited_for = self.context.queues.is_wanted(&worker_key);
+            let is_needed = self.is_needed(&worker_key);
             let now = self.context.now.tick;
             let limit = self.context.limits.get_or_insert(&worker_key);
             let overrides = spec.family.as_ref().map(|it| &it.overrides);
             let desired = DesiredWorker {
                 spec: spec.for_worker(&worker),
                 is_overridden: overrides.is_some_and(|it| it.contains_key(&worker)),
-                waited_for,
+                is_needed,
             };
             let action = limit.reconcile_worker(&family, desired, now);
             if let ChildAction::Wait(at) = action {
@@ -115,11 +115,11 @@ impl Ledger {
         let limits = &self.context.limits;
         let family = key.parent().and_then(|(family, _)| limits.family(&family));
         let idle_timeout = family.map_or(ORPHAN_IDLE_TIMEOUT, |family| family.idle);
-        let waited_for = self.context.queues.is_wanted(key);
+        let is_needed = self.is_needed(key);
         let now = self.context.now.tick;
         if let Some(limit) = self.context.limits.get_mut(key) {
             let was_idle = limit.idle_since().is_some();
-            let action = limit.delete_if_idle(waited_for, idle_timeout, now);
+            let action = limit.delete_if_idle(is_needed, idle_timeout, now);
             if limit.idle_since().is_some() != was_idle
                 && let Some((family, _)) = self.context.limits.parent_family(key)
             {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::Ledger;
+use crate::data::bounds::WORKERS_MAX;
 use crate::data::{LimitKey, Name, Tick};
 use crate::limit::Limit;
 use crate::queue::Rank;
@@ -41,9 +42,11 @@ impl Ledger {
         workers.retain(|worker| {
             let key = key.child(worker);
             let limit = self.context.limits.get(&key);
-            limit.is_none_or(|it| !it.is_absent() || it.may_exist())
-                || self.context.queues.is_wanted(&key)
+            limit.is_none_or(|it| !it.is_absent() || it.may_exist()) || self.is_needed(&key)
         });
+        if !limit.is_deleting() {
+            self.register_busy_workers(key, &mut workers);
+        }
         let free = family.workers_max.saturating_sub(workers.len());
         if free > 0 && !limit.is_deleting() {
             let mut waiting: Vec<_> = self.unregistered_workers(key, &workers).collect();
@@ -56,6 +59,22 @@ impl Ledger {
             workers.extend(admitted);
         }
         Some(workers)
+    }
+
+    /// Registers workers whose holders are already running. They can exceed `maxWorkers`, as adopted
+    /// holders can exceed the slots.
+    fn register_busy_workers(&self, family: &LimitKey, registered: &mut BTreeSet<Name>) {
+        for (key, limit) in self.context.limits.workers(family) {
+            // Thousands of requests can be waiting, so skip the workers that have no others.
+            if limit.named_by().len() > self.context.queues.requests_for(key)
+                && let Some(worker) = key.worker_in(family)
+                && !registered.contains(worker)
+                && registered.len() < WORKERS_MAX
+                && self.is_busy_worker(key)
+            {
+                registered.insert(worker.into());
+            }
+        }
     }
 
     /// Returns the workers that need an entry in the family's status, and have none.
@@ -108,15 +127,15 @@ impl Ledger {
         let mut active = 0_usize;
         let mut idle: Vec<(Tick, LimitKey)> = Vec::new();
         for key in registered.iter().map(|worker| family.child(worker)) {
-            let is_wanted = self.context.queues.is_wanted(&key);
+            let is_needed = self.is_needed(&key);
             let limit = limits
                 .existing(&key)
                 .filter(|it| !it.is_deletion_in_flight());
             // A limit whose deletion fails must not block the eviction of the others.
-            let evictable = limit.filter(|it| !is_wanted && !it.is_backing_off(now));
+            let evictable = limit.filter(|it| !is_needed && !it.is_backing_off(now));
             if let Some(since) = evictable.and_then(Limit::idle_since) {
                 idle.push((since, key));
-            } else if is_wanted || limit.is_some() {
+            } else if is_needed || limit.is_some() {
                 active = active.saturating_add(1);
             }
         }

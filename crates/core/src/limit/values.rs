@@ -15,8 +15,8 @@ pub(crate) struct DesiredWorker {
     pub(crate) spec: LimitSpec,
     /// Whether the family lists this worker in its `overrides`.
     pub(crate) is_overridden: bool,
-    /// Whether requests are waiting for the limit.
-    pub(crate) waited_for: bool,
+    /// Whether requests are waiting for the worker or running on it.
+    pub(crate) is_needed: bool,
 }
 
 /// The sums over the workers of a family.

@@ -117,7 +117,7 @@ impl Limit {
             ..family.clone()
         };
         let action = match &self.cached {
-            None if desired.waited_for => ChildAction::Write(Box::new(ChildWrite::Create {
+            None if desired.is_needed => ChildAction::Write(Box::new(ChildWrite::Create {
                 limit: self.key.clone(),
                 family,
                 spec: desired.spec,
@@ -186,7 +186,7 @@ impl Limit {
     /// The deletion is conditional on the cached version.
     pub(crate) fn delete_if_idle(
         &mut self,
-        waited_for: bool,
+        is_needed: bool,
         after: Span,
         now: Tick,
     ) -> ChildAction {
@@ -196,7 +196,7 @@ impl Limit {
         let empty = self
             .status()
             .is_some_and(|status| status.entries().next().is_none());
-        let busy = waited_for
+        let busy = is_needed
             || !empty
             || !self.adds.is_empty()
             || self.worker.is_being_written

@@ -191,6 +191,39 @@ impl Request {
         }
     }
 
+    /// Returns `true` if this holder is running on a worker of `family`, even without a lease.
+    pub(crate) fn runs_on_worker(
+        &self,
+        worker: &LimitKey,
+        family: &LimitKey,
+        context: &Context,
+    ) -> bool {
+        let Some(limit) = context.limits.existing(family) else {
+            return false;
+        };
+        let is_running = self.view.is_gate_open()
+            && self.termination() == End::Live
+            && !self.is_presumed_dead(limit, context.now.tick);
+        if !is_running
+            || !limit.adopts(self.view.kind())
+            || !context.serves(family, &self.view.namespace)
+        {
+            return false;
+        }
+
+        let Some(granted) = &self.view.granted else {
+            let demand = resolve(&self.view, context).into_demand();
+            return demand.get(worker).is_some_and(|amount| !amount.is_rate());
+        };
+        let mut held = granted
+            .leases
+            .iter()
+            .filter(|lease| !lease.amount.is_rate());
+        held.any(|lease| {
+            lease.limit == *worker || self.moved_to(lease, context).as_ref() == Some(worker)
+        })
+    }
+
     /// Cancels the tentative lease on this limit, if there is one.
     fn cancel_tentative(&self, key: &LimitKey, limit: &Limit, actions: &mut Actions) {
         if limit.is_unconfirmed(self.uid()) {

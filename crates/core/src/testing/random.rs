@@ -287,6 +287,11 @@ fn assert_all_counted(seed: u64, harness: &Harness) {
                 continue;
             }
             let Some(limit) = harness.server.limits.get(&key) else {
+                assert!(
+                    mention.limit != limit("fam"),
+                    "seed {seed}: {} runs on the missing {key}",
+                    pod.name
+                );
                 continue;
             };
             let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {

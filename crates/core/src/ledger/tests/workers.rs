@@ -236,3 +236,45 @@ fn family_that_is_recreated_as_a_plain_limit_counts_its_holders() {
     assert!(!is_gate_open(&harness, &next));
     assert_eq!(status(&harness, "gpu").held(), 1);
 }
+
+#[test]
+fn busy_worker_regains_its_deleted_limit() {
+    let mut harness = family(1);
+    let holder = submit(&mut harness, "w", 0);
+    let other = submit(&mut harness, "other", 0);
+    harness.server.delete_limit(&limit("gpu--w"));
+    harness.settle(6);
+    assert_eq!(status(&harness, "gpu--w").held(), 1);
+
+    finish(&mut harness, &holder);
+    assert!(is_gate_open(&harness, &other));
+}
+
+#[test]
+fn recreated_family_registers_busy_workers_beyond_its_maximum() {
+    let mut harness = family(2);
+    submit(&mut harness, "v", 0);
+    submit(&mut harness, "w", 0);
+    let mut spec = delete_family(&mut harness);
+    harness.server.delete_limit(&limit("gpu--v"));
+    spec.family.as_mut().unwrap().workers_max = 1;
+    harness.server.create_limit(limit("gpu"), spec);
+    harness.settle(6);
+
+    for worker in ["gpu--v", "gpu--w"] {
+        assert_eq!(status(&harness, worker).held(), 1);
+    }
+}
+
+#[test]
+fn reactivated_family_counts_workers_whose_limits_were_idle() {
+    let mut harness = family(1);
+    edit(&mut harness, "gpu", |it| it.mode = Mode::Disabled);
+    submit(&mut harness, "v", 0);
+    submit(&mut harness, "w", 0);
+    assert_eq!(workers(&harness), ["w"]);
+
+    edit(&mut harness, "gpu", |it| it.mode = Mode::Active);
+    harness.settle(6);
+    assert_eq!(status(&harness, "gpu--v").held(), 1);
+}
