@@ -187,7 +187,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const SLUICE_NAMES: [AnnotationDoc; 17] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 18] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -259,6 +259,12 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 17] = [
         "annotation on a worker's limit",
         "integer",
         "number of slots that the family assigns to this worker; differs from `spec.slots` if a user has changed that field",
+    ),
+    other(
+        names::PARENT_OVERRIDE,
+        "annotation on a worker's limit",
+        "`true` or `false`",
+        "whether the family has an override for this worker",
     ),
     other(
         names::MANUAL_SLOTS,

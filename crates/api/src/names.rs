@@ -94,6 +94,8 @@ pub const PARENT_GENERATION: &str = "sluice.dev/parent-generation";
 /// Annotation set on a worker's limit by the controller: the number of slots that the family
 /// assigns to the worker. If `spec.slots` differs, a user has changed it.
 pub const PARENT_SLOTS: &str = "sluice.dev/parent-slots";
+/// Annotation set on a worker's limit by the controller: whether the family has an override for it.
+pub const PARENT_OVERRIDE: &str = "sluice.dev/parent-override";
 /// Annotation set on a worker's limit by the controller: the number of slots that a user has set.
 pub const MANUAL_SLOTS: &str = "sluice.dev/manual-slots";
 
@@ -177,6 +179,7 @@ mod tests {
             ADDRESSES,
             PARENT_GENERATION,
             PARENT_SLOTS,
+            PARENT_OVERRIDE,
             MANUAL_SLOTS,
             REPORTER,
         ];

@@ -70,6 +70,7 @@ pub fn write_child(
         generation: family.generation,
         units: Some(family.units),
         manual_units: family.manual_units,
+        is_overridden: Some(family.is_overridden),
     };
     match (write, object) {
         (ChildWrite::Create { .. }, Some(_)) => rejected("the object already exists"),

@@ -105,7 +105,7 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
         let worker = family.worker.as_str();
         let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
         limits::merge(server, &family.target, &family.object, patch).await?;
-        // A manual scale would outlast an override that equals the previous assignment.
+        // A manual scale would outlast an override that already had this value.
         if let Some(own) = object.filter(is_scaled) {
             let annotations = json!({MANUAL_SLOTS: null});
             let patch = json!({"metadata": {"annotations": annotations}, "spec": {"slots": slots}});

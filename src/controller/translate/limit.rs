@@ -135,6 +135,7 @@ fn owner(meta: &MetaWire) -> Option<Owner> {
         uid: uid.into(),
         generation,
         units: annotation(names::PARENT_SLOTS).and_then(|text| text.parse().ok()),
+        is_overridden: annotation(names::PARENT_OVERRIDE).and_then(|text| text.parse().ok()),
         manual_units: annotation(names::MANUAL_SLOTS).and_then(|text| text.parse().ok()),
     })
 }
@@ -241,6 +242,7 @@ mod tests {
             generation: 3,
             units: 2,
             manual_units: None,
+            is_overridden: true,
         };
         let key = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu--w".into());
         let manifest = child_manifest(&key, &family, &spec);
@@ -253,6 +255,7 @@ mod tests {
                 generation: 3,
                 units: Some(2),
                 manual_units: None,
+                is_overridden: Some(true),
             })
         );
     }

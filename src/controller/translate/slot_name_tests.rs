@@ -95,6 +95,7 @@ fn worker_spec(family: &Value, worker: &str) -> Value {
         generation: 1,
         units: 4,
         manual_units: None,
+        is_overridden: false,
     };
     let manifest = child_manifest(&key(&format!("gpu--{worker}")), &owner, &spec);
     let again = limit(

@@ -19,6 +19,7 @@ pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) ->
         "annotations": {
             names::PARENT_GENERATION: family.generation.to_string(),
             names::PARENT_SLOTS: family.units.to_string(),
+            names::PARENT_OVERRIDE: family.is_overridden.to_string(),
         },
         "ownerReferences": owners(family),
     });
@@ -68,6 +69,10 @@ pub fn child_patch(
         add(
             &annotation_path(names::PARENT_SLOTS),
             json!(family.units.to_string()),
+        ),
+        add(
+            &annotation_path(names::PARENT_OVERRIDE),
+            json!(family.is_overridden.to_string()),
         ),
         add("/spec", spec_json(spec)),
     ];

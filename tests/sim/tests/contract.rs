@@ -323,6 +323,7 @@ async fn derived_limit_create_and_delete_are_conditional(backend: &impl Backend)
         generation: parent.generation,
         units: 2,
         manual_units: None,
+        is_overridden: false,
     };
     let spec = parent.spec.read().unwrap().clone();
     let key = parent.key.child(&Name::from("w1"));

@@ -364,6 +364,8 @@ pub struct FamilyRef {
     pub units: Units,
     /// The units that a user has set on this worker's limit.
     pub manual_units: Option<Units>,
+    /// Whether `units` comes from an override.
+    pub is_overridden: bool,
 }
 
 /// A Kubernetes event.

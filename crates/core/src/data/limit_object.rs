@@ -108,6 +108,8 @@ pub struct Owner {
     pub units: Option<Units>,
     /// The units that a user has set, as last recorded by a controller.
     pub manual_units: Option<Units>,
+    /// Whether `units` came from an override, if that was recorded.
+    pub is_overridden: Option<bool>,
 }
 
 impl Owner {

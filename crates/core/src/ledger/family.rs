@@ -73,6 +73,7 @@ impl Ledger {
             generation: object.generation,
             units: spec.capacity,
             manual_units: None,
+            is_overridden: false,
         };
         let spec = spec.clone();
         let status = limit.status();

@@ -114,6 +114,7 @@ impl Limit {
         }
         let family = FamilyRef {
             units: desired.spec.capacity,
+            is_overridden: desired.is_overridden,
             ..family.clone()
         };
         let action = match &self.cached {
@@ -156,13 +157,22 @@ impl Limit {
         }
         let is_current = !owner.is_orphaned() && owner.generation == family.generation;
         let assigned = owner.units.or(is_current.then_some(family.units));
-        let has_new_override = desired.is_overridden && assigned != Some(family.units);
-        family.manual_units = self.manual_units(assigned).filter(|_| !has_new_override);
+        let is_override_resized = desired.is_overridden && assigned != Some(family.units);
+        let is_override_toggled =
+            !is_current && owner.is_overridden == Some(!desired.is_overridden);
+        if !is_override_resized && !is_override_toggled {
+            family.manual_units = self.manual_units(assigned);
+        }
+
         let mut spec = desired.spec;
         spec.capacity = family.manual_units.unwrap_or(family.units);
         constrain_worker_spec(&mut spec, cached.spec.read());
         let differs = cached.spec.read() != Some(&spec);
-        if cached.deleting || is_current && !differs && owner.manual_units == family.manual_units {
+        // An earlier release did not record the override, which matters only for a manual scale.
+        let is_recorded = owner.manual_units == family.manual_units
+            && (family.manual_units.is_none()
+                || owner.is_overridden == Some(desired.is_overridden));
+        if cached.deleting || is_current && !differs && is_recorded {
             return None;
         }
         let is_edited = differs && is_current && assigned == Some(family.units);

@@ -106,6 +106,7 @@ pub(crate) async fn worker_limit_stores_and_validates_names(backend: &impl Backe
         generation: parent.generation,
         units: 2,
         manual_units: None,
+        is_overridden: false,
     };
     let spec = |capacity, paused| {
         let mut spec = LimitSpec {

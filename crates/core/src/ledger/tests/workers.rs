@@ -278,3 +278,37 @@ fn reactivated_family_counts_workers_whose_limits_were_idle() {
     harness.settle(6);
     assert_eq!(status(&harness, "gpu--v").held(), 1);
 }
+
+#[test]
+fn any_change_of_an_override_ends_a_manual_scale() {
+    let mut harness = family(1);
+    submit(&mut harness, "w", 0);
+    // The family has three slots.
+    for slots in [Some(3), None, Some(2), Some(3), Some(1), None] {
+        assert_eq!(scale(&mut harness, "gpu--w", 6), Some(6));
+        edit(&mut harness, "gpu", |spec| {
+            let overrides = slots.map(|slots| ("w".into(), slots));
+            spec.family.as_mut().unwrap().overrides = overrides.into_iter().collect();
+        });
+        harness.settle(6);
+        assert_eq!(
+            status(&harness, "gpu--w").slots,
+            Some(slots.map_or(3, Units::from))
+        );
+    }
+}
+
+#[test]
+fn manual_scale_from_an_earlier_release_survives_its_unchanged_override() {
+    let mut harness = family(1);
+    edit(&mut harness, "gpu", |spec| {
+        spec.family.as_mut().unwrap().overrides = [("w".into(), 3)].into()
+    });
+    submit(&mut harness, "w", 0);
+    scale(&mut harness, "gpu--w", 6);
+    let mut stored = harness.server.limits[&limit("gpu--w")].clone();
+    stored.owner.as_mut().unwrap().is_overridden = None;
+    harness.server.put_limit(stored);
+
+    assert_eq!(scale(&mut harness, "gpu", 4), Some(6));
+}
