@@ -29,10 +29,12 @@ pub enum LedgerBug {
     NoTurns,
     /// A request reserves slots although it cannot fit beside services.
     ServicesIgnored,
+    /// A request keeps its worker active while it waits for another full family.
+    WorkersNeverYield,
 }
 
 impl LedgerBug {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::ChangeNotRecalled,
         Self::WaitNotRecalled,
         Self::AllotmentsNotMarked,
@@ -45,6 +47,7 @@ impl LedgerBug {
         Self::OvertakersNeverExpire,
         Self::NoTurns,
         Self::ServicesIgnored,
+        Self::WorkersNeverYield,
     ];
 
     /// Returns the process ID that enables this bug, so that no public configuration needs a field

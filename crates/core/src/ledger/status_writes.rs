@@ -26,6 +26,7 @@ impl Ledger {
             self.work_queue.pass(key);
         }
         let is_writable = limit.is_writable();
+        self.update_yielding_workers(key);
         self.delete_if_idle(key);
         if is_writable {
             self.write(key);

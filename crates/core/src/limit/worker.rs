@@ -22,6 +22,8 @@ pub(super) struct WorkerState {
     family_read_for: Option<Version>,
     /// When the limit last became free of holders and waiting requests.
     pub(super) idle_since: Option<Tick>,
+    /// Whether its waiting requests do not keep the worker active (`ledger/worker_demand.rs`).
+    yields: bool,
 }
 
 impl Limit {
@@ -51,6 +53,16 @@ impl Limit {
         self.manual_units(owner.units).is_some()
             || self.object().is_some_and(|it| it.set_aside.is_some())
             || self.outside().is_some_and(|it| it.units > 0)
+    }
+
+    /// Returns `true` if the worker can be evicted although requests are waiting for it.
+    pub(crate) fn yields(&self) -> bool {
+        self.worker.yields
+    }
+
+    /// Sets [`yields`](Self::yields).
+    pub(crate) fn set_yields(&mut self, yields: bool) {
+        self.worker.yields = yields;
     }
 
     /// Returns since when this limit could have been deleted without losing anything.

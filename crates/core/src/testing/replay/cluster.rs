@@ -22,6 +22,9 @@ pub struct Cluster {
     time: u64,
 }
 
+/// More writes than this without time advancing indicate a livelock.
+const WRITES_PER_STEP_MAX: u128 = 20_000;
+
 /// A scheduled action, with the index of its job. Simultaneous ones are applied in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
@@ -145,7 +148,13 @@ impl Cluster {
     /// Delivers all watch events and responses. Returns the jobs that were written with an open gate.
     fn deliver(&mut self) -> Vec<usize> {
         let (now, mut granted) = (self.now(), Vec::new());
+        let last_version = self.server.version + WRITES_PER_STEP_MAX;
         loop {
+            assert!(
+                self.server.version < last_version,
+                "livelock:\n{}",
+                self.server.format_log(10)
+            );
             for entry in std::mem::take(&mut self.server.log) {
                 if let Change::Pod { now: Some(it), .. } = &entry.change
                     && it.granted.is_some()

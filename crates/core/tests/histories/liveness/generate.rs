@@ -116,6 +116,27 @@ impl Generator {
         self.finish()
     }
 
+    /// Requests for one worker each of two or three families, which admit only one or two.
+    pub(super) fn full_families(&mut self) -> Workload {
+        let mut families = Vec::new();
+        for family in 0..self.rng.between(2, 3) {
+            let workers_max = 1 + self.rng.index(2);
+            families.push(
+                [0, 1, 2, 3, 4].map(|it| self.worker_of(&format!("f{family}--w{it}"), workers_max)),
+            );
+        }
+        for _ in 0..30 {
+            let workers = families
+                .iter()
+                .map(|it| (it[self.rng.index(it.len())], ONE));
+            let demand: Vec<_> = workers.collect();
+            let arrival = self.rng.roll(self.longest);
+            let priority = i32::from(self.rng.one_in(4));
+            self.job(arrival, &demand).priority = priority;
+        }
+        self.finish()
+    }
+
     fn limit(&mut self, name: &str, slots: u64, sharing: Sharing) -> usize {
         let mut spec = limit_spec(slots);
         spec.sharing = sharing;
@@ -128,16 +149,20 @@ impl Generator {
     }
 
     fn worker(&mut self) -> usize {
+        self.worker_of("family--one", 10)
+    }
+
+    fn worker_of(&mut self, name: &str, workers_max: usize) -> usize {
         let spec = LimitSpec {
             family: Some(FamilySpec {
                 label: "worker".into(),
                 overrides: Default::default(),
-                workers_max: 10,
+                workers_max,
                 idle: Span(10 * MINUTE),
             }),
             ..limit_spec(1)
         };
-        self.workload.add_limit(limit("family--one"), spec)
+        self.workload.add_limit(limit(name), spec)
     }
 
     fn saturated_rate(&mut self, sharing: Sharing) -> usize {

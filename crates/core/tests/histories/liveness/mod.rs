@@ -181,3 +181,31 @@ fn ledger_returns_to_its_initial_size_after_a_month() {
         assert_eq!(size, initial, "{:#?}", cluster.ledger());
     }
 }
+
+#[test]
+fn no_request_for_full_families_waits_while_nothing_is_held() {
+    let property: Property = |generator, bug| {
+        let workload = generator.full_families();
+        let starts = std::panic::catch_unwind(|| replay(&workload, bug));
+        let starts = starts.map_err(|_| "deadlock")?;
+        let mut jobs: Vec<_> = starts.into_iter().zip(&workload.jobs).collect();
+        jobs.sort_by_key(|(start, _)| *start);
+
+        let mut held_until = 0;
+        for (index, (start, job)) in jobs.iter().enumerate() {
+            let first_arrival = jobs[index..]
+                .iter()
+                .map(|(_, it)| it.arrival)
+                .min()
+                .unwrap();
+            if *start > held_until.max(first_arrival) + MINUTE {
+                return Err(format!(
+                    "nothing was held for a minute before {job:?} started"
+                ));
+            }
+            held_until = held_until.max(start + job.duration);
+        }
+        Ok(())
+    };
+    assert_holds_except_with(property, LedgerBug::WorkersNeverYield);
+}
