@@ -106,8 +106,8 @@ pub use data::{
     Now, OpenGate, Operator, Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome,
     PodPhase, Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView,
     Requirement, Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats,
-    StatusWrite, Tick, Token, Uid, Units, Version, WorkerLabels, WriteOutcome, is_misspelt,
-    later_format,
+    StatusWrite, Tick, Token, Uid, Units, Version, WorkerLabels, Workload, WriteOutcome,
+    is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
 pub use deprecated::*;

@@ -9,6 +9,7 @@ use kube::api::DynamicObject;
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::table::printable;
 use crate::controller::translate::MetaWire;
+use crate::controller::translate::owner::{self, TEMPLATE_HASH};
 
 /// The one workload kind that owns its pods indirectly through Jobs.
 pub(in crate::cli) const CRON_JOB: &str = "CronJob";
@@ -25,9 +26,6 @@ const KINDS: [(&str, &str, &str); 8] = [
     ("Workflow", "argoproj.io", "wf"),
     ("TaskRun", "tekton.dev", "tr"),
 ];
-
-/// The label on a Deployment's pods whose value is the suffix of the ReplicaSet's name.
-const HASH: &str = "pod-template-hash";
 
 /// The kind and name of a workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,7 +48,7 @@ impl<'a> OwnerInfo<'a> {
     ) -> Self {
         Self {
             controller: owners.iter().find(|it| it.controller == Some(true)),
-            template: labels.and_then(|labels| labels.get(HASH)),
+            template: labels.and_then(|labels| labels.get(TEMPLATE_HASH)),
         }
     }
 }
@@ -86,26 +84,21 @@ impl Workload {
     /// the ReplicaSet.
     pub(in crate::cli) fn of<'a>(pod: impl Into<OwnerInfo<'a>>) -> Option<Self> {
         let info = pod.into();
-        let owner = Self::owner(info)?;
-        let of_deployment = info
-            .template
-            .and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
-        Some(match of_deployment {
-            Some(name) if owner.kind == "ReplicaSet" => Self {
-                kind: "Deployment",
-                name: name.to_owned(),
-            },
-            _ => owner,
-        })
+        let workload = owner::workload(info.controller?, info.template);
+        Self::if_known(workload.kind.as_str(), workload.name.as_str())
     }
 
     /// Returns the direct owner of a pod. For a Deployment's pod, this is the ReplicaSet.
     fn owner(info: OwnerInfo<'_>) -> Option<Self> {
         let owner = info.controller?;
-        let (kind, ..) = KINDS.iter().find(|it| it.0 == owner.kind)?;
+        Self::if_known(&owner.kind, &owner.name)
+    }
+
+    fn if_known(kind: &str, name: &str) -> Option<Self> {
+        let (kind, ..) = KINDS.iter().find(|it| it.0 == kind)?;
         Some(Self {
             kind,
-            name: owner.name.clone(),
+            name: name.to_owned(),
         })
     }
 
@@ -196,7 +189,7 @@ mod tests {
             "ReplicaSet web-7d9f"
         );
         let labels = pod.metadata.labels.as_mut().unwrap();
-        labels.insert(HASH.to_owned(), "7d9f".to_owned());
+        labels.insert(TEMPLATE_HASH.to_owned(), "7d9f".to_owned());
         let of_pod = Workload::of(&pod).unwrap();
         assert_eq!(of_pod.to_string(), "Deployment web");
         assert_eq!(of_pod.short(), "deploy/web");

@@ -6,6 +6,7 @@
 mod claim;
 mod job;
 mod limit;
+pub(crate) mod owner;
 mod parse_guard;
 mod patch;
 mod pod;

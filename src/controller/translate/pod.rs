@@ -6,10 +6,10 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::parse_guard::MetaWire;
-use super::pod_stall;
 use super::pod_termination::progress;
 use super::pod_wire::{GateWire, PodWire};
 use super::status::micros;
+use super::{owner, pod_stall};
 use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as ApiLease};
 use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout, RequestSpec};
 use crate::api::worker;
@@ -27,7 +27,11 @@ pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     let own_priority = wire.spec.priority.unwrap_or(0);
     let unknown = request::unknown_annotation(&wire.metadata.annotations);
     let node = wire.spec.node_name.as_deref();
+    let mut owners = wire.metadata.owner_references.iter();
+    let controller = owners.find(|owner| owner.controller == Some(true));
+    let template_hash = wire.metadata.labels.get(owner::TEMPLATE_HASH);
     let mut view = RequestView {
+        owner: controller.map(|it| Arc::new(owner::workload(it, template_hash))),
         unknown_annotation: unknown.map(|unknown| unknown.to_string().into()),
         gates: gates(&wire.spec.scheduling_gates),
         progress: progress(&wire),
@@ -91,6 +95,7 @@ pub(super) fn from_metadata(
         namespace,
         claim: None,
         job: None,
+        owner: None,
         unknown_annotation: None,
     }
 }

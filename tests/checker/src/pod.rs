@@ -32,6 +32,8 @@ pub struct Pod {
     pub namespace: String,
     pub name: String,
     pub labels: BTreeMap<String, String>,
+    /// The kind of its controller.
+    pub owner_kind: Option<String>,
     /// Whether it has a request annotation.
     pub has_request: bool,
     /// The slots and locks it requests, or an error that names the invalid entry.
@@ -62,6 +64,12 @@ pub struct Pod {
     pub created: String,
 }
 
+fn owner_kind(metadata: &Value) -> Option<String> {
+    let mut owners = metadata["ownerReferences"].as_array()?.iter();
+    let controller = owners.find(|owner| owner["controller"] == true)?;
+    controller["kind"].as_str().map(str::to_owned)
+}
+
 impl Pod {
     pub(super) fn read(namespace: &str, name: &str, object: &Value) -> Self {
         let (metadata, spec) = (&object["metadata"], &object["spec"]);
@@ -74,6 +82,7 @@ impl Pod {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             labels: strings(&metadata["labels"]),
+            owner_kind: owner_kind(metadata),
             has_request: [SLOTS, LOCKS, RATES]
                 .iter()
                 .any(|key| annotation(key).is_some()),

@@ -139,6 +139,9 @@ async fn why_and_check_name_the_service_beside_which_a_request_cannot_fit() {
     fixture.granting("gpu", spec).await;
     let replica = fixture.pod("web-5d4f-abcde").slots("gpu");
     replica.label("pod-template-hash", "5d4f").create().await;
+    let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d4f", "uid": "1", "controller": true});
+    let owned = json!({"metadata": {"ownerReferences": [owner]}});
+    fixture.edit("web-5d4f-abcde", owned).await;
     fixture.granted("web-5d4f-abcde").await;
     fixture.kubectl(
         r#"patch pod web-5d4f-abcde --subresource=status --patch={"status":{"phase":"Running"}}"#,

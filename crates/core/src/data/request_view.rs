@@ -39,6 +39,8 @@ pub struct RequestView {
     pub labels: Arc<Labels>,
     /// How `labels` select workers, or `None` if each is the object's own and a valid key segment.
     pub worker_labels: Option<Arc<WorkerLabels>>,
+    /// The workload that controls a pod, according to its owner reference.
+    pub owner: Option<Arc<Workload>>,
     /// Whether the object has the label that the watch selects.
     pub managed: bool,
     /// The attempt, or `None` if the annotation is invalid.
@@ -63,6 +65,15 @@ pub struct RequestView {
     pub job: Option<JobView>,
     /// A warning about a misspelt annotation key of a pod.
     pub unknown_annotation: Option<Name>,
+}
+
+/// The controller of a pod, in the pod's namespace. A ReplicaSet is resolved to its Deployment.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Workload {
+    /// The kind, such as `Deployment`.
+    pub kind: Name,
+    /// The name of the object.
+    pub name: Name,
 }
 
 /// The exceptions among the labels of a request.
@@ -250,6 +261,7 @@ impl RequestView {
             text: Arc::clone(&TEXT),
             labels: Arc::clone(&LABELS),
             worker_labels: None,
+            owner: None,
             managed: true,
             attempt: Some(Attempt::Number(0)),
             gates: Gates {

@@ -3,7 +3,7 @@
 use super::Ledger;
 use crate::data::{Amount, LimitKey, Uid};
 use crate::limit::Limit;
-use crate::queue::{Holder, Holding, QueueState, service_kind};
+use crate::queue::{Holder, Holding, QueueState, long_running_owner};
 use crate::request::Request;
 
 impl Ledger {
@@ -62,7 +62,7 @@ impl Ledger {
             Some(Holding {
                 limit: key.clone(),
                 units: amount.units(),
-                is_service: lasts && service_kind(view).is_some(),
+                is_service: lasts && long_running_owner(view).is_some(),
             })
         };
         planned

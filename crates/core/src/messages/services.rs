@@ -19,7 +19,7 @@ pub struct BlockingServices {
 pub(crate) struct Service {
     pub(crate) namespace: Name,
     pub(crate) name: Name,
-    pub(crate) kind: &'static str,
+    pub(crate) kind: Name,
 }
 
 impl BlockingServices {

@@ -32,6 +32,7 @@ impl Footprint {
         let leases = view.granted.as_ref().map_or(0, |it| it.leases.len());
         let text = text_bytes(view);
         let names = [&view.namespace, &view.name].into_iter();
+        let names = names.chain(view.owner.iter().flat_map(|it| [&it.kind, &it.name]));
         let names = names.chain(mentions.iter().map(|mention| &mention.limit.name));
 
         Self {

@@ -243,6 +243,7 @@ impl Request {
             job: (lease.kind == HolderKind::Job).then(JobView::default),
             unknown_annotation: None,
             worker_labels: None,
+            owner: None,
         };
         Self {
             presence: Presence::unresolved(),

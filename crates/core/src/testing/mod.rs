@@ -99,6 +99,13 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
         job: None,
         unknown_annotation: None,
         worker_labels: None,
+        // Tests select the behaviour of `web-1` with labels, so its owner has an unknown kind.
+        owner: name.split_once('-').map(|(owner, _)| {
+            Arc::new(Workload {
+                kind: "Custom".into(),
+                name: owner.into(),
+            })
+        }),
     }
 }
 

@@ -46,6 +46,7 @@ fn pod(view: &RequestView) -> objects::Pod {
         labels: labels
             .map(|(label, value)| (label.to_string(), value.to_string()))
             .collect(),
+        owner_kind: view.owner.as_ref().map(|it| it.kind.to_string()),
         has_request: true,
         mentions: mentions(view, false),
         rates: mentions(view, true),

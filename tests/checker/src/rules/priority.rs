@@ -214,7 +214,11 @@ impl Priority {
 }
 
 fn is_service(pod: &Pod) -> bool {
-    SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it))
+    match pod.owner_kind.as_deref() {
+        None | Some("Job") => false,
+        Some("ReplicaSet" | "StatefulSet" | "DaemonSet") => true,
+        Some(_) => SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it)),
+    }
 }
 
 /// Returns `false` if the pods of services leave less than `amount` of a limit, before or after a write.

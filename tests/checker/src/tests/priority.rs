@@ -89,7 +89,7 @@ fn non_reserving_request_may_be_overtaken() {
 fn replacement_pod_and_grant_in_progress_may_overtake() {
     let mut script = Script::from(format!("limit gpu 2; holder a gpu; {HIGH}; {LOW}").as_str());
     script.edit("low", |pod| {
-        pod["metadata"]["labels"]["pod-template-hash"] = json!("5d4f");
+        pod["metadata"]["ownerReferences"] = json!([{"kind": "ReplicaSet", "controller": true}]);
     });
     script.play("write gpu +low");
     assert_valid(script);
@@ -102,7 +102,8 @@ fn request_that_cannot_fit_beside_a_service_may_be_overtaken() {
     let beside_a_service = |high: &str| {
         let mut script = Script::from("at 1; limit gpu 2; holder a gpu");
         script.edit("a", |pod| {
-            pod["metadata"]["labels"]["pod-template-hash"] = json!("5d4f");
+            pod["metadata"]["ownerReferences"] =
+                json!([{"kind": "ReplicaSet", "controller": true}]);
         });
         script.play(&format!("{high}; {LOW}; write gpu +low"));
         script

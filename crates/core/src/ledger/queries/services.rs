@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::data::{LimitKey, Uid};
 use crate::ledger::Ledger;
 use crate::messages::{BlockingServices, Service};
-use crate::queue::{Shape, service_kind, workload_of};
+use crate::queue::{Shape, long_running_owner};
 
 impl Ledger {
     /// Returns the services beside which a waiting request cannot fit, if there are any.
@@ -34,10 +34,11 @@ impl Ledger {
         let (limit, amount) = (self.context.limits.get(key)?, shape.demand.get(key)?);
         let services = limit.retained().filter_map(|(uid, _)| {
             let view = self.requests.get(uid)?.view();
+            let owner = long_running_owner(view)?;
             Some(Service {
                 namespace: view.namespace.clone(),
-                name: workload_of(view)?,
-                kind: service_kind(view)?,
+                name: owner.name.clone(),
+                kind: owner.kind.clone(),
             })
         });
         let mut services: BTreeSet<Service> = services.collect();

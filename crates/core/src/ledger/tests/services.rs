@@ -13,6 +13,7 @@ fn deployment_pod(harness: &mut Harness, name: &str) -> Uid {
     let hash = name.split('-').nth(1).unwrap();
     let mut view = pod(&format!("{name}-abcde"), "gpu=1");
     view.labels = Arc::new([("pod-template-hash".into(), hash.into())].into());
+    Arc::make_mut(view.owner.as_mut().unwrap()).kind = "Deployment".into();
     create(harness, view)
 }
 
@@ -124,6 +125,9 @@ fn exclusive_request_behind_a_service_names_it_and_blocks_later_readers() {
     let mut request = |name, label: &str, amount| {
         let mut view = pod(name, "");
         view.labels = Arc::new([(label.into(), name.into())].into());
+        if label.starts_with("statefulset") {
+            Arc::make_mut(view.owner.as_mut().unwrap()).kind = "StatefulSet".into();
+        }
         if let Ask::Wants(wants) = &mut view.ask {
             add_mention(wants, lock("db"), amount);
         }
