@@ -27,8 +27,6 @@ const SIDECARS: [&str; 12] = [
 ];
 /// How long a sidecar may outlive the main container, as to upload its results.
 const SIDECAR_EXITS_WITHIN: Span = Span::seconds(300);
-/// The annotation that identifies the main container.
-const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// Returns why a pod makes no progress, and the time from which its state is no longer normal.
 pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)> {
@@ -118,27 +116,13 @@ fn sidecar_only(pod: &PodWire) -> Option<(Stall, Micros)> {
         .filter_map(finished_at)
         .filter_map(parse_time)
         .max()?;
-    let main = pod.metadata.annotations.get(DEFAULT_CONTAINER);
-    // Service meshes add the annotation to any pod, also to one with equal workers or steps.
-    let is_sidecar =
-        |name: &str| SIDECARS.contains(&name) || main.is_some_and(|main| role(main) != role(name));
-    let has_main = main.is_none_or(|main| statuses.iter().any(|it| it.name == *main));
     let mut unfinished = statuses
         .iter()
         .filter(|it| it.state.terminated.is_none())
         .peekable();
     unfinished.peek()?;
-    let is_stalled =
-        has_main && unfinished.all(|it| Some(&it.name) != main && is_sidecar(&it.name));
+    let is_stalled = unfinished.all(|it| SIDECARS.contains(&it.name.as_str()));
     is_stalled.then(|| (Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
-}
-
-/// Returns the part of a name that equal containers share, such as `worker-1` or Tekton's `step-build`.
-fn role(name: &str) -> &str {
-    match name.starts_with("step-") {
-        true => "step",
-        false => name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-'),
-    }
 }
 
 fn finished_at(container: &ContainerStatusWire) -> Option<&str> {
@@ -221,7 +205,6 @@ mod tests {
     #[test]
     fn transient_state_becomes_a_stall_after_its_delay() {
         let (none, deleted) = (json!({}), json!({"deletionTimestamp": NOON}));
-        let annotated = json!({"annotations": {DEFAULT_CONTAINER: "helper"}});
         let rejected = pending("False", Some("Unschedulable"));
         for (metadata, status, delay, stall) in [
             (&none, rejected, 900, Stall::Unschedulable),
@@ -229,7 +212,6 @@ mod tests {
             (&none, starting("ContainerCreating"), 900, Stall::NotStarted),
             (&none, starting("ImagePullBackOff"), 900, Stall::ImagePull),
             (&none, two("main", "istio-proxy"), 300, Stall::SidecarOnly),
-            (&annotated, with_exited("helper"), 300, Stall::SidecarOnly),
             (&deleted, with_exited(""), 30, Stall::NotTerminating),
         ] {
             assert_eq!(after(delay - 1, metadata, &status), None, "{stall:?}");
@@ -254,7 +236,7 @@ mod tests {
     fn healthy_holders_are_never_reported() {
         let (none, meshed) = (
             json!({}),
-            json!({"annotations": {DEFAULT_CONTAINER: "step-clone"}}),
+            json!({"annotations": {"kubectl.kubernetes.io/default-container": "step-clone"}}),
         );
         let crashed = |name: &str, restarts: u32| json!([{"name": name, "restartCount": restarts, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
         let mut restarting = with_exited("");
@@ -264,6 +246,12 @@ mod tests {
             json!({"phase": "Running", "containerStatuses": crashed("main", 2)}),
         );
         for (holder, metadata, status, seconds) in [
+            (
+                "work beside the default container",
+                &meshed,
+                two("step-clone", "train"),
+                day,
+            ),
             (
                 "sequential steps",
                 &none,
