@@ -191,7 +191,7 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
         mode,
         priority: waiter.priority,
         since: format::time(waiter.arrival),
-        overtakable: Overtakable::of(snapshot, &waiter.uid, status.reason()),
+        overtakable: Overtakable::in_queue(snapshot, waiter, status.reason()),
         state: status.state,
         reason: status.reason,
         message: status.message,

@@ -167,7 +167,7 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         }
         let status = request_status(&snapshot.cluster, &waiter.uid)
             .unwrap_or_else(RequestStatus::unevaluated);
-        let overtakable = Overtakable::of(&snapshot.cluster, &waiter.uid, status.reason());
+        let overtakable = Overtakable::in_queue(&snapshot.cluster, waiter, status.reason());
         let has_other_cause =
             status.phase() == RequestPhase::Waiting && !status.reason().is_capacity();
         let row = RequestRow {

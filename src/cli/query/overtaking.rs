@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::snapshot::Snapshot;
 use crate::cli::output::format::Time;
 use crate::cli::output::local_time;
-use crate::ledger::{Micros, Overtakers, Reason, Uid};
+use crate::ledger::{Micros, Overtakers, Overtaking, Reason, Uid, Waiter};
 
 /// Which later requests can be granted before a waiting request, and until when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, JsonSchema)]
@@ -35,8 +35,21 @@ impl Serialize for By {
 impl Overtakable {
     /// Queries the ledger about a request that is reported as waiting for `reason`.
     pub(in crate::cli) fn of(snapshot: &Snapshot, uid: &Uid, reason: Reason) -> Self {
-        let overtaking = snapshot.ledger.overtaking(uid);
-        let overtaking = overtaking.filter(|_| is_blocked_by_holders(reason));
+        Self::new(snapshot.ledger.overtaking(uid), reason)
+    }
+
+    /// Like [`Self::of`], but only for the limit whose queue is displayed.
+    pub(in crate::cli) fn in_queue(snapshot: &Snapshot, waiter: &Waiter, reason: Reason) -> Self {
+        Self::new(
+            snapshot.ledger.overtaking_in(&waiter.uid, &waiter.limit),
+            reason,
+        )
+    }
+
+    fn new(overtaking: Option<Overtaking>, reason: Reason) -> Self {
+        if !is_blocked_by_holders(reason) {
+            return Self::default();
+        }
         overtaking.map_or_else(Self::default, |it| Self {
             by: Some(By(it.by)),
             until: it.until.map(Time),

@@ -319,6 +319,12 @@ impl Ledger {
         self.context.protection(request.queue_state())?.overtaking()
     }
 
+    /// Like [`Self::overtaking`], but for one of the request's limits.
+    pub fn overtaking_in(&self, uid: &Uid, limit: &LimitKey) -> Option<Overtaking> {
+        let request = self.requests.get(uid)?;
+        self.context.overtaking_of(request.queue_state(), limit)
+    }
+
     /// Returns the current number of requests ahead of a queued request, in the queue of the limit
     /// that blocks it.
     pub fn ahead(&self, uid: &Uid) -> Option<u32> {

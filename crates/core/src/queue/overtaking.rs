@@ -43,6 +43,22 @@ impl Context {
         })
     }
 
+    /// Returns which requests can overtake one in this state, in one of its limits.
+    pub(crate) fn overtaking_of(&self, state: &QueueState, key: &LimitKey) -> Option<Overtaking> {
+        let QueueState::Queued(id, rank) = state else {
+            return None;
+        };
+        let widest = self.protection(state)?.overtaking()?;
+        match self.obstacle(self.queues.shape(*id)?, None) {
+            Some(obstacle) if obstacle.limit() == Some(key) => None,
+            Some(_) => Some(Overtaking {
+                limit: key.clone(),
+                ..widest
+            }),
+            None => self.overtaking_in(key, *id, rank, self.recorded_blockers(*id, rank)?),
+        }
+    }
+
     /// Returns the first request queued for a limit, preferring those that reserve capacity in it.
     pub(crate) fn first_reserver(&self, key: &LimitKey) -> Option<(SortKey, &Shape)> {
         let heads = self.queues.of_limit(key).filter_map(|(id, shape_queue)| {

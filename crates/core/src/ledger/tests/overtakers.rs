@@ -1,7 +1,9 @@
 //! Tests the reservation of a request for two limits, `a` and `b`, and what users read about it.
 
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{harness, is_gate_open, submit, terminate};
+use crate::testing::helpers::{create, harness, is_gate_open, submit, terminate};
+use crate::testing::pod;
+use crate::testing::server::limit;
 use crate::*;
 
 fn start(harness: &mut Harness, name: &str, slots: &str) -> Uid {
@@ -91,4 +93,17 @@ fn overtaken_request_reserves_only_after_the_delay() {
         (overtaking.by, overtaking.until),
         (Overtakers::AnyPriority, Some(until))
     );
+}
+
+#[test]
+fn overtaking_is_reported_only_in_the_limit_where_it_applies() {
+    let mut harness = harness(&[("full", 1), ("free", 1)]);
+    create(&mut harness, pod("holder", "full"));
+    let both = create(&mut harness, pod("both", "full, free"));
+    harness.settle(1);
+
+    let ledger = &harness.controllers[0].ledger;
+    let overtakers = |name| ledger.overtaking_in(&both, &limit(name)).map(|it| it.by);
+    assert_eq!(overtakers("free"), Some(Overtakers::AnyPriority));
+    assert_eq!(overtakers("full"), None);
 }
