@@ -144,9 +144,11 @@ impl Ledger {
         if reported.is_some_and(|it| is_redundant(it, &cause)) {
             let namespace = &request.view().namespace;
             let notices = || self.context.holders(&cause, namespace).notices();
+            let has_become_unreachable =
+                || !request.is_reported_unreachable() && self.blocking_services(uid).is_some();
             if !is_transient(&cause)
                 && bucket.has_spare_token(RESERVED_FROM_UPDATES, now)
-                && request.has_new_notices(now, notices)
+                && (request.has_new_notices(now, notices) || has_become_unreachable())
             {
                 self.report_wait(uid, cause, true);
             }
@@ -172,8 +174,16 @@ impl Ledger {
         let note = self
             .context
             .explain_among(state, namespace, &cause, &holders, true, reserver);
-        if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), note.text.clone())) {
+        let blocking = self.blocking_services(uid);
+        let text = match &blocking {
+            Some(workloads) => format!("{}. {}", note.text, workloads.notice()),
+            None => note.text.clone(),
+        };
+        if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), text)) {
             self.with_request(uid, |request, context, actions| {
+                if blocking.is_some() {
+                    request.mark_reported_unreachable();
+                }
                 request.explain(cause.reason(), &note, context, actions);
                 request.set_reported_cause(cause);
                 request.record_notices(notices, is_update, context.now.tick);

@@ -23,6 +23,15 @@ pub(crate) struct Service {
 }
 
 impl BlockingServices {
+    /// Returns a sentence for an event. It names no workload, which may be in another namespace.
+    pub(crate) fn notice(&self) -> String {
+        format!(
+            "It cannot start while long-running workloads hold {}: {}",
+            self.limit,
+            self.remedy()
+        )
+    }
+
     /// Returns the changes that let the request start, or stop it from blocking others.
     pub fn remedy(&self) -> &'static str {
         match self.limit.kind {

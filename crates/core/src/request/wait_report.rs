@@ -17,6 +17,8 @@ pub(super) struct WaitReport {
     /// The delay after the latest change. It doubles, because a crashing holder changes its state
     /// with every restart.
     backoff: Span,
+    /// Whether an event has reported that the request cannot fit beside long-running workloads.
+    unreachable_reported: bool,
     /// Why the request was waiting when it timed out.
     pub(super) timeout_cause: Option<String>,
     /// Whether an event has reported that the request fails.
@@ -24,6 +26,16 @@ pub(super) struct WaitReport {
 }
 
 impl Request {
+    /// Returns `true` if an event has reported that long-running workloads block the request.
+    pub(crate) fn is_reported_unreachable(&self) -> bool {
+        self.wait_report.unreachable_reported
+    }
+
+    /// Records such an event.
+    pub(crate) fn mark_reported_unreachable(&mut self) {
+        self.wait_report.unreachable_reported = true;
+    }
+
     /// Returns `true` if an event should report that the notices have changed. `current` is called
     /// only once the backoff has elapsed.
     pub(crate) fn has_new_notices(

@@ -155,3 +155,23 @@ fn standby_replica_is_not_reported() {
     assert_eq!(ledger.blocking_services(&standby), None);
     assert!(ledger.blocking_services(&other).is_some());
 }
+
+#[test]
+fn event_reports_once_that_a_request_has_become_unreachable() {
+    let mut harness = harness(&[("gpu", 2)]);
+    create(&mut harness, pod("batch", "gpu=1"));
+    create(&mut harness, pod("large", "gpu=2"));
+    let reports = |harness: &mut Harness| {
+        harness.settle(30);
+        let notice = "It cannot start while long-running workloads hold limit ns/gpu";
+        harness
+            .events
+            .iter()
+            .filter(|it| it.contains(notice))
+            .count()
+    };
+    assert_eq!(reports(&mut harness), 0);
+
+    deployment_pod(&mut harness, "web-1");
+    assert_eq!(reports(&mut harness), 1);
+}
