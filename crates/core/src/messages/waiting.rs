@@ -117,7 +117,11 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
 /// Returns the message for a request that is larger than the limit.
 pub(crate) fn too_large(limit: &LimitKey, requested: Units, capacity: Units) -> String {
     let plural = if requested == 1 { "" } else { "s" };
-    format!("requested {requested} slot{plural} of {limit}, which has {capacity}; {REQUEST_FEWER}")
+    let advice = match capacity {
+        0 => "it is drained, and grants nothing until its slots are raised",
+        _ => REQUEST_FEWER,
+    };
+    format!("requested {requested} slot{plural} of {limit}, which has {capacity}; {advice}")
 }
 
 /// Returns the hint for a lock that was requested as a limit, or vice versa.
