@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{
     PolicyCluster, annotated, annotation, assert_denied, bind, create, denial_message, is_gated,
-    labelled, limit_status, pod, policy_cluster,
+    labelled, limit_status, patch_at, pod, policy_cluster,
 };
 use crate::chart::helm::eventually;
 use crate::support::tools::{run_to_exit, words};
@@ -284,4 +284,20 @@ async fn only_the_controller_writes_the_status_of_limits_and_locks() {
     assert_eq!(code, Some(0), "{stderr}");
     let unrelated = pod("unrelated", json!({}));
     cluster.create_dry_run(&unrelated).await.unwrap();
+}
+
+#[tokio::test]
+async fn administrator_cannot_apply_the_grant_record_of_another_pod() {
+    let cluster = policy_cluster("copied").await;
+    cluster.create_waiting_pod("waiting").await;
+    cluster.create_granted_pod("granted").await;
+    let exported = annotated("sluice.dev/granted", r#"{"attempt":0,"leases":[]}"#);
+    for name in ["waiting", "granted"] {
+        let path = format!(
+            "/api/v1/namespaces/{}/pods/{name}?fieldManager=kubectl",
+            cluster.namespace
+        );
+        let applied = patch_at(&cluster.operator(), &path, &exported, false).await;
+        assert_denied("guard", applied, "from the exported manifest");
+    }
 }

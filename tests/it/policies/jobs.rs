@@ -111,6 +111,14 @@ async fn copied_job_makes_a_new_request(cluster: PolicyCluster) {
     for key in ["sluice.dev/granted", "sluice.dev/attempt"] {
         assert_eq!(annotation(&created, key), None, "{key}");
     }
+
+    // Applying the manifest again would restore the record, and start the Job.
+    copy["spec"] = json!({"suspend": false});
+    for manager in ["kubectl-client-side-apply", "kubectl", "helm"] {
+        let path = format!("{}?fieldManager={manager}", path(&cluster, "copy"));
+        let applied = patch_at(&cluster.operator(), &path, &copy, false).await;
+        assert_denied("job-guard", applied, "from the exported manifest");
+    }
 }
 
 async fn reapplied_manifest_keeps_job_waiting(cluster: PolicyCluster) {

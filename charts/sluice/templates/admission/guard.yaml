@@ -116,6 +116,16 @@ spec:
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   # The API server evaluates every message, even for a valid request, so the messages skip the controller too.
   validations:
+  # An exported manifest contains its original's grant record, so "bypass" is no exemption. kubectl, Helm and server-side
+  # apply name a field manager, unlike a controller that runs under another user name.
+  - expression: >-
+      !variables.guarded || !('sluice.dev/granted' in variables.annotations)
+      || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
+      || request.?options.?fieldManager.orValue('') in ['', 'sluice'] || !variables.bypasses
+    message: >-
+      a manifest cannot set the annotation sluice.dev/granted, which records the slots of another pod; remove
+      sluice.dev/granted and sluice.dev/attempt from the exported manifest
+    reason: Forbidden
   # Pipelines often apply manifests as cluster administrators, so "bypass" is no exemption.
   - expression: >-
       !variables.guarded || !('sluice.dev/rules' in variables.oldAnnotations)

@@ -54,6 +54,16 @@ spec:
     expression: >-
       {{ include "sluice.bypasses" . }}
   validations:
+  # An exported manifest contains its original's grant record, so "bypass" is no exemption. kubectl, Helm and server-side
+  # apply name a field manager, unlike a controller that runs under another user name.
+  - expression: >-
+      !('sluice.dev/granted' in variables.annotations)
+      || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
+      || request.?options.?fieldManager.orValue('') in ['', 'sluice'] || !variables.bypasses
+    message: >-
+      a manifest cannot set the annotation sluice.dev/granted, which records the slots of another Job; remove
+      sluice.dev/granted and sluice.dev/attempt from the exported manifest
+    reason: Forbidden
   - expression: >-
       variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
       && (variables.annotations[?'sluice.dev/attempt'] == variables.oldAnnotations[?'sluice.dev/attempt']
