@@ -321,7 +321,7 @@ spec:
                 description: 'Seconds after which a blocked pod can no longer be overtaken
                   and free slots are reserved for it. Applies only to `order: Backfill`.'
                 format: int32
-                maximum: 86400
+                maximum: 604800
                 minimum: 0
                 type: integer
               settleSeconds:
@@ -3504,6 +3504,16 @@ spec:
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
   # The API server evaluates every message, even for a valid request, so the messages skip the controller too.
   validations:
+  # An exported manifest contains its original's grant record, so "bypass" is no exemption. kubectl, Helm and server-side
+  # apply name a field manager, unlike a controller that runs under another user name.
+  - expression: >-
+      !variables.guarded || !('sluice.dev/granted' in variables.annotations)
+      || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
+      || request.?options.?fieldManager.orValue('') in ['', 'sluice'] || !variables.bypasses
+    message: >-
+      a manifest cannot set the annotation sluice.dev/granted, which records the slots of another pod; remove
+      sluice.dev/granted and sluice.dev/attempt from the exported manifest
+    reason: Forbidden
   # Pipelines often apply manifests as cluster administrators, so "bypass" is no exemption.
   - expression: >-
       !variables.guarded || !('sluice.dev/rules' in variables.oldAnnotations)
@@ -4165,6 +4175,16 @@ spec:
       (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
   validations:
+  # An exported manifest contains its original's grant record, so "bypass" is no exemption. kubectl, Helm and server-side
+  # apply name a field manager, unlike a controller that runs under another user name.
+  - expression: >-
+      !('sluice.dev/granted' in variables.annotations)
+      || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
+      || request.?options.?fieldManager.orValue('') in ['', 'sluice'] || !variables.bypasses
+    message: >-
+      a manifest cannot set the annotation sluice.dev/granted, which records the slots of another Job; remove
+      sluice.dev/granted and sluice.dev/attempt from the exported manifest
+    reason: Forbidden
   - expression: >-
       variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
       && (variables.annotations[?'sluice.dev/attempt'] == variables.oldAnnotations[?'sluice.dev/attempt']

@@ -220,7 +220,7 @@ spec:
                 default: 60
                 description: 'Seconds after which a blocked pod can no longer be overtaken and free slots are reserved for it. Applies only to `order: Backfill`.'
                 format: int32
-                maximum: 86400.0
+                maximum: 604800.0
                 minimum: 0.0
                 type: integer
               settleSeconds:

@@ -33,6 +33,8 @@ pub const DEFAULT_IDLE_SECONDS: i32 = 600;
 pub const DEFAULT_SLOTS: i32 = 1;
 /// The default `reserveAfterSeconds`.
 pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
+/// The maximum `reserveAfterSeconds`: a week, which exceeds the longest jobs of most clusters.
+pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
 
 /// Desired configuration of a `ConcurrencyLimit`.
 // A doc comment would become part of the CRD.
@@ -128,7 +130,7 @@ pub struct ConcurrencyLimitSpec {
     /// Seconds after which a blocked pod can no longer be overtaken and free slots are reserved for
     /// it. Applies only to `order: Backfill`.
     #[serde(default = "default_reserve_after_seconds")]
-    #[schemars(range(min = 0, max = MAX_SECONDS))]
+    #[schemars(range(min = 0, max = MAX_RESERVE_AFTER_SECONDS))]
     pub reserve_after_seconds: i32,
     /// Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest
     /// pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots.
