@@ -20,6 +20,7 @@
 //! | `pod-rules`, `p` | creating unrelated pods, with pod rules |
 //! | `policy-floor`, `q` | the same as `policies` with trivial match conditions, which leaves the fixed cost of each policy |
 //! | `idle`, `r` | the CPU time of idle watches, with 1 and 50 listed namespaces, against an API server without a controller |
+//! | `old-cluster`, `s` | memory, traffic and latency beside 15,000 and 150,000 realistic pods, against an empty cluster |
 //!
 //! Everything is a ratio between interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
@@ -36,6 +37,7 @@ mod lease;
 mod load;
 mod names;
 mod observer;
+mod old_cluster;
 mod opening;
 mod page;
 mod parts;
@@ -56,7 +58,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The name and the letter of each part.
-const PARTS: [(&str, &str); 17] = [
+const PARTS: [(&str, &str); 18] = [
     ("baseline", "a"),
     ("throughput", "b"),
     ("handoff", "c"),
@@ -74,6 +76,7 @@ const PARTS: [(&str, &str); 17] = [
     ("pod-rules", "p"),
     ("policy-floor", "q"),
     ("idle", "r"),
+    ("old-cluster", "s"),
 ];
 
 #[tokio::main]
@@ -100,6 +103,7 @@ async fn main() -> ExitCode {
         "pod-rules" => creation::run_with_rules(stage, report).await,
         "policy-floor" => creation::run_floor(stage, report).await,
         "idle" => idle::run(stage, report).await,
+        "old-cluster" => old_cluster::run(report).await,
         _ => statuses::run(stage, report).await,
     })
     .await

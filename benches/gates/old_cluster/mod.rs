@@ -1,0 +1,361 @@
+//! Part (s): two cluster-wide replicas beside finished, unrelated and waiting pods.
+
+mod pods;
+mod proxy;
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use kube::api::{Patch, PatchParams, PostParams};
+use serde_json::{Value, json};
+use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
+use sluice_testenv::ControllerProcess;
+
+use super::controller::{Controller, binary};
+use super::report::{About, Goal, Report, median, milliseconds};
+use super::stage::{LIMIT, Stage, eventually, memory};
+use super::{Result, policies};
+use proxy::{Proxy, Traffic};
+
+const NAMESPACES: [&str; 4] = ["team-a", "team-b", "team-c", "team-d"];
+/// The namespace of the finished and unrelated pods, and of those that are timed.
+const HOME: &str = "home";
+/// The chart's memory limit.
+const LIMIT_MIB: f64 = 256.0;
+/// A multiple of the duration of every watch.
+const IDLE_FOR: Duration = Duration::from_secs(120);
+/// The controller relists and sweeps every ten minutes.
+const LISTS_PER_HOUR: f64 = 6.0;
+/// The number of waiting pods that the default quota must admit.
+const ADMITTED_MIN: usize = 50_000;
+const SAMPLES: usize = 9;
+
+/// The size of a cluster.
+#[derive(Clone, Copy)]
+struct Size {
+    /// The number of finished pods, which is also that of unrelated pods.
+    finished: usize,
+    waiting: usize,
+}
+
+/// The results for an empty cluster.
+struct Baseline {
+    continuous_per_hour: Traffic,
+    latency: Latency,
+}
+
+/// Medians, in milliseconds.
+#[derive(Clone, Copy)]
+struct Latency {
+    first_grant: f64,
+    handover: f64,
+}
+
+pub(super) async fn run(report: &mut Report) -> Result<()> {
+    // The other parts' objects would count too, so this part has its own control plane.
+    let stage = Stage::set().await?;
+    populate(&stage).await?;
+    let mut baseline = None;
+    for finished in [0, 5_000, 50_000] {
+        measure(
+            &stage,
+            Size {
+                finished,
+                waiting: 0,
+            },
+            &mut baseline,
+            report,
+        )
+        .await?;
+    }
+
+    for namespace in NAMESPACES {
+        create(&stage, namespace, pods::requesting("waiting", LIMIT)).await?;
+    }
+    for (finished, waiting) in [(5_000, 5_000), (50_000, ADMITTED_MIN), (5_000, 60_000)] {
+        measure(&stage, Size { finished, waiting }, &mut baseline, report).await?;
+    }
+    Ok(())
+}
+
+/// Creates a full limit in each namespace, a finished pod and an unrelated pod.
+async fn populate(stage: &Stage) -> Result<()> {
+    stage.plane.namespace_named(HOME).await?;
+    policies::set(stage, HOME, &policies::render(&json!([])).await?, true).await?;
+    let controller =
+        Controller::start(stage, &format!("{HOME},{}", NAMESPACES.join(",")), false).await?;
+    for namespace in NAMESPACES {
+        stage.plane.namespace_named(namespace).await?;
+        stage.create_limit(namespace, 1).await?;
+        create(stage, namespace, pods::requesting("holder", LIMIT)).await?;
+        wait_for_grant(stage, namespace, "holder").await?;
+    }
+
+    stage.create_limit(HOME, 1).await?;
+    create(stage, HOME, pods::unrelated("unrelated")).await?;
+    create(stage, HOME, pods::requesting("finished", LIMIT)).await?;
+    wait_for_grant(stage, HOME, "finished").await?;
+    let succeeded = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
+    stage
+        .pods(HOME)
+        .patch_status("finished", &PatchParams::default(), &succeeded)
+        .await?;
+    stage
+        .limit_has(HOME, "to be free", |status| status["inUse"] == 0)
+        .await?;
+    controller.stop().await
+}
+
+/// Takes two replicas through a sweep, a recount, a relist and a failover.
+async fn measure(
+    stage: &Stage,
+    size: Size,
+    baseline: &mut Option<Baseline>,
+    report: &mut Report,
+) -> Result<()> {
+    let Size { finished, waiting } = size;
+    let mut report = report.about(format!(
+        "(s) {finished} finished, {finished} unrelated, {waiting} waiting: "
+    ));
+    let counts = [
+        ("finished", finished),
+        ("unrelated", finished),
+        ("waiting", waiting / NAMESPACES.len()),
+    ];
+    let proxy = Proxy::start(stage.client.clone(), counts.into(), stage.directory()).await?;
+    let leader = start_replica(stage, &proxy, "leader").await?;
+    eventually("the sweep", async || {
+        Ok(proxy.counters().paginated_lists > 0)
+    })
+    .await?;
+    let standby = start_replica(stage, &proxy, "standby").await?;
+    let startup = *proxy.counters();
+
+    let name = format!("new-{finished}-{waiting}");
+    let started = Instant::now();
+    create_limit(stage, &name).await?;
+    eventually("the recount", async || {
+        let status = stage.limits(HOME).get(&name).await?.status;
+        Ok(status.is_some_and(|it| it.ledger.fenced))
+    })
+    .await?;
+    report.note(
+        "recount of a new leader's first new limit",
+        milliseconds(started.elapsed()),
+        "ms",
+    );
+
+    let lists = proxy.counters().streamed_lists;
+    proxy.expire_pod_watches();
+    eventually("the relists", async || {
+        Ok(proxy.counters().streamed_lists >= lists + 2)
+    })
+    .await?;
+
+    // A full quota admits no further pod.
+    if waiting <= ADMITTED_MIN {
+        let latency = measure_latency(stage, &name).await?;
+        let baseline = match baseline {
+            Some(baseline) => baseline,
+            None => baseline.insert(Baseline {
+                continuous_per_hour: measure_idle(&proxy).await,
+                latency,
+            }),
+        };
+        report_latency(&mut report, latency, baseline.latency);
+        // A start reads what the periodic lists read. Policies are read once per hour.
+        let per_hour = |part: fn(Traffic) -> f64| {
+            part(baseline.continuous_per_hour)
+                + part(startup.policy_reads)
+                + LISTS_PER_HOUR * part(startup.other_reads)
+        };
+        report.note("requests per idle hour", per_hour(|it| it.requests), "");
+        report.note(
+            "responses per idle hour",
+            per_hour(|it| it.bytes) / 1e6,
+            "MB",
+        );
+    }
+
+    measure_failover(&proxy, [leader, standby], waiting, &mut report).await?;
+    if waiting == 0 {
+        for command in ["check", "ungate-all"] {
+            let peak = command_peak(&proxy, command).await?;
+            report.add(
+                &format!("peak memory of {command}"),
+                peak,
+                "MiB",
+                Goal::AtMost(128.0),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Kills the leader, and reports the peak memory of both replicas.
+async fn measure_failover(
+    proxy: &Proxy,
+    [leader, standby]: [ControllerProcess; 2],
+    waiting: usize,
+    report: &mut About<'_>,
+) -> Result<()> {
+    let peak_max = if waiting == 0 { 64.0 } else { 0.85 * LIMIT_MIB };
+    if !leader.is_leader().await {
+        return Err("the leader has lost its Lease; run the benchmark on an idle machine".into());
+    }
+    report.add(
+        "peak memory of the leader",
+        memory(leader.id())?.1,
+        "MiB",
+        Goal::AtMost(peak_max),
+    );
+
+    let sweeps = proxy.counters().paginated_lists;
+    leader.kill();
+    eventually("the next leader's sweep", async || {
+        Ok(proxy.counters().paginated_lists > sweeps)
+    })
+    .await?;
+    let metrics = standby.metrics().await?;
+    let queues = metrics
+        .lines()
+        .filter(|line| line.starts_with("sluice_waiting{"));
+    let admitted = queues
+        .filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok())
+        .sum();
+    report.add(
+        "admitted pods",
+        admitted,
+        "",
+        Goal::AtLeast(waiting.min(ADMITTED_MIN) as f64),
+    );
+    report.add(
+        "peak memory of the standby, after a failover",
+        memory(standby.id())?.1,
+        "MiB",
+        Goal::AtMost(peak_max),
+    );
+    Ok(())
+}
+
+/// Starts a replica in a mount namespace in which it reads the chart's memory limit. The limit is
+/// not enforced, so that an excess can be measured.
+async fn start_replica(stage: &Stage, proxy: &Proxy, role: &str) -> Result<ControllerProcess> {
+    let limit = LIMIT_MIB * 1024.0 * 1024.0;
+    let script = format!(
+        "mount -t tmpfs none /sys/fs/cgroup && echo {limit} >/sys/fs/cgroup/memory.max && exec \"$@\""
+    );
+    let log = stage.directory().join(format!("sluice-{role}.log"));
+    let replica = ControllerProcess::spawn(&log, |addresses| {
+        let mut command = Command::new("unshare");
+        command
+            .args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"])
+            .arg(binary())
+            .args(["controller", "--lease-namespace", HOME])
+            .args(addresses.flags())
+            .env("KUBECONFIG", &proxy.kubeconfig);
+        command
+    })?;
+    eventually("the replica to be ready", async || {
+        Ok(replica.is_ready().await)
+    })
+    .await?;
+    Ok(replica)
+}
+
+/// Returns the hourly traffic of watches and Lease renewals.
+async fn measure_idle(proxy: &Proxy) -> Traffic {
+    // The long watches all started together, so make the interval include one renewal of each.
+    tokio::time::sleep(IDLE_FOR / 4).await;
+    let before = proxy.counters().continuous;
+    tokio::time::sleep(IDLE_FOR).await;
+    let after = proxy.counters().continuous;
+    let hours = IDLE_FOR.as_secs_f64() / 3600.0;
+    Traffic {
+        requests: (after.requests - before.requests) / hours,
+        bytes: (after.bytes - before.bytes) / hours,
+    }
+}
+
+/// Times the first grant of new limits, and the handover to a second pod.
+async fn measure_latency(stage: &Stage, prefix: &str) -> Result<Latency> {
+    let mut first_grants = Vec::new();
+    let mut handovers = Vec::new();
+    for sample in 0..SAMPLES {
+        let limit = format!("{prefix}-{sample}");
+        let started = Instant::now();
+        create_limit(stage, &limit).await?;
+        create(stage, HOME, pods::requesting("first", &limit)).await?;
+        wait_for_grant(stage, HOME, "first").await?;
+        first_grants.push(milliseconds(started.elapsed()));
+
+        create(stage, HOME, pods::requesting("second", &limit)).await?;
+        let started = Instant::now();
+        stage.delete_pods(HOME, ["first"]).await?;
+        wait_for_grant(stage, HOME, "second").await?;
+        handovers.push(milliseconds(started.elapsed()));
+        stage.delete_pods(HOME, ["second"]).await?;
+    }
+    Ok(Latency {
+        first_grant: median(first_grants),
+        handover: median(handovers),
+    })
+}
+
+fn report_latency(report: &mut About<'_>, latency: Latency, empty: Latency) {
+    report.note("first grant of a new limit", latency.first_grant, "ms");
+    report.add(
+        "first grant / empty cluster",
+        latency.first_grant / empty.first_grant,
+        "",
+        Goal::AtMost(2.0),
+    );
+    report.note("handover", latency.handover, "ms");
+    report.note(
+        "handover / empty cluster",
+        latency.handover / empty.handover,
+        "",
+    );
+}
+
+/// Runs a command that lists pods, and returns its peak memory in MiB.
+async fn command_peak(proxy: &Proxy, command: &str) -> Result<f64> {
+    let lists = proxy.counters().paginated_lists;
+    let mut child = Command::new(binary())
+        .arg(command)
+        .env("KUBECONFIG", &proxy.kubeconfig)
+        .stdout(Stdio::null())
+        .spawn()?;
+    let mut peak = 0.0;
+    // `check` fails, because no Deployment is installed.
+    eventually(command, async || {
+        peak = memory(child.id()).map_or(peak, |(_, peak)| peak);
+        Ok(child.try_wait()?.is_some())
+    })
+    .await?;
+    if proxy.counters().paginated_lists == lists {
+        return Err(format!("sluice {command} exited without listing all pods").into());
+    }
+    Ok(peak)
+}
+
+async fn create(stage: &Stage, namespace: &str, pod: Value) -> Result<()> {
+    stage.create_all(namespace, &pod, 1, 1).await.map(drop)
+}
+
+async fn create_limit(stage: &Stage, name: &str) -> Result<()> {
+    let limit = ConcurrencyLimit::new(name, ConcurrencyLimitSpec::with_slots(1));
+    stage
+        .limits(HOME)
+        .create(&PostParams::default(), &limit)
+        .await?;
+    Ok(())
+}
+
+async fn wait_for_grant(stage: &Stage, namespace: &str, name: &str) -> Result<()> {
+    eventually(&format!("pod {name} to be granted"), async || {
+        let pod = stage.pods(namespace).get(name).await?;
+        Ok(pod.spec.is_some_and(|spec| spec.scheduling_gates.is_none()))
+    })
+    .await
+}

@@ -1,0 +1,254 @@
+//! A proxy that repeats pods in lists, and counts requests and response bytes.
+//!
+//! One machine cannot run an API server with 150,000 realistic pods. The copies appear only in
+//! lists, so they cannot be read or granted.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::stream::{self, BoxStream};
+use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _};
+use http::{Request, Response, header};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use kube::client::Body;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::{Error, Result};
+
+/// Marks where the copies of an object differ.
+const PLACEHOLDER: &str = "@COPY@";
+const EXPIRED: &str = "{\"type\":\"ERROR\",\"object\":{\"kind\":\"Status\",\"code\":410}}\n";
+
+type Chunks = BoxStream<'static, Result<Bytes>>;
+
+/// A number of requests, and the size of their response bodies.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Traffic {
+    pub(super) requests: f64,
+    pub(super) bytes: f64,
+}
+
+/// What has passed through a proxy.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counters {
+    /// Watches after their initial list, and writes.
+    pub(super) continuous: Traffic,
+    pub(super) policy_reads: Traffic,
+    pub(super) other_reads: Traffic,
+    /// Complete streaming lists of pods.
+    pub(super) streamed_lists: usize,
+    /// Complete paginated lists of pods, such as sweeps.
+    pub(super) paginated_lists: usize,
+}
+
+pub(super) struct Proxy {
+    upstream: kube::Client,
+    /// How often each pod appears in a list, by its name.
+    counts: BTreeMap<&'static str, usize>,
+    counters: Mutex<Counters>,
+    expiry: watch::Sender<()>,
+    pub(super) kubeconfig: PathBuf,
+}
+
+impl Proxy {
+    /// Starts a proxy on the loopback interface, which runs until the benchmark exits.
+    pub(super) async fn start(
+        upstream: kube::Client,
+        counts: BTreeMap<&'static str, usize>,
+        directory: &Path,
+    ) -> Result<Arc<Self>> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?;
+        let kubeconfig = directory.join(format!("proxy-{}.json", address.port()));
+        let config = json!({
+            "current-context": "proxy",
+            "contexts": [{"name": "proxy", "context": {"cluster": "proxy", "user": "proxy"}}],
+            "clusters": [{"name": "proxy", "cluster": {"server": format!("http://{address}")}}],
+            "users": [{"name": "proxy", "user": {}}],
+        });
+        std::fs::write(&kubeconfig, config.to_string())?;
+
+        let proxy = Arc::new(Self {
+            upstream,
+            counts,
+            counters: Mutex::default(),
+            expiry: watch::Sender::new(()),
+            kubeconfig,
+        });
+        tokio::spawn(Arc::clone(&proxy).serve(listener));
+        Ok(proxy)
+    }
+
+    pub(super) fn counters(&self) -> MutexGuard<'_, Counters> {
+        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends the open pod watches with 410, which makes their clients list again.
+    pub(super) fn expire_pod_watches(&self) {
+        self.expiry.send_replace(());
+    }
+
+    async fn serve(self: Arc<Self>, listener: TcpListener) -> Result<()> {
+        loop {
+            let (socket, _) = listener.accept().await?;
+            socket.set_nodelay(true)?;
+            let proxy = Arc::clone(&self);
+            let service =
+                hyper::service::service_fn(move |request| Arc::clone(&proxy).respond(request));
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+        }
+    }
+
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<StreamBody<BoxStream<'static, Result<Frame<Bytes>>>>>> {
+        let (mut head, body) = request.into_parts();
+        let uri = head.uri.clone();
+        let query = uri.query().unwrap_or_default();
+        let is_streamed = query.contains("sendInitialEvents=true");
+        let is_watch = query.contains("watch=true") && !is_streamed;
+        let class: fn(&mut Counters) -> &mut Traffic = if is_watch || head.method != "GET" {
+            |it| &mut it.continuous
+        } else if uri.path().contains("admissionpolic") {
+            |it| &mut it.policy_reads
+        } else {
+            |it| &mut it.other_reads
+        };
+        class(&mut self.counters()).requests += 1.0;
+
+        let lists_pods = head.method == "GET" && uri.path().ends_with("/pods");
+        if lists_pods {
+            let unpaged = query
+                .split('&')
+                .filter(|it| !it.starts_with("limit=") && !it.starts_with("continue="));
+            head.uri = format!("{}?{}", uri.path(), Vec::from_iter(unpaged).join("&")).parse()?;
+        }
+        head.headers.remove(header::ACCEPT_ENCODING);
+        let body = Body::from(body.collect().await?.to_bytes());
+        let response = self.upstream.send(Request::from_parts(head, body)).await?;
+        let (mut head, body) = response.into_parts();
+        head.headers.remove(header::CONTENT_LENGTH);
+
+        let chunks = if !lists_pods || !head.status.is_success() {
+            body.into_data_stream().map_err(Error::from).boxed()
+        } else if is_streamed {
+            Arc::clone(&self).streamed_list(body)
+        } else if is_watch {
+            self.expirable_watch(body)
+        } else {
+            self.page(&body.collect_bytes().await?, query)?
+        };
+        let frames = chunks.map_ok(move |chunk| {
+            class(&mut self.counters()).bytes += chunk.len() as f64;
+            Frame::data(chunk)
+        });
+        Ok(Response::from_parts(head, StreamBody::new(frames.boxed())))
+    }
+
+    fn streamed_list(self: Arc<Self>, body: Body) -> Chunks {
+        let events =
+            lines(body).and_then(|line| async move { Ok(serde_json::from_str::<Value>(&line)?) });
+        let copies = events.map_ok(move |event| {
+            if event["type"] == "BOOKMARK" {
+                self.counters().streamed_lists += 1;
+            }
+            let template = self.template(&event["object"]);
+            let kind = event["type"].to_string();
+            stream::iter(0..template.count).map(move |index| {
+                Ok(format!("{{\"type\":{kind},\"object\":{}}}\n", template.copy(index)).into())
+            })
+        });
+        copies.try_flatten().boxed()
+    }
+
+    fn expirable_watch(&self, body: Body) -> Chunks {
+        let state = (lines(body), self.expiry.subscribe());
+        let events = stream::unfold(state, |(mut lines, mut expiry)| async move {
+            let line = tokio::select! {
+                line = lines.next() => line?.map(|line| line + "\n"),
+                _ = expiry.changed() => Ok(EXPIRED.to_owned()),
+            };
+            Some((line.map(Bytes::from), (lines, expiry)))
+        });
+        events.boxed()
+    }
+
+    /// Returns one page of a complete list. The continue token is an offset.
+    fn page(&self, list: &[u8], query: &str) -> Result<Chunks> {
+        let number = |key: &str| {
+            query
+                .split('&')
+                .find_map(|it| it.strip_prefix(key)?.parse().ok())
+        };
+        let offset: usize = number("continue=").unwrap_or(0);
+        let limit: usize = number("limit=").unwrap_or(usize::MAX);
+        let mut list: Value = serde_json::from_slice(list)?;
+        let pods = list["items"].as_array().into_iter().flatten();
+        let templates: Vec<Template> = pods.map(|pod| self.template(pod)).collect();
+
+        let mut items = Vec::new();
+        let mut total = 0;
+        for template in &templates {
+            let indexes = (offset.saturating_sub(total)..template.count).take(limit - items.len());
+            items.extend(indexes.map(|index| template.copy(index)));
+            total += template.count;
+        }
+        if offset + items.len() < total {
+            list["metadata"]["continue"] = (offset + items.len()).to_string().into();
+        } else {
+            self.counters().paginated_lists += 1;
+        }
+        let page = format!(
+            "{{\"metadata\":{},\"items\":[{}]}}",
+            list["metadata"],
+            items.join(",")
+        );
+        Ok(stream::iter([Ok(page.into())]).boxed())
+    }
+
+    fn template(&self, pod: &Value) -> Template {
+        let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
+        let count = self.counts.get(text("name")).copied();
+        let mut marked = pod.clone();
+        if count.is_some() {
+            marked["metadata"]["name"] =
+                format!("warehouse-nightly-load-{}-{PLACEHOLDER}", text("name")).into();
+            marked["metadata"]["uid"] = format!("{PLACEHOLDER}{}", &text("uid")[8..]).into();
+        }
+        Template {
+            parts: marked
+                .to_string()
+                .split(PLACEHOLDER)
+                .map(str::to_owned)
+                .collect(),
+            count: count.unwrap_or(1),
+        }
+    }
+}
+
+/// The JSON of an object, split at its placeholders.
+struct Template {
+    parts: Vec<String>,
+    count: usize,
+}
+
+impl Template {
+    fn copy(&self, index: usize) -> String {
+        self.parts.join(&format!("{index:08x}"))
+    }
+}
+
+fn lines(body: Body) -> BoxStream<'static, Result<String>> {
+    let bytes = body
+        .into_data_stream()
+        .map_err(std::io::Error::other)
+        .boxed();
+    bytes.into_async_read().lines().map_err(Error::from).boxed()
+}
