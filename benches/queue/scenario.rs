@@ -5,7 +5,7 @@ use sluice::ledger::testing::replay::{Job, Workload};
 use sluice::ledger::testing::rng::Rng;
 use sluice::ledger::testing::server::limit;
 use sluice::ledger::testing::{limit_spec, lock};
-use sluice::ledger::{Amount, LOCK_UNITS, Sharing};
+use sluice::ledger::{Amount, LOCK_UNITS, Order, Sharing, Span};
 
 use super::trace::Row;
 
@@ -43,6 +43,8 @@ pub(super) fn all(rows: &[Row]) -> Vec<Scenario> {
         ),
         fair_slot(rows),
         shared_lock(rows),
+        late_reservation(rows),
+        readers_last(rows),
     ]
 }
 
@@ -97,6 +99,30 @@ fn shared_lock(rows: &[Row]) -> Scenario {
     }
     // A lock has no capacity, so its load is that of a limit with four slots.
     scenario.scaled_to(4)
+}
+
+fn late_reservation(rows: &[Row]) -> Scenario {
+    let mut scenario = one_limit(
+        "Jobs need up to all of it; reserve after a week",
+        rows,
+        LARGEST,
+    );
+    let (_, spec) = &mut scenario.workload.limits[0];
+    spec.order = Order::Backfill {
+        reserve_after: Span::seconds(604_800),
+    };
+    scenario
+}
+
+fn readers_last(rows: &[Row]) -> Scenario {
+    let mut scenario = shared_lock(rows);
+    scenario.title = "The same lock, with shared jobs at priority -1";
+    for job in &mut scenario.workload.jobs {
+        if job.demand == [(0, Amount::Shared)] {
+            job.priority = -1;
+        }
+    }
+    scenario
 }
 
 impl Scenario {
