@@ -20,7 +20,7 @@ fn code<const N: usize>(language: &str, separator: &str) -> [String; N] {
 #[tokio::test]
 #[ignore = "full"]
 async fn page_behaves_as_documented() {
-    let [gpu, train, process, exports, preview, extended, step] = code("yaml", "\n---\n");
+    let [gpu, finetune, process, exports, preview, extended, step] = code("yaml", "\n---\n");
     let [
         run,
         get,
@@ -28,6 +28,7 @@ async fn page_behaves_as_documented() {
         scale,
         drain,
         applied,
+        fenced,
         drained,
         restore,
         advertise,
@@ -38,9 +39,9 @@ async fn page_behaves_as_documented() {
     for family in [gpu, exports, preview] {
         fixture.apply(&family).await;
     }
-    apply_gated(&fixture, &train).await;
-    fixture.granted("train").await;
-    fixture.holders("gpu--worker-1", ["train"]).await;
+    apply_gated(&fixture, &finetune).await;
+    fixture.granted("finetune").await;
+    fixture.holders("gpu--worker-1", ["finetune"]).await;
     fixture.used("gpu", 1, 0).await;
 
     // The test's nodes run no containers, so the shell runs their commands.
@@ -79,7 +80,7 @@ async fn page_behaves_as_documented() {
         assert!(shell.run(&command).await.contains("big_co"), "{command}");
     }
 
-    for command in [scale, drain, applied] {
+    for command in [scale, drain, applied, fenced] {
         shell.run(&command).await;
     }
     fixture
@@ -88,7 +89,7 @@ async fn page_behaves_as_documented() {
         .worker("worker-1")
         .create()
         .await;
-    fixture.delete("train").await;
+    fixture.delete("finetune").await;
     fixture.used("gpu--worker-1", 0, 1).await;
     shell.run(&drained).await;
     shell.run(&restore).await;
