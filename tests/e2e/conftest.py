@@ -33,6 +33,7 @@ ORDER = [
     "programs",
     "named_slots",
     "startup",
+    "old_cluster",
     "nodes",
     "outage",
     "admission",
