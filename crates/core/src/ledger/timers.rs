@@ -21,6 +21,8 @@ pub(super) enum Timer {
     Level(LimitKey),
     /// Run a queue pass for a limit, because a reservation may have ended.
     Reservation(LimitKey),
+    /// Check that a limit still exists, unless the watch has delivered it.
+    Unwatched(LimitKey),
     /// Report why a request is waiting, if needed.
     WaitEvent(Uid),
     /// Emit summaries of suppressed events.
@@ -47,6 +49,7 @@ impl Timer {
             Self::Limit(_)
             | Self::Level(_)
             | Self::Reservation(_)
+            | Self::Unwatched(_)
             | Self::Summary
             | Self::Listing => None,
         }

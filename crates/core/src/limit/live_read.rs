@@ -19,6 +19,8 @@ pub(crate) enum StaleReason {
     NotFound,
     /// A write failed validation, so the spec may have changed.
     Invalid,
+    /// Only a response has delivered the object, which may have been deleted since.
+    Unwatched,
     /// The outcome of a write is unknown.
     OutcomeUnknown,
     /// The last live read got no response, or an update arrived while it was in flight.

@@ -312,3 +312,22 @@ fn manual_scale_from_an_earlier_release_survives_its_unchanged_override() {
 
     assert_eq!(scale(&mut harness, "gpu", 4), Some(6));
 }
+
+#[test]
+fn late_response_does_not_resurrect_a_deleted_worker() {
+    let mut harness = family(1);
+    run(&mut harness, "w");
+    let worker = Box::new(harness.server.limits[&limit("gpu--w")].clone());
+    let spec = delete_family(&mut harness);
+    let ledger = &mut harness.controllers[0].ledger;
+    let response = Command::ChildWritten {
+        limit: limit("gpu--w"),
+        outcome: ChildOutcome::Written(worker),
+    };
+    ledger.handle(ledger.context.now, response);
+    harness.server.create_limit(limit("gpu"), spec);
+
+    let next = submit(&mut harness, "w", 0);
+    harness.settle(15);
+    assert!(is_gate_open(&harness, &next));
+}
