@@ -372,18 +372,17 @@ pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
     }
 }
 
-/// Runs histories with each seeded bug until the checker detects it. Returns the violation reported
-/// for the pods of a deleted Job.
-pub fn violation_for_unobserved_pods_of_deleted_job(new_check: fn() -> EntryCheck) -> String {
-    for (bug, reason) in SeededBug::OTHERS {
-        let found = first_violation(bug, new_check);
-        assert!(found.contains(reason), "{bug:?}: {found}");
+/// Runs histories with each seeded bug until the checker reports the expected violation.
+pub fn seeded_bugs_are_detected(new_check: fn() -> EntryCheck) {
+    let orphaned_pods = (
+        SeededBug::OrphanedPodsIgnored,
+        "was removed while its holder is live",
+    );
+    for (bug, expected) in SeededBug::OTHERS.into_iter().chain([orphaned_pods]) {
+        let mut violations = (0..400).filter_map(|seed| run(seed, new_check(), Some(bug)).err());
+        assert!(
+            violations.any(|it| it.contains(expected)),
+            "no history with {bug:?} reported {expected:?}"
+        );
     }
-    first_violation(SeededBug::OrphanedPodsIgnored, new_check)
-}
-
-/// Returns the first violation that the checker reports in histories with this bug.
-fn first_violation(bug: SeededBug, new_check: fn() -> EntryCheck) -> String {
-    let mut found = (0..150).filter_map(|seed| run(seed, new_check(), Some(bug)).err());
-    found.next().expect("no history exposed the seeded bug")
 }

@@ -75,11 +75,7 @@ fn checker() -> random::EntryCheck {
 #[test]
 #[ignore = "full"]
 fn checker_detects_slots_freed_while_pods_of_a_deleted_job_run() {
-    let found = random::violation_for_unobserved_pods_of_deleted_job(checker);
-    assert!(
-        found.contains("was removed while its holder is live"),
-        "{found}"
-    );
+    random::seeded_bugs_are_detected(checker);
 }
 
 #[test]
