@@ -55,7 +55,7 @@ impl Stall {
         if let Some(node) = &at.lost_node {
             let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
             return (
-                "restore the node, or power it off and then",
+                "restore the node, or power it off and taint it until it is repaired, deleting any pod that remains:",
                 format!("kubectl taint node {node} {taint}"),
             );
         }
