@@ -25,7 +25,7 @@ use tower::util::BoxService;
 use tower::{BoxError, Service as _, ServiceExt as _};
 
 use super::credentials::{AuthMaterial, CachedCredentials, Certificate, Credentials};
-use super::hedge::Hedge;
+use super::hedge::{Hedge, Verb};
 use super::static_credentials::impersonation;
 use crate::cluster::apiserver::Repeatable;
 use crate::data::locked;
@@ -64,6 +64,17 @@ pub(crate) struct AuthClient {
     runtime: Handle,
     /// Timeout for receiving the response headers.
     response_timeout: Option<Duration>,
+}
+
+/// Recognises a list by its page size or selector.
+fn read_verb(uri: &http::Uri) -> Verb {
+    let parameters = uri.query().unwrap_or_default().split('&');
+    let mut names = parameters.filter_map(|it| it.split('=').next());
+    let is_watch = names.clone().any(|name| name == "watch");
+    if !is_watch && names.any(|name| matches!(name, "limit" | "labelSelector" | "fieldSelector")) {
+        return Verb::List;
+    }
+    Verb::Get
 }
 
 impl AuthClient {
@@ -169,6 +180,11 @@ impl AuthClient {
         // A GET that upgrades its connection can execute a command.
         let is_read = request.method() == Method::GET
             && !request.headers().contains_key(http::header::UPGRADE);
+        let verb = if is_read {
+            read_verb(request.uri())
+        } else {
+            Verb::Write
+        };
         let is_repeatable = is_read || request.extensions().get::<Repeatable>().is_some();
         let response = if is_repeatable && request.body().try_clone().is_some() {
             let attempt = move |is_copy: bool| {
@@ -189,7 +205,7 @@ impl AuthClient {
                     Ok(response)
                 }
             };
-            self.hedge.send(is_read, attempt).await
+            self.hedge.send(verb, attempt).await
         } else {
             send(pooled, request).await
         };

@@ -28,6 +28,15 @@ const HEDGED_MAX: usize = 32;
 #[error("the request got no response, and its retry on a new connection returned {0}")]
 struct OutcomeUnknown(StatusCode);
 
+/// The kinds of request that are hedged differently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    Get,
+    /// The response starts only after an expensive read, so a delay rarely means a dead connection.
+    List,
+    Write,
+}
+
 /// The hedging state of one client.
 pub(super) struct Hedge {
     permits: Semaphore,
@@ -46,7 +55,7 @@ impl Hedge {
     /// Runs `attempt`, and copies of it while none has a response. Its argument is `true` for a copy.
     pub(super) async fn send<B, F>(
         &self,
-        is_read: bool,
+        verb: Verb,
         attempt: impl Fn(bool) -> F,
     ) -> Result<Response<B>, BoxError>
     where
@@ -58,7 +67,10 @@ impl Hedge {
             async move { (is_copy, response.await) }
         };
         let mut in_flight = FuturesUnordered::from_iter([start(false)]);
-        let mut ages = COPY_AFTER.as_slice();
+        let mut ages = match verb {
+            Verb::List => &COPY_AFTER[..1],
+            Verb::Get | Verb::Write => &COPY_AFTER[..],
+        };
         let (mut permit, mut inconclusive, mut is_silent) = (None, None, true);
         loop {
             let (age, needs_permit) = (ages.first().copied(), permit.is_none());
@@ -91,7 +103,7 @@ impl Hedge {
                 continue;
             };
             let is_throttled = status == StatusCode::TOO_MANY_REQUESTS;
-            if status.is_success() || is_read && !is_throttled {
+            if status.is_success() || verb != Verb::Write && !is_throttled {
                 return result;
             }
             if in_flight.is_empty() {
@@ -140,7 +152,8 @@ mod tests {
     /// the elapsed milliseconds and the status.
     async fn send(hedge: &Hedge, is_read: bool, attempts: &[(u64, u16)]) -> (u128, u16) {
         let (started, count) = (Instant::now(), Cell::new(0));
-        let response = hedge.send(is_read, |_| {
+        let verb = if is_read { Verb::Get } else { Verb::Write };
+        let response = hedge.send(verb, |_| {
             let (millis, status) = attempts[count.replace(count.get() + 1)];
             async move {
                 tokio::time::sleep(Duration::from_millis(millis)).await;
@@ -195,17 +208,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn number_of_copies_is_bounded() {
+        assert_eq!(
+            copies_of_500(Verb::Get).await,
+            HEDGED_MAX * COPY_AFTER.len()
+        );
+        assert_eq!(copies_of_500(Verb::List).await, HEDGED_MAX);
+    }
+
+    async fn copies_of_500(verb: Verb) -> usize {
         let (hedge, copies) = (Hedge::new(), Cell::new(0));
         let attempt = |is_copy| {
             copies.set(copies.get() + usize::from(is_copy));
             std::future::pending::<Result<Response<()>, _>>()
         };
-        let requests = futures::future::join_all((0..500).map(|_| hedge.send(true, attempt)));
+        let requests = futures::future::join_all((0..500).map(|_| hedge.send(verb, attempt)));
         assert!(
             tokio::time::timeout(Duration::from_secs(60), requests)
                 .await
                 .is_err()
         );
-        assert_eq!(copies.get(), HEDGED_MAX * COPY_AFTER.len());
+        copies.get()
     }
 }
