@@ -64,10 +64,8 @@ impl Ledger {
     /// Registers workers whose holders are already running. They can exceed `maxWorkers`, as adopted
     /// holders can exceed the slots.
     fn register_busy_workers(&self, family: &LimitKey, registered: &mut BTreeSet<Name>) {
-        for (key, limit) in self.context.limits.workers(family) {
-            // Thousands of requests can be waiting, so skip the workers that have no others.
-            if limit.named_by().len() > self.context.queues.requests_for(key)
-                && let Some(worker) = key.worker_in(family)
+        for key in self.uncounted_workers.range(family.worker_range()) {
+            if let Some(worker) = key.worker_in(family)
                 && !registered.contains(worker)
                 && registered.len() < WORKERS_MAX
                 && self.is_busy_worker(key)

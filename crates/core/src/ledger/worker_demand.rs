@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use super::Ledger;
-use crate::data::{LedgerBug, LimitKey};
+use crate::data::{LedgerBug, LimitKey, Uid};
 use crate::limit::Limit;
 
 impl Ledger {
@@ -22,34 +22,39 @@ impl Ledger {
 
     /// Determines which registered workers of a family yield.
     pub(super) fn update_yielding_workers(&mut self, family: &LimitKey) {
-        if self.context.limits.family(family).is_none() {
+        let Some(status) = self.context.limits.get(family).and_then(Limit::status) else {
             return;
-        }
-        let yielding = self.yielding_workers(family).unwrap_or_default();
-        let workers = self.context.limits.workers(family);
-        let changed = workers.filter(|(key, limit)| limit.yields() != yielding.contains(*key));
-        let changed: Vec<LimitKey> = changed.map(|(key, _)| key.clone()).collect();
+        };
+        let registered: Vec<LimitKey> = status.workers.iter().map(|it| family.child(it)).collect();
+        let yielding = self
+            .yielding_workers(family, &registered)
+            .unwrap_or_default();
 
-        for key in changed {
-            self.context
-                .limits
-                .get_or_insert(&key)
-                .set_yields(yielding.contains(&key));
-            self.work_queue.write(&key);
+        for key in &registered {
+            let yields = yielding.contains(key);
+            if let Some(limit) = self.context.limits.get_mut(key)
+                && limit.yields() != yields
+            {
+                limit.set_yields(yields);
+                self.work_queue.write(key);
+            }
         }
     }
 
-    fn yielding_workers(&self, family: &LimitKey) -> Option<BTreeSet<LimitKey>> {
+    fn yielding_workers(
+        &self,
+        family: &LimitKey,
+        registered: &[LimitKey],
+    ) -> Option<BTreeSet<LimitKey>> {
         let limits = &self.context.limits;
         let queues = &self.context.queues;
-        let registered = &limits.get(family)?.status()?.workers;
         let is_full = registered.len() >= limits.family(family)?.workers_max;
         if !is_full || self.context.has_bug(LedgerBug::WorkersNeverYield) {
             return None;
         }
 
-        let workers = registered.iter().map(|worker| family.child(worker));
-        let mut stalled: BTreeSet<LimitKey> = workers.filter(|key| self.is_stalled(key)).collect();
+        let stalled = registered.iter().filter(|key| self.is_stalled(key));
+        let mut stalled: BTreeSet<LimitKey> = stalled.cloned().collect();
         if stalled.is_empty() {
             return None;
         }
@@ -87,6 +92,9 @@ impl Ledger {
     /// Enqueues the other limits of the requests for a worker that is no longer registered, because
     /// their workers may have to yield now.
     pub(super) fn on_worker_unregistered(&mut self, worker: &LimitKey) {
+        if let Some(limit) = self.context.limits.get_mut(worker) {
+            limit.set_yields(false);
+        }
         let shapes = self.context.queues.shapes_for(worker);
         let keys: BTreeSet<LimitKey> = shapes.flat_map(|it| it.demand.keys().cloned()).collect();
         for key in &keys {
@@ -118,16 +126,29 @@ impl Ledger {
         })
     }
 
-    /// Enqueues a worker that a holder without a lease has started or stopped referencing.
-    pub(super) fn enqueue_if_leaseless_worker(&mut self, key: &LimitKey) {
+    /// Records the workers among a holder's limits that do not count it, and enqueues their families.
+    pub(super) fn record_uncounted_workers(&mut self, holder: &Uid, keys: &BTreeSet<LimitKey>) {
         let limits = &self.context.limits;
-        if limits
-            .get(key)
-            .is_none_or(|limit| limit.holders().len() == 0)
-            && let Some((family, _)) = limits.parent_family(key)
-        {
-            self.work_queue.write(key);
-            self.work_queue.write(&family);
+        for key in keys {
+            if let Some((family, _)) = limits.parent_family(key)
+                && limits.get(key).is_none_or(|it| it.lease(holder).is_none())
+            {
+                self.uncounted_workers.insert(key.clone());
+                self.work_queue.write(&family);
+            }
         }
+    }
+
+    /// Enqueues a worker that may have become idle without a change of its leases.
+    pub(super) fn on_uncounted_worker_dereferenced(&mut self, key: &LimitKey) {
+        if self
+            .context
+            .limits
+            .get(key)
+            .is_none_or(|it| it.named_by().is_empty())
+        {
+            self.uncounted_workers.remove(key);
+        }
+        self.enqueue_limit(key);
     }
 }
