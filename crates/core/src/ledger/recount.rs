@@ -208,23 +208,24 @@ impl Ledger {
     /// previous incarnation.
     fn attempts_to_raise(&self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeMap<Uid, Attempt> {
         let tombstone = self.context.limits.get(key).and_then(Limit::tombstone);
-        let tombstone = tombstone.filter(|tombstone| tombstone.is_exhaustive);
+        let is_exhaustive = tombstone.is_some_and(|tombstone| tombstone.is_exhaustive);
         let mut waiting = BTreeMap::new();
         for (uid, request) in self.named_by(key) {
             let view = request.view();
             let (Some(attempt), Ask::Wants(wants)) = (view.attempt, &view.ask) else {
                 continue;
             };
-            let is_grantable = request.is_waiting()
-                && attempt != Attempt::TimedOut
-                && self.context.serves(key, &view.namespace);
+            let had_lease = tombstone.is_some_and(|tombstone| {
+                tombstone.holders.get(uid).is_some_and(|it| *it >= attempt)
+            });
+            // The previous incarnation may have admitted a namespace that this one does not.
+            let is_served = had_lease || self.context.serves(key, &view.namespace);
+            let is_grantable = request.is_waiting() && attempt != Attempt::TimedOut && is_served;
             if !is_grantable || !names_limit(view, wants, key) {
                 continue;
             }
             let is_older = listed_at.is_none_or(|at| request.first_seen() <= at);
-            let maybe_granted = tombstone.is_none_or(|tombstone| {
-                tombstone.holders.get(uid).is_some_and(|it| *it >= attempt)
-            });
+            let maybe_granted = had_lease || !is_exhaustive;
             if wants.ignore_missing || is_older && maybe_granted {
                 waiting.insert(uid.clone(), attempt);
             }

@@ -3,7 +3,7 @@
 
 use crate::testing::harness::Harness;
 use crate::testing::helpers::follower;
-use crate::testing::helpers::{edit, holders, is_gate_open};
+use crate::testing::helpers::{edit, holders, is_gate_open, status};
 use crate::testing::server::limit;
 use crate::testing::server::{Change, Entry, Server};
 use crate::testing::{claim, limit_spec, pod};
@@ -122,4 +122,26 @@ fn stale_list_does_not_resurrect_a_deleted_claim() {
     let next = server.put_pod(claim("next", "gpu=1")).uid;
     until_listed(&mut ledger, &mut server, &mut delivered);
     assert!(server.pods[&next].is_gate_open());
+}
+
+#[test]
+fn recount_voids_a_grant_to_a_namespace_that_is_no_longer_admitted() {
+    let mut harness = harness();
+    create(&mut harness, "gpu");
+    holder(&mut harness, "runs", "gpu=1");
+    let mut view = pod("foreign", "gpu=1");
+    view.namespace = "team".into();
+    let foreign = harness.server.put_pod(view);
+    harness.settle(1);
+    // Another controller has written the pod's lease, and its gate patch is in flight.
+    let mut status = status(&harness, "gpu").clone();
+    status.leases[0].uid = foreign.uid.clone();
+    let last = harness.server.limits.get_mut(&limit("gpu")).unwrap();
+    last.status = Parsed::Read(status.into());
+    harness.server.delete_limit(&limit("gpu"));
+
+    create(&mut harness, "gpu");
+    harness.settle(10);
+
+    assert!(harness.server.pods[&foreign.uid].attempt > foreign.attempt);
 }
