@@ -27,6 +27,10 @@ impl Request {
             };
             return true;
         }
+        // The read was delayed only in favour of the watch, and an adoption may be waiting for it.
+        if self.presence.is_only_listed() {
+            self.live_read.schedule(now);
+        }
         self.presence.on_version(view.version);
         let is_newer = view.version > self.view.version;
         if is_newer {
