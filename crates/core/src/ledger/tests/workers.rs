@@ -331,3 +331,25 @@ fn late_response_does_not_resurrect_a_deleted_worker() {
     harness.settle(15);
     assert!(is_gate_open(&harness, &next));
 }
+
+#[test]
+fn lagging_watch_does_not_resurrect_a_deleted_worker() {
+    let mut harness = family(1);
+    run(&mut harness, "w");
+    let key = limit("gpu--w");
+    let worker = Box::new(harness.server.limits[&key].clone());
+    let ledger = &mut harness.controllers[0].ledger;
+    let mut now = ledger.context.now;
+    now.tick = now.tick.after(Span::seconds(601));
+    ledger.handle(now, Command::Tick);
+    while let Some(effect) = ledger.poll_effect() {
+        if let Some(response) = harness.server.execute(&effect) {
+            ledger.handle(now, response);
+        }
+    }
+    assert!(!harness.server.limits.contains_key(&key));
+
+    ledger.handle(now, Command::LimitSeen(worker));
+
+    assert_eq!(ledger.context.limits.uid(&key), None);
+}
