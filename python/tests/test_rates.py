@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 import sluice
-from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
+from conftest import TIMEOUT, Backend, Cluster
 from test_forks import run_in_child
 
 PAGE = Path(__file__).parents[2] / "docs/llm-rate-limits.md"
@@ -37,7 +37,12 @@ def test_next_request_settles_reported_usage(backend: Backend, client: sluice.Cl
             await sluice.arate_limit({"llm": 1, "calls": 1}, timeout=0.3)
         sluice.spent(["llm"], -96)
         waiting = asyncio.create_task(sluice.arate_limit("llm", 4))
-        await asyncio.to_thread(wait_for_usage, client, "llm", 0, 1)
+        # Until the debt is paid, the status may still count the call that timed out.
+        async with asyncio.timeout(TIMEOUT):
+            limit = None
+            while not limit or (limit.coming_back, limit.waiting) != (7, 1):
+                await asyncio.sleep(0.03)
+                limit = await client.alook("llm")
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting
