@@ -3,6 +3,8 @@
 //! The client's health monitor (`engine/health`) decides what an outage is, so a full limit is never
 //! mistaken for one. Tested by `tests/workloads/src/outage.rs`.
 
+mod decision;
+
 use std::pin::pin;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -10,11 +12,12 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
-use crate::claim::{REPORT_TIMEOUT, Slots};
+use crate::claim::Slots;
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable};
 use crate::engine::HealthWatch;
 use crate::request::Request;
+use decision::{FailedCall, NextStep};
 
 /// Calls `acquire`, or returns a guard without slots if there is an outage.
 pub(crate) async fn acquire<F>(
@@ -33,6 +36,7 @@ where
     if engine.health.current() != Health::Healthy {
         return bypass(request);
     }
+
     let started = engine.now();
     let mut acquiring = pin!(acquire(request.clone()));
     // Pooled slots are granted immediately, and need no monitoring.
@@ -56,32 +60,28 @@ where
         }
         Err(error) => error,
     };
+
     let waited = engine.now().at_most_since(started);
-    let was_interrupted = engine.responsive_part(waited) < waited;
-    let has_timed_out = request.draft.timeout.is_some_and(|it| waited >= it);
-    let is_queued = has_timed_out && watch.is_queued();
-    // After an interruption, a probe can overtake a call whose limit is free.
-    let has_recovered = was_interrupted
-        && matches!(error, AcquireError::Timeout { .. })
-        && engine.health.current() == Health::Healthy;
-    if is_queued && !has_recovered {
-        return Err(queued_timeout(request, error, waited));
-    }
-    let has_no_report = was_interrupted || has_timed_out && waited >= REPORT_TIMEOUT;
-    let is_in_doubt = match error {
-        AcquireError::Unavailable(_) => true,
-        AcquireError::Timeout { .. } => has_no_report,
-        _ => false,
-    };
-    // A timeout can expire before the monitor has a result.
-    if is_in_doubt && !is_queued && watch.confirms_outage().await? {
+    let step = decision::next_step(FailedCall {
+        failure: (&error).into(),
+        waited,
+        timeout: request.draft.timeout,
+        is_queued: watch.is_queued(),
+        was_interrupted: engine.responsive_part(waited) < waited,
+        is_healthy: engine.health.current() == Health::Healthy,
+    });
+    let needs_probe = matches!(step, NextStep::ProbeOrFail | NextStep::ProbeOrTryOnce);
+    if needs_probe && watch.confirms_outage().await? {
         return Ok(Slots::bypassed());
     }
-    if !is_in_doubt || !has_no_report {
-        return Err(error);
+    match step {
+        NextStep::Fail | NextStep::ProbeOrFail => return Err(error),
+        NextStep::TimeOut => return Err(queued_timeout(request, error, waited)),
+        NextStep::TryOnce | NextStep::ProbeOrTryOnce => {}
     }
-    // An interruption that was too short for an outage has used up the timeout.
-    (request.draft.timeout, request.max_retries) = (Some(Duration::ZERO), None);
+
+    request.draft.timeout = Some(Duration::ZERO);
+    request.max_retries = None;
     tokio::select! {
         biased;
         result = acquire(request) => result.or(Err(error)),
@@ -100,18 +100,16 @@ impl Client {
 /// Returns whether the request must not proceed, because only a controller knows that it is the newest.
 fn may_be_superseded(request: &Request) -> bool {
     static WARNED: Once = Once::new();
-    let warn = || {
+    if request.draft.only_latest.is_none() {
+        return false;
+    }
+    WARNED.call_once(|| {
         tracing::warn!(
             target: "sluice::client", outage = "ignored",
             "an only-latest request does not proceed in an outage, because it may be superseded; remove one of the options"
         )
-    };
-    request
-        .draft
-        .only_latest
-        .as_ref()
-        .inspect(|_| WARNED.call_once(warn))
-        .is_some()
+    });
+    true
 }
 
 /// Reports a timeout for a call whose limit was full, even if an outage has begun since.
