@@ -37,18 +37,107 @@ pub(super) enum Verb {
     Write,
 }
 
+/// The result of one attempt.
+type AttemptResult<B> = Result<Response<B>, BoxError>;
+
+/// What to do after an attempt has finished.
+enum Decision<B> {
+    /// Return this result to the caller.
+    Return(AttemptResult<B>),
+    /// Wait for the attempts in flight.
+    Wait,
+    /// A copy was rejected with this status, possibly because the silent original was applied.
+    Unknown(StatusCode),
+}
+
+/// The attempts of one request. Decides whether a write may have been applied. No I/O.
+struct Attempts<B> {
+    verb: Verb,
+    /// The ages of the request at which the remaining copies are due.
+    copy_ages: &'static [Duration],
+    in_flight: usize,
+    is_original_in_flight: bool,
+    /// The latest result that leaves open whether its attempt was applied.
+    inconclusive: Option<AttemptResult<B>>,
+}
+
+impl<B> Attempts<B> {
+    /// Starts with the original in flight.
+    fn new(verb: Verb) -> Self {
+        let copy_ages = match verb {
+            Verb::List => &COPY_AFTER[..1],
+            Verb::Get | Verb::Write => &COPY_AFTER[..],
+        };
+        Self {
+            verb,
+            copy_ages,
+            in_flight: 1,
+            is_original_in_flight: true,
+            inconclusive: None,
+        }
+    }
+
+    fn next_copy_age(&self) -> Option<Duration> {
+        self.copy_ages.first().copied()
+    }
+
+    fn on_copy_sent(&mut self) {
+        self.copy_ages = self.copy_ages.get(1..).unwrap_or_default();
+        self.in_flight += 1;
+    }
+
+    fn on_result(&mut self, is_copy: bool, result: AttemptResult<B>) -> Decision<B> {
+        self.in_flight -= 1;
+        if !is_copy {
+            self.is_original_in_flight = false;
+        }
+
+        let status = match &result {
+            Ok(response) if !response.status().is_server_error() => response.status(),
+            _ if self.in_flight == 0 => return Decision::Return(result),
+            _ => {
+                self.inconclusive = Some(result);
+                return Decision::Wait;
+            }
+        };
+        let is_throttled = status == StatusCode::TOO_MANY_REQUESTS;
+        if status.is_success() || (self.verb != Verb::Write && !is_throttled) {
+            return Decision::Return(result);
+        }
+
+        // This attempt was rejected, but another one may have been applied.
+        if self.in_flight == 0 {
+            return Decision::Return(self.inconclusive.take().unwrap_or(result));
+        }
+        if self.is_original_in_flight && !is_throttled {
+            return Decision::Unknown(status);
+        }
+        self.copy_ages = &[];
+        Decision::Wait
+    }
+}
+
+/// The highest recent latency.
+#[derive(Clone, Copy)]
+struct PeakLatency {
+    latency: Duration,
+    observed_at: Instant,
+}
+
 /// The hedging state of one client.
 pub(super) struct Hedge {
     permits: Semaphore,
-    /// The highest recent latency, and when it was observed.
-    latency: Mutex<(Duration, Instant)>,
+    peak: Mutex<PeakLatency>,
 }
 
 impl Hedge {
     pub(super) fn new() -> Self {
         Self {
             permits: Semaphore::new(HEDGED_MAX),
-            latency: Mutex::new((Duration::ZERO, Instant::now())),
+            peak: Mutex::new(PeakLatency {
+                latency: Duration::ZERO,
+                observed_at: Instant::now(),
+            }),
         }
     }
 
@@ -67,52 +156,35 @@ impl Hedge {
             async move { (is_copy, response.await) }
         };
         let mut in_flight = FuturesUnordered::from_iter([start(false)]);
-        let mut ages = match verb {
-            Verb::List => &COPY_AFTER[..1],
-            Verb::Get | Verb::Write => &COPY_AFTER[..],
-        };
-        let (mut permit, mut inconclusive, mut is_silent) = (None, None, true);
+        let mut attempts = Attempts::new(verb);
+        let mut permit = None;
         loop {
-            let (age, needs_permit) = (ages.first().copied(), permit.is_none());
+            let age = attempts.next_copy_age();
             let copy_due = async {
                 self.wait_until_overdue(started, age?).await;
-                Some(match needs_permit {
-                    true => self.permits.acquire().await.ok(),
-                    false => None,
-                })
+                if permit.is_none() {
+                    permit = self.permits.acquire().await.ok();
+                }
+                Some(())
             };
             let (is_copy, result) = tokio::select! {
                 biased;
                 Some(finished) = in_flight.next() => finished,
-                Some(acquired) = copy_due => {
-                    (permit, ages) = (permit.or(acquired), ages.get(1..).unwrap_or_default());
+                Some(()) = copy_due => {
+                    attempts.on_copy_sent();
                     in_flight.push(start(true));
                     continue;
                 }
             };
-            is_silent &= is_copy;
-            let status = result.as_ref().ok().map(Response::status);
-            if status.is_some() && !is_copy {
+
+            if result.is_ok() && !is_copy {
                 self.record_latency(started.elapsed());
             }
-            let Some(status) = status.filter(|it| !it.is_server_error()) else {
-                if in_flight.is_empty() {
-                    return result;
-                }
-                inconclusive = Some(result);
-                continue;
-            };
-            let is_throttled = status == StatusCode::TOO_MANY_REQUESTS;
-            if status.is_success() || verb != Verb::Write && !is_throttled {
-                return result;
+            match attempts.on_result(is_copy, result) {
+                Decision::Return(result) => return result,
+                Decision::Unknown(status) => return Err(OutcomeUnknown(status).into()),
+                Decision::Wait => {}
             }
-            if in_flight.is_empty() {
-                return inconclusive.unwrap_or(result);
-            }
-            if is_silent && !is_throttled {
-                return Err(OutcomeUnknown(status).into());
-            }
-            ages = &[];
         }
     }
 
@@ -121,8 +193,8 @@ impl Hedge {
         let mut due = started + age;
         loop {
             sleep_until(due).await;
-            let (latency, observed) = *locked(&self.latency);
-            due = (started + latency * 2).min(observed + LATENCY_WINDOW);
+            let peak = *locked(&self.peak);
+            due = (started + peak.latency * 2).min(peak.observed_at + LATENCY_WINDOW);
             if due <= Instant::now() {
                 return;
             }
@@ -130,9 +202,10 @@ impl Hedge {
     }
 
     fn record_latency(&self, latency: Duration) {
-        let mut highest = locked(&self.latency);
-        if latency >= highest.0 || highest.1.elapsed() >= LATENCY_WINDOW / 2 {
-            *highest = (latency, Instant::now());
+        let mut peak = locked(&self.peak);
+        if latency >= peak.latency || peak.observed_at.elapsed() >= LATENCY_WINDOW / 2 {
+            peak.latency = latency;
+            peak.observed_at = Instant::now();
         }
     }
 }
