@@ -90,7 +90,8 @@ impl Engine {
 
 impl HealthWatch {
     pub(crate) fn start(engine: &Arc<Engine>) -> Self {
-        let (mut state, started) = (engine.health.state(), engine.now().monotonic);
+        let mut state = engine.health.state();
+        let started = engine.now().monotonic;
         state.add_waiter(started);
         if !engine.health.is_running.swap(true, Ordering::Relaxed) {
             engine.spawn(monitor(Arc::downgrade(engine), Arc::clone(engine.store())));
@@ -235,7 +236,10 @@ async fn run_probe(
         Err(StoreError::Forbidden(message)) => (Some(message), Duration::ZERO),
         result => (None, result.err().map(|it| it.pause()).unwrap_or_default()),
     };
-    (engine.health.probes).send_modify(|it| (it.count, it.denial) = (it.count + 1, denial));
+    engine.health.probes.send_modify(|probes| {
+        probes.count += 1;
+        probes.denial = denial;
+    });
     Some(retry_after)
 }
 
@@ -245,7 +249,8 @@ async fn poll_until_response(
     probe: &mut ControllerProbe,
     observed: &Mutex<Observation>,
 ) -> Result<(), StoreError> {
-    let (started, mut rejections) = (Instant::now(), 0);
+    let started = Instant::now();
+    let mut rejections = 0;
     loop {
         match timeout(store.request_timeout(), probe.poll(store)).await {
             Err(_) => continue,

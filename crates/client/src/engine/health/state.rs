@@ -42,17 +42,30 @@ struct Symptoms {
     pending: Option<Duration>,
 }
 
+/// A proven outage.
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    kind: Health,
+    /// The time of its first symptom.
+    since: Duration,
+}
+
+/// The start times of the calls that are not known to be queued.
+#[derive(Clone, Copy, Debug)]
+struct Unconfirmed {
+    first: Duration,
+    last: Duration,
+}
+
 /// The health of one client.
 #[derive(Debug, Default)]
 pub(super) struct HealthState {
-    /// The current outage, and its first symptom.
-    outage: Option<(Health, Duration)>,
+    outage: Option<Outage>,
     symptoms: Symptoms,
     observed_at: Duration,
     /// The number of waiting calls that proceed in an outage.
     waiters: usize,
-    /// The starts of the first and the last call that are not known to be queued.
-    unconfirmed: Option<(Duration, Duration)>,
+    unconfirmed: Option<Unconfirmed>,
     /// A call that started before this time and is still waiting is queued.
     queued_before: Duration,
     /// When a probe last finished, or the first call started waiting.
@@ -65,7 +78,7 @@ pub(super) struct HealthState {
 
 impl HealthState {
     pub(super) fn health(&self) -> Health {
-        self.outage.map(|it| it.0).unwrap_or_default()
+        self.outage.map(|it| it.kind).unwrap_or_default()
     }
 
     /// Returns whether a controller was running while the call was waiting, so its limit was full.
@@ -75,8 +88,8 @@ impl HealthState {
 
     /// Returns whether the call may proceed without slots.
     pub(super) fn may_proceed(&self, started: Duration) -> bool {
-        self.outage.is_some_and(|(_, since)| {
-            !self.is_queued(started) || self.observed_at >= since + QUEUED_OUTAGE_FOR
+        self.outage.is_some_and(|outage| {
+            !self.is_queued(started) || self.observed_at >= outage.since + QUEUED_OUTAGE_FOR
         })
     }
 
@@ -91,7 +104,8 @@ impl HealthState {
 
     /// Requests a probe, unless a later call succeeds first.
     pub(super) fn require_probe(&mut self, now: Duration) {
-        self.unconfirmed = Some((self.unconfirmed.map_or(now, |it| it.0), now));
+        let first = self.unconfirmed.map_or(now, |it| it.first);
+        self.unconfirmed = Some(Unconfirmed { first, last: now });
     }
 
     pub(super) fn remove_waiter(&mut self) {
@@ -102,8 +116,10 @@ impl HealthState {
     pub(super) fn on_grant(&mut self, started: Duration, now: Duration) {
         let before = started.max(now.saturating_sub(PROBE_AFTER));
         self.queued_before = self.queued_before.max(before);
-        let last = self.unconfirmed.map(|it| it.1).filter(|it| *it > before);
-        self.unconfirmed = last.zip(last);
+        match &mut self.unconfirmed {
+            Some(calls) if calls.last > before => calls.first = calls.last,
+            _ => self.unconfirmed = None,
+        }
     }
 
     /// Returns whether nothing is left to monitor. Calls that gave up still get their probe, because
@@ -113,20 +129,23 @@ impl HealthState {
     }
 
     pub(super) fn is_probe_due(&self, now: Duration) -> bool {
-        self.unconfirmed.is_some_and(|it| now >= it.0 + PROBE_AFTER)
+        self.unconfirmed
+            .is_some_and(|it| now >= it.first + PROBE_AFTER)
             || now >= self.probed_at + QUEUED_PROBE_INTERVAL
     }
 
     /// Handles an observation of the running probe. Returns whether an outage begins.
     pub(super) fn observe(&mut self, observation: Observation, now: Duration) -> bool {
-        if now > std::mem::replace(&mut self.observed_at, now) + SUSPENDED_AFTER {
+        if now > self.observed_at + SUSPENDED_AFTER {
             self.symptoms = Symptoms::default();
         }
+        self.observed_at = now;
         if matches!(observation, Observation::Pending | Observation::Rejected) {
             self.on_request(true, now);
         }
+
         let symptoms = &mut self.symptoms;
-        let (since, threshold, health) = match observation {
+        let (since, threshold, kind) = match observation {
             Observation::Nothing => (&mut symptoms.silent, SILENT_FOR, Health::ServerUnreachable),
             Observation::Failed => (
                 &mut symptoms.failing,
@@ -138,26 +157,34 @@ impl HealthState {
         };
         let since = *since.get_or_insert(now);
         let is_proven = now >= since + threshold;
-        let begins = is_proven && self.outage.is_none();
-        match &mut self.outage {
-            None if is_proven => (self.outage, self.has_warned) = (Some((health, since)), true),
-            Some(outage) if is_proven || observation != Observation::Nothing => outage.0 = health,
-            _ => {}
+
+        if let Some(outage) = &mut self.outage {
+            if is_proven || observation != Observation::Nothing {
+                outage.kind = kind;
+            }
+            return false;
         }
-        begins
+        if is_proven {
+            self.outage = Some(Outage { kind, since });
+            self.has_warned = true;
+        }
+        is_proven
     }
 
     /// Handles a probe that was granted, throttled or rejected. Returns whether an outage ends.
     pub(super) fn on_no_outage(&mut self, now: Duration) -> bool {
-        (self.symptoms, self.probed_at, self.has_warned) = (Symptoms::default(), now, false);
-        self.unconfirmed.take_if(|it| now >= it.1 + PROBE_AFTER);
+        self.symptoms = Symptoms::default();
+        self.probed_at = now;
+        self.has_warned = false;
+        self.unconfirmed.take_if(|it| now >= it.last + PROBE_AFTER);
         self.outage.take().is_some()
     }
 
     /// Records whether a request of any call got a response.
     pub(super) fn on_request(&mut self, has_response: bool, now: Duration) {
         if has_response {
-            (self.symptoms.silent, self.symptoms.failing) = (None, None);
+            self.symptoms.silent = None;
+            self.symptoms.failing = None;
             self.has_warned &= self.outage.is_some();
         } else {
             self.failed_at = Some(now);
