@@ -14,44 +14,67 @@ use sluice_core::Reason;
 use super::{FRESH_FOR, RateCharge};
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, locked};
-use crate::reuse::{PAYER_TURN, Role};
+use crate::reuse::{PAYER_TURN, Payer, Role};
 
 /// The explanation of a timeout while another call is paying.
 const IN_DEBT: &str =
     "the limit has not refilled the usage that this client reported through `spent`";
 
 /// A call's role on one limit, which ends when this is dropped.
-struct RoleGuard(Client, String, Role);
+struct RoleGuard {
+    client: Client,
+    limit: String,
+    role: Role,
+}
 
 impl RoleGuard {
     fn acquire(client: &Client, limit: &str, role: Role) -> Option<Self> {
         let is_assigned = locked(client.rate_debt()).assign(limit, role);
-        is_assigned.then(|| Self(client.clone(), limit.to_owned(), role))
+        is_assigned.then(|| Self {
+            client: client.clone(),
+            limit: limit.to_owned(),
+            role,
+        })
     }
 }
 
 impl Drop for RoleGuard {
     fn drop(&mut self) {
-        locked(self.0.rate_debt()).unassign(&self.1, self.2);
-        self.0.debt_changed().notify_waiters();
+        locked(self.client.rate_debt()).unassign(&self.limit, self.role);
+        self.client.debt_changed().notify_waiters();
     }
 }
 
+/// The debt on one limit of a call.
+#[derive(Clone, Copy)]
+struct Debt {
+    /// The index of the call's take.
+    index: usize,
+    /// The total that the client's payments on the limit must reach.
+    target: u64,
+}
+
 impl RateCharge {
-    /// Returns the index of each take whose limit has a debt, with the target of its payments.
-    fn debts(&self) -> Vec<(usize, u64)> {
-        let debt = locked(self.client().rate_debt());
-        let debts = self.takes.iter().enumerate().filter_map(|(index, take)| {
-            let target = debt.target(&take.limit)?;
-            let is_dropped = self.client().engine().has_bug(SeededBug::DebtDropped);
-            (!is_dropped && !self.unpayable.contains(&take.limit)).then_some((index, target))
-        });
-        debts.collect()
+    /// Returns the debts that this call must wait for.
+    fn debts(&self) -> Vec<Debt> {
+        let mut debts = Vec::new();
+        if self.client().engine().has_bug(SeededBug::DebtDropped) {
+            return debts;
+        }
+        let accounts = locked(self.client().rate_debt());
+        for (index, take) in self.takes.iter().enumerate() {
+            if let Some(target) = accounts.target(&take.limit)
+                && !self.unpayable.contains(&take.limit)
+            {
+                debts.push(Debt { index, target });
+            }
+        }
+        debts
     }
 
     /// Waits until the debts that have been reported so far are paid.
     pub(super) async fn pay_debts(&mut self) -> Result<(), AcquireError> {
-        for (index, target) in self.debts() {
+        for Debt { index, target } in self.debts() {
             if !Box::pin(self.pay_until(index, target)).await? {
                 self.unpayable.push(self.takes[index].limit.clone());
             }
@@ -67,7 +90,7 @@ impl RateCharge {
         }
         let client = self.client().clone();
         let retain =
-            |it: &(usize, u64)| RoleGuard::acquire(&client, &self.takes[it.0].limit, Role::Next);
+            |debt: &Debt| RoleGuard::acquire(&client, &self.takes[debt.index].limit, Role::Next);
         let roles: Option<Vec<RoleGuard>> = debts.iter().map(retain).collect();
         let pay_all = async {
             while !self.debts().is_empty() {
@@ -91,20 +114,25 @@ impl RateCharge {
 
     /// Waits until the payments on a limit reach `target`. Returns false if the debt cannot be paid now.
     async fn pay_until(&self, index: usize, target: u64) -> Result<bool, AcquireError> {
-        let (client, limit) = (self.client(), &self.takes[index].limit);
-        let owed = || locked(client.rate_debt()).owed(limit, target);
-        let paid_by_others = || async {
-            while let (changed, 1..) = (client.debt_changed().notified(), owed()) {
-                changed.await;
-            }
-        };
+        let client = self.client();
+        let limit = &self.takes[index].limit;
         let proceeds = self.request.draft.if_unavailable == IfUnavailable::Proceed;
         let mut most = client.pace(limit).map_or(MAX_WEIGHT, |pace| pace.at_once);
-        while let (changed, slots @ 1..) = (client.debt_changed().notified(), owed().min(most)) {
+        loop {
+            // Subscribe before the check, so that no payment between the two is missed.
+            let changed = client.debt_changed().notified();
+            let slots = locked(client.rate_debt()).owed(limit, target).min(most);
+            if slots == 0 {
+                return Ok(true);
+            }
             if proceeds && client.health() != Health::Healthy {
                 return Ok(false);
             }
-            let payer = Role::Payer(self.request.draft.priority.unwrap_or(0), self.now());
+
+            let payer = Role::Payer(Payer {
+                priority: self.request.draft.priority.unwrap_or(0),
+                since: self.now(),
+            });
             let Some(_payer) = RoleGuard::acquire(client, limit, payer) else {
                 let timeout = self.timeout().map(|it| it.max(FRESH_FOR));
                 tokio::select! {
@@ -114,10 +142,11 @@ impl RateCharge {
                 }
                 continue;
             };
+
             let paid = tokio::select! {
                 biased;
                 paid = self.pay(index, slots) => paid,
-                () = paid_by_others() => break,
+                () = wait_until_paid(client, limit, target) => return Ok(true),
             };
             match paid {
                 // A controller that ignores `minSlots` considers the total.
@@ -133,7 +162,6 @@ impl RateCharge {
                 paid => paid?,
             }
         }
-        Ok(true)
     }
 
     /// Takes as many of `slots` as fit beside the limit's holders, and records them as a payment.
@@ -141,10 +169,12 @@ impl RateCharge {
         let mut request = self.remaining_request();
         let draft = &mut request.draft;
         let (key, _) = draft.slots.swap_remove(index);
-        draft
-            .min_slots
-            .extend((slots > 1).then(|| (key.clone(), 1)));
-        (draft.slots, draft.if_missing) = (vec![(key, slots)], ClaimIfMissing::Deny);
+        if slots > 1 {
+            draft.min_slots.push((key.clone(), 1));
+        }
+        draft.slots = vec![(key, slots)];
+        draft.if_missing = ClaimIfMissing::Deny;
+
         let guard = request.acquire().await?;
         // A take from allotments has no token, and is granted in full.
         let granted = guard
@@ -152,5 +182,17 @@ impl RateCharge {
             .and_then(|hold| hold.grant(|it| it.tokens.first().map(|it| it.slots)));
         locked(self.client().rate_debt()).pay(&self.takes[index].limit, granted.unwrap_or(slots));
         Ok(())
+    }
+}
+
+/// Waits until other calls or refunds have brought the payments on a limit to `target`.
+async fn wait_until_paid(client: &Client, limit: &str, target: u64) {
+    loop {
+        // Subscribe before the check, so that no payment between the two is missed.
+        let changed = client.debt_changed().notified();
+        if locked(client.rate_debt()).owed(limit, target) == 0 {
+            return;
+        }
+        changed.await;
     }
 }

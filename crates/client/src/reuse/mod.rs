@@ -50,7 +50,7 @@ pub(crate) use back_offs::{BackOffs, Extended};
 use claim_pool::{Checkin, PendingClaim, PoolScope};
 use copies::ReusedClaim;
 use rate::Rates;
-pub(crate) use rate_debt::{KnownLimit, PAYER_TURN, RateDebt, Role, Spend};
+pub(crate) use rate_debt::{KnownLimit, PAYER_TURN, Payer, RateDebt, Role, Spend};
 
 /// After an order has been pending for this long, idle claims on the same limits are evicted.
 const EVICT_AFTER: Duration = Duration::from_millis(20);

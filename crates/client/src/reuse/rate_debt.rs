@@ -26,10 +26,23 @@ pub(crate) const PAYER_TURN: Duration = Duration::from_secs(10);
 /// A role that one call has on a limit with a debt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Sends the payment, with this priority and at this time.
-    Payer(i32, Stamp),
+    /// Sends the payment.
+    Payer(Payer),
     /// Retains its grant until the debt is paid.
     Next,
+}
+
+/// The call that sends a payment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Payer {
+    pub(crate) priority: i32,
+    pub(crate) since: Stamp,
+}
+
+impl Payer {
+    fn yields_to(self, next: Self) -> bool {
+        self.priority < next.priority || next.since.at_most_since(self.since) >= PAYER_TURN
+    }
 }
 
 /// The accounts, by limit.
@@ -59,7 +72,7 @@ struct Account {
     debt: u64,
     /// The total of all debts that were paid or refunded.
     paid: u64,
-    payer: Option<(i32, Stamp)>,
+    payer: Option<Payer>,
     has_next: bool,
     credit: Credit,
     /// The part of the credit that requests in flight rely on.
@@ -202,12 +215,11 @@ impl RateDebt {
     pub(crate) fn assign(&mut self, limit: &str, role: Role) -> bool {
         self.0.get_mut(limit).is_none_or(|account| match role {
             Role::Next => !std::mem::replace(&mut account.has_next, true),
-            Role::Payer(priority, now) => {
-                account
-                    .payer
-                    .take_if(|it| it.0 < priority || now.at_most_since(it.1) >= PAYER_TURN);
-                let is_free = account.payer.is_none();
-                account.payer.get_or_insert((priority, now));
+            Role::Payer(next) => {
+                let is_free = account.payer.is_none_or(|payer| payer.yields_to(next));
+                if is_free {
+                    account.payer = Some(next);
+                }
                 is_free
             }
         })
@@ -217,7 +229,7 @@ impl RateDebt {
     pub(crate) fn unassign(&mut self, limit: &str, role: Role) {
         if let Some(account) = self.0.get_mut(limit) {
             account.has_next &= role != Role::Next;
-            account.payer.take_if(|it| Role::Payer(it.0, it.1) == role);
+            account.payer.take_if(|it| Role::Payer(*it) == role);
         }
     }
 

@@ -185,8 +185,12 @@ fn tracked_limits_are_bounded_and_settled_ones_evicted() {
 #[test]
 fn only_a_higher_priority_or_a_later_turn_replaces_the_payer() {
     let mut debt = debt_with_known_limit();
-    let payers =
-        [(0, 0), (0, 1), (1, 2), (0, 10_001), (0, 10_002)].map(|it| Role::Payer(it.0, at(it.1)));
+    let payers = [(0, 0), (0, 1), (1, 2), (0, 10_001), (0, 10_002)].map(|(priority, millis)| {
+        Role::Payer(Payer {
+            priority,
+            since: at(millis),
+        })
+    });
     assert_eq!(
         payers.map(|it| debt.assign("llm", it)),
         [true, false, true, false, true]
