@@ -118,7 +118,10 @@ impl Plan {
                         || limit.may_write(uid)
                         || limit.has_queued(uid) && limit.still_grants()
                 }
-                PlanEntry::Open { .. } => limit.lets_through(),
+                // A limit that was replaced since the confirmation is not marked as open.
+                PlanEntry::Open { confirmed, .. } => {
+                    limit.lets_through() && (!confirmed || limit.is_open())
+                }
                 PlanEntry::Absent { .. } => !limit.exists(),
                 PlanEntry::BackOff => true,
             }
