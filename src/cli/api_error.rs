@@ -9,33 +9,6 @@ pub(super) fn is_forbidden(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 403)
 }
 
-/// Returns `true` for an overloaded or failing server, and for a connection that failed. Invalid
-/// credentials and certificates are permanent.
-pub(super) fn is_transient(error: &kube::Error) -> bool {
-    use std::io::ErrorKind::{InvalidData, InvalidInput, NotFound, Other, PermissionDenied};
-    if let kube::Error::Api(status) = error {
-        return status.code == 429 || status.code >= 500;
-    }
-    let first: &(dyn Error + 'static) = error;
-    let mut causes = std::iter::successors(Some(first), |it| {
-        // `source` skips the error that an `io::Error` wraps, as after a failed TLS handshake.
-        match it.downcast_ref().and_then(std::io::Error::get_ref) {
-            Some(inner) => Some(inner),
-            None => (*it).source(),
-        }
-    });
-    matches!(error, kube::Error::HyperError(_))
-        || causes.any(|cause| {
-            let kind = cause.downcast_ref().map(std::io::Error::kind);
-            kind.is_some_and(|it| {
-                !matches!(
-                    it,
-                    InvalidData | InvalidInput | NotFound | Other | PermissionDenied
-                )
-            })
-        })
-}
-
 /// Returns the server's error message, or the reason the server was unreachable.
 pub(super) fn describe(error: &kube::Error) -> String {
     let status = match error {

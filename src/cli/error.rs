@@ -1,7 +1,10 @@
 //! The error type shared by all subcommands, and its mapping to exit codes.
 
+use std::time::Duration;
+
 use crate::cli::api_error;
 use crate::cli::exit;
+use crate::client::store::Retryable;
 
 /// An error returned by a subcommand.
 #[derive(Debug, thiserror::Error)]
@@ -87,12 +90,16 @@ pub enum CliError {
     Terminal(std::io::Error),
 }
 
-impl CliError {
-    /// Returns `true` if the API server was unreachable or overloaded, so that a retry may succeed.
-    pub(in crate::cli) fn is_transient(&self) -> bool {
-        matches!(self, Self::Server { source, .. } if api_error::is_transient(source))
+impl Retryable for CliError {
+    fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Server { source, .. } => source.retry_after(),
+            _ => None,
+        }
     }
+}
 
+impl CliError {
     /// Returns the exit code for a subcommand that acquires slots.
     pub(super) fn code(&self) -> u8 {
         self.code_or(exit::FAILED)

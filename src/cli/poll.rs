@@ -1,9 +1,11 @@
 //! Polling with a deadline, and the periodic output of a waiting command.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use crate::cli::error::CliError;
 use crate::cli::output;
+use crate::client::store::{Retry, Retryable as _};
 
 /// Interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -35,25 +37,24 @@ pub(super) async fn poll_until<T, E>(
     }
 }
 
-/// Calls `request` until the API server responds, or the deadline passes.
+/// Retries `request` until the deadline, and prints its first transient error.
 pub(super) async fn retry<T>(
     deadline: Instant,
     request: impl AsyncFn() -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let mut is_reported = false;
-    loop {
-        match request().await {
-            Err(error) if error.is_transient() && Instant::now() < deadline => {
-                if !std::mem::replace(&mut is_reported, true) {
-                    let left = deadline.saturating_duration_since(Instant::now()).as_secs();
-                    let error = output::table::printable(&error.to_string());
-                    output::print_stderr(format_args!("{error}; retrying for {left} s"));
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            result => return result,
+    let remaining = || deadline.saturating_duration_since(Instant::now());
+    let is_reported = Cell::new(false);
+    let report = |error: &CliError| {
+        if error.is_transient() && !remaining().is_zero() && !is_reported.replace(true) {
+            let error = output::table::printable(&error.to_string());
+            output::print_stderr(format_args!(
+                "{error}; retrying for {} s",
+                remaining().as_secs()
+            ));
         }
-    }
+    };
+    let attempt = || async { request().await.inspect_err(report) };
+    Retry::for_all_of(remaining()).run(attempt).await
 }
 
 /// Decides which lines a waiting command appends to a log.

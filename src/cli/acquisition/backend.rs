@@ -27,6 +27,7 @@ use crate::cli::output;
 use crate::cli::output::table::printable;
 use crate::cli::poll;
 use crate::cli::query::limits;
+use crate::client::store::Retryable as _;
 use crate::client::store::Wanted;
 use crate::client::{Client, Health, Pod, Request, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind};
@@ -36,8 +37,8 @@ use crate::ledger::{LimitKey, LimitKind};
 const EMPTY_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum time allowed for connecting, so that a short `--timeout` does not fail where
-/// `--timeout 0` succeeds.
-const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// `--timeout 0` succeeds. It covers one `Retry-After` of a second.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// How long the reads that identify families are retried.
 const READ_RETRY_WINDOW: Duration = Duration::from_secs(30);

@@ -8,6 +8,7 @@ use crate::cli::args::{Server, seconds, target};
 use crate::cli::error::CliError;
 use crate::cli::process::deadlines::Deadlines;
 use crate::cli::query::{limits, rows};
+use crate::client::store::Retry;
 use crate::client::{self, Slots};
 use crate::controller::translate;
 use crate::ledger::bounds::EXPIRY_MARGIN;
@@ -107,7 +108,8 @@ impl OutageOptions {
 async fn shortest_lock_delay(server: &Server, slots: &Slots, lease: Duration) -> Duration {
     let uid = slots.uid().unwrap_or_default();
     let read = async |key: LimitKey| {
-        let limit = translate::limit(key.kind, limits::find(server, &key).await.ok()??);
+        let object = Retry::SHORT.run(|| limits::find(server, &key)).await;
+        let limit = translate::limit(key.kind, object.ok()??);
         let mut leases = rows::entries(&limit).map(|it| it.0);
         let linger = leases.find(|it| it.uid.as_str() == uid)?.linger?;
         // The recorded time covers the lease's expiry too, and is rounded up to whole seconds.

@@ -115,7 +115,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         return claim::release(&server, &name, arguments.ignore_not_found, deadline).await;
     }
     let key = arguments.key.as_deref().unwrap_or_default();
-    let target = lock_name::resolve(&server.client, key, arguments.lock, &server.namespace).await?;
+    let resolve =
+        async || lock_name::resolve(&server.client, key, arguments.lock, &server.namespace).await;
+    let target = poll::retry(deadline, resolve).await?;
     let reason = arguments.reason.as_deref().unwrap_or_default().trim();
     if reason.is_empty() || reason.chars().count() > REASON_CHARS_MAX {
         return Err(CliError::Usage(format!(

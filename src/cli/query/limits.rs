@@ -18,6 +18,7 @@ use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_all, list_pages};
 use crate::client::ServerClock;
+use crate::client::store::Retry;
 use crate::controller::translate;
 use crate::ledger::{Admits, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span, is_misspelt};
 
@@ -338,10 +339,11 @@ pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
 /// Lists the limits and locks of all namespaces, or else of the user's own. For callers that are
 /// already reporting an error, so a second failure is ignored.
 pub(in crate::cli) async fn list_visible(server: &Server) -> Vec<LimitObject> {
-    let (client, clock) = (&server.client, &server.clock);
-    match list_both(client, clock, None).await {
+    let list =
+        |namespace| Retry::SHORT.run(move || list_both(&server.client, &server.clock, namespace));
+    match list(None).await {
         Ok(all) => all,
-        Err(_) => list_both(client, clock, Some(&server.namespace))
+        Err(_) => list(Some(server.namespace.as_str()))
             .await
             .unwrap_or_default(),
     }

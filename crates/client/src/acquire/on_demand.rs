@@ -11,7 +11,7 @@ use super::wait_for_existing;
 use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock};
 use crate::request::Request;
-use crate::store::Store;
+use crate::store::{Retry, Store};
 
 /// How often the locks are created for one acquisition. The controller can delete an idle lock
 /// between the check that it exists and the claim.
@@ -42,7 +42,9 @@ async fn acquire(mut request: Request, locks: &[OnDemandLock]) -> Result<Slots, 
         if !matches!(result, Err(AcquireError::Missing { .. })) {
             break;
         }
-        let created = engine.call_store(|store| create(store, locks.to_vec()));
+        let spent = engine.now().at_most_since(started);
+        let retry = Retry::within(timeout.map(|it| it.saturating_sub(spent)));
+        let created = engine.call_store(|store| create(store, locks.to_vec(), retry));
         created.await.unwrap_or(Err(AcquireError::Closed))?;
         let spent = engine.now().at_most_since(started);
         // A claim with an id can only be resumed with the same timeout.
@@ -57,13 +59,13 @@ async fn acquire(mut request: Request, locks: &[OnDemandLock]) -> Result<Slots, 
     result
 }
 
-async fn create(store: Arc<dyn Store>, locks: Vec<OnDemandLock>) -> Result<(), AcquireError> {
+async fn create(
+    store: Arc<dyn Store>,
+    locks: Vec<OnDemandLock>,
+    retry: Retry,
+) -> Result<(), AcquireError> {
     for lock in locks {
-        let created = tokio::time::timeout(store.request_timeout(), lock.create(store.as_ref()));
-        created.await.map_err(|_| {
-            let name = quoted(&lock.name);
-            AcquireError::Unavailable(format!("timed out creating lock {name}"))
-        })??;
+        lock.create_with(store.as_ref(), retry).await?;
     }
     Ok(())
 }

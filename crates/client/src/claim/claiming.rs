@@ -24,19 +24,13 @@ use crate::data::{
 };
 use crate::engine::{UnfinishedTakeover, host_id};
 use crate::hold::Origin;
-use crate::store::{ClaimVersion, StoreError, Swap};
+use crate::store::{ClaimVersion, RETRY_BACKOFF, RETRY_WINDOW, StoreError, Swap};
 use sluice_api::claim::{ClaimPhase, PodReference, SlotClaimSpec};
 
-/// How long the server may be unresponsive before the acquisition fails.
-const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Like [`NO_RESPONSE_TIMEOUT`], for a try-once request.
+/// Replaces [`RETRY_WINDOW`] for a try-once request. It starts at the first failure.
 const TRY_ONCE_NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a finished claim to be deleted, which frees its name.
 const NAME_FREE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Initial retry backoff.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-/// Maximum retry backoff.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The immutable parameters of an acquisition.
 #[derive(Clone, Debug, Default)]
@@ -119,7 +113,7 @@ impl Claiming {
             params,
             next: None,
             delay: (Stamp::default(), Duration::ZERO),
-            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
+            backoff: RETRY_BACKOFF,
             user: None,
             limits,
             failing_since: None,
@@ -233,6 +227,7 @@ impl Claiming {
                 self.failing_since.take_if(|_| self.params.plan.may_wait());
                 self.retry(&error, cx)
             }
+            (_, Err(error @ StoreError::NoCredentials(_))) => self.retry(&error, cx),
             (_, Err(error)) => Err(self.map_error(error)),
         }
     }
@@ -243,10 +238,13 @@ impl Claiming {
         let since = *self.failing_since.get_or_insert(cx.now);
         let timeout = match self.params.plan.timeout {
             Some(Duration::ZERO) => TRY_ONCE_NO_RESPONSE_TIMEOUT,
-            _ => NO_RESPONSE_TIMEOUT,
+            _ => RETRY_WINDOW,
         };
         if cx.now.at_most_since(since) > timeout {
-            return Err(self.unavailable(&error.to_string()));
+            return Err(match error {
+                StoreError::NoCredentials(why) => AcquireError::Forbidden(why.clone()),
+                _ => self.unavailable(&error.to_string()),
+            });
         }
         self.back_off(cx)
     }
@@ -460,7 +458,9 @@ impl Claiming {
     fn map_error(&self, error: StoreError) -> AcquireError {
         let description = &self.params.plan.summary;
         match error {
-            StoreError::Forbidden(why) => AcquireError::Forbidden(why),
+            StoreError::Forbidden(why) | StoreError::NoCredentials(why) => {
+                AcquireError::Forbidden(why)
+            }
             StoreError::Invalid(why) | StoreError::Refused(why) => {
                 AcquireError::Invalid(format!("{description}: {why}"))
             }

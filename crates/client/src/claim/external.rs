@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::claiming::{AcquireParams, Claimed};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse};
@@ -13,7 +13,7 @@ use super::lifecycle::ClaimLifecycle;
 use super::recreate;
 use crate::data::{OnDemandLock, Plan, Stamp, sleep};
 use crate::hold::Origin;
-use crate::store::{ClaimVersion, Store, StoreError};
+use crate::store::{ClaimVersion, Store, StoreError, with_timeout};
 
 /// Waits until a claim is no longer pending, and returns its last version, or `None` if the request
 /// must be queued again. Recreates deleted `on_demand` locks, and passes each read to `report`.
@@ -74,8 +74,7 @@ pub async fn wait(
             };
             continue;
         }
-        let read = timeout(store.request_timeout(), store.get(&name)).await;
-        let read = read.unwrap_or_else(|_| Err(StoreError::Unknown("timed out".to_owned())));
+        let read = with_timeout(store.request_timeout(), store.get(&name)).await;
         event = LifecycleEvent::Response(match read {
             Ok(None) => Ok(StoreResponse::Missing),
             Ok(Some(claim)) => {
@@ -85,11 +84,10 @@ pub async fn wait(
                     settled: false,
                 })
             }
-            Err(error @ (StoreError::Unknown(_) | StoreError::Busy { .. })) => {
+            Err(error) => {
                 report(Err(&error));
                 Err(error)
             }
-            Err(error) => return Err(error),
         });
     }
 }

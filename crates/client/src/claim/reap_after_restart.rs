@@ -14,16 +14,12 @@ use std::time::Duration;
 
 use tracing::{debug, warn};
 
-use crate::data::{Backoff, Pod};
+use crate::data::Pod;
 use crate::engine::{Engine, host_id, name_lock};
-use crate::store::{ClaimVersion, StoreError};
+use crate::store::{ClaimVersion, Retry, StoreError};
 
-/// Maximum number of attempts to list the pod's claims.
-const ATTEMPTS_MAX: usize = 20;
-/// Initial retry backoff.
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// Maximum retry backoff.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// How long a scan is retried. The claims are pod-bound, so nothing else frees them.
+const SCAN_WINDOW: Duration = Duration::from_secs(900);
 
 /// The UID and session of a claim. The session changes when another process takes the claim over.
 type ClaimIdentity = (String, String);
@@ -48,25 +44,20 @@ async fn scan_with_retries(
     pod: &Pod,
     before: &HashSet<ClaimIdentity>,
 ) -> Option<HashSet<ClaimIdentity>> {
-    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-    for _ in 0..ATTEMPTS_MAX {
-        let engine = engine.upgrade()?;
-        let result = scan(&engine, pod, before).await;
-        drop(engine);
-        let retry_after = match result {
-            Ok(unused) => return Some(unused),
-            Err(StoreError::Forbidden(why)) => {
-                warn!(target: "sluice::client", why, "failed to release claims left by a previous process in this container");
-                return None;
-            }
-            Err(error) => {
-                debug!(target: "sluice::client", %error, "failed to check for claims left by a previous process; will retry");
-                error.pause()
-            }
-        };
-        tokio::time::sleep(backoff.pause(fastrand::f64()).max(retry_after)).await;
-    }
-    None
+    let attempt = || async {
+        match engine.upgrade() {
+            Some(engine) => scan(&engine, pod, before).await.map(Some),
+            None => Ok(None),
+        }
+    };
+    let result = Retry::for_all_of(SCAN_WINDOW).run(attempt).await;
+    result.unwrap_or_else(|error| {
+        warn!(
+            target: "sluice::client", %error,
+            "failed to release claims left by a previous process in this container"
+        );
+        None
+    })
 }
 
 /// Returns this container's claims that no process is using, and releases those that are also in

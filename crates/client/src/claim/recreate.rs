@@ -7,7 +7,7 @@ use tracing::warn;
 
 use crate::data::Plan;
 use crate::engine::Engine;
-use crate::store::{Store, StoreError};
+use crate::store::{Retry, Store, StoreError};
 
 /// Creates the missing objects in the background. If that fails, the request keeps waiting.
 pub(super) fn spawn(engine: &Engine, plan: &Arc<Plan>) {
@@ -25,7 +25,10 @@ pub(super) fn spawn(engine: &Engine, plan: &Arc<Plan>) {
 pub(super) async fn create(store: &dyn Store, plan: &Plan) -> Result<(), String> {
     if let Some((keys, template)) = &plan.template {
         for key in keys {
-            match store.create_limit(key, template).await {
+            match Retry::DEFAULT
+                .send(store, || store.create_limit(key, template))
+                .await
+            {
                 Ok(()) | Err(StoreError::Exists(_)) => {}
                 Err(error) => return Err(error.to_string()),
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::events::{StoreCall, StoreResponse};
 use crate::data::{Plan, Wanted};
 use crate::engine::Engine;
-use crate::store::{NewClaim, Store, StoreError};
+use crate::store::{NewClaim, Store, StoreError, with_timeout};
 use sluice_api::claim::SlotClaimSpec;
 
 /// Timeout for the first request of a try-once acquisition, so that an unresponsive server does not
@@ -29,9 +29,7 @@ pub(super) async fn send(
     let is_user = request == StoreCall::User;
     let is_watched = matches!(request, StoreCall::Create(_) | StoreCall::Renew(..));
     let position = engine.watch.position();
-    let timed_out = |_| Err(StoreError::Unknown(format!("timed out after {timeout:?}")));
-    let response = tokio::time::timeout(timeout, call_store(engine, name, plan, request));
-    let response = response.await.unwrap_or_else(timed_out);
+    let response = with_timeout(timeout, call_store(engine, name, plan, request)).await;
     if !is_user || response.is_err() {
         engine.record_request(&response);
     }

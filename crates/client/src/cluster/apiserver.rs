@@ -139,6 +139,10 @@ pub enum Outcome {
 
 /// Classifies an error, and returns the outcome with the server's message.
 pub fn outcome(error: kube::Error) -> (Outcome, String) {
+    classify(&error)
+}
+
+pub(super) fn classify(error: &kube::Error) -> (Outcome, String) {
     let status = match error {
         kube::Error::Api(status) => status,
         other => return (Outcome::Unknown, other.to_string()),

@@ -103,7 +103,7 @@ impl Identity {
         let cached = match &self.auth {
             Some(auth) => {
                 let cached = auth.credentials().current().await;
-                Some(cached.map_err(|error| StoreError::Forbidden(error.to_string()))?)
+                Some(cached.map_err(|error| StoreError::NoCredentials(error.to_string()))?)
             }
             None => None,
         };

@@ -10,9 +10,10 @@ use sluice_api::names;
 use sluice_api::status::{self, HolderKind, Lease, LedgerStatus};
 use sluice_core::{Level, NAMES_SCHEMA};
 
+use super::requests::store_error;
 use crate::convert::limit_spec;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
-use crate::store::NameStatus;
+use crate::store::{NameStatus, Retryable as _, StoreError};
 
 /// Maximum number of holders to read from a status.
 const HOLDERS_MAX: usize = 100;
@@ -22,10 +23,11 @@ pub(crate) async fn status(
     client: &Client,
     own_namespace: &str,
     wanted: &Wanted,
-) -> (LimitStatus, NameStatus) {
-    let (mut status, mut names) = (LimitStatus::of(wanted), NameStatus::default());
+) -> Result<(LimitStatus, NameStatus), StoreError> {
+    let mut status = LimitStatus::of(wanted);
+    let mut names = NameStatus::default();
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
-        return (status, names);
+        return Ok((status, names));
     };
     let namespace = key.namespace.as_ref().map_or(own_namespace, String::as_str);
     let name = key.key.object_name();
@@ -63,10 +65,11 @@ pub(crate) async fn status(
     match read {
         Ok(None) => status.missing = true,
         Ok(found) => status.found = found,
+        Err(error) if error.is_transient() => return Err(store_error(&error, false)),
         // The object is unreadable (typically permission denied), so leave its state unknown.
         Err(_) => {}
     }
-    (status, names)
+    Ok((status, names))
 }
 
 fn name_status<A>(spec: &ConcurrencyLimitSpec, status: &LedgerStatus<A>) -> NameStatus {

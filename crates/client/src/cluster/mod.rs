@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _};
 use http::Method;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::ObjectList;
@@ -171,7 +171,7 @@ impl Cluster {
             self.warnings.log(priority, response.headers());
             apiserver::read(response).await
         };
-        created.await.map_err(|error| store_error(error, true))
+        created.await.map_err(|error| store_error(&error, true))
     }
 
     /// Creates the limit or lock with this key. `build` constructs the object from its name, and
@@ -411,10 +411,15 @@ impl Store for Cluster {
     }
 
     async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
-        let reads = wanted
-            .iter()
-            .map(|wanted| limits::status(&self.client, &self.namespace, wanted).boxed());
+        let reads = wanted.iter().map(|wanted| async {
+            let unread = |_| (LimitStatus::of(wanted), NameStatus::default());
+            self.read_limit(wanted).await.unwrap_or_else(unread)
+        });
         futures::future::join_all(reads).await
+    }
+
+    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
+        limits::status(&self.client, &self.namespace, wanted).await
     }
 }
 
@@ -430,7 +435,7 @@ impl std::fmt::Debug for Cluster {
 fn with_position(object: Value) -> Result<(ClaimVersion, Option<u32>), StoreError> {
     let queue = claim::ClaimQueueStatus::deserialize(&object["status"]).unwrap_or_default();
     let claim: SlotClaim = serde_json::from_value(object)
-        .map_err(|error| store_error(kube::Error::SerdeError(error), false))?;
+        .map_err(|error| store_error(&kube::Error::SerdeError(error), false))?;
     Ok((claim.into(), queue.ahead))
 }
 

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::time::Duration;
 
 use http::Method;
 use kube::Client;
@@ -10,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::apiserver::{self, Outcome};
 use crate::data::CredentialsError;
-use crate::store::StoreError;
+use crate::store::{Retryable, StoreError};
 
 /// Sends one request, and maps a failure with [`store_error`].
 pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
@@ -22,19 +23,25 @@ pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
 ) -> Result<T, StoreError> {
     let creates = method == Method::POST;
     let response = apiserver::call(client, method, path, content_type, body).await;
-    response.map_err(|error| store_error(error, creates))
+    response.map_err(|error| store_error(&error, creates))
+}
+
+impl Retryable for kube::Error {
+    fn retry_after(&self) -> Option<Duration> {
+        store_error(self, false).retry_after()
+    }
 }
 
 /// Maps a kube error to a [`StoreError`]. `creates` is set if the request was a create.
-pub(super) fn store_error(error: kube::Error, creates: bool) -> StoreError {
-    if let Some(message) = authentication_failure(&error) {
-        return StoreError::Forbidden(message);
+pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
+    if let Some(error) = authentication_failure(error) {
+        return error;
     }
-    let delay = match &error {
+    let delay = match error {
         kube::Error::Api(status) => apiserver::retry_after(status),
         _ => None,
     };
-    let (outcome, message) = apiserver::outcome(error);
+    let (outcome, message) = apiserver::classify(error);
     match outcome {
         Outcome::Exists => StoreError::Exists(message),
         Outcome::NotFound => StoreError::NotFound(message),
@@ -50,8 +57,8 @@ pub(super) fn store_error(error: kube::Error, creates: bool) -> StoreError {
     }
 }
 
-/// Returns the cause if the request was not sent because of invalid credentials or certificates.
-fn authentication_failure(error: &kube::Error) -> Option<String> {
+/// Returns the error if the request was not sent because of invalid credentials or certificates.
+fn authentication_failure(error: &kube::Error) -> Option<StoreError> {
     let first: &(dyn Error + 'static) = error;
     let mut causes = std::iter::successors(Some(first), |it| {
         // `source` skips the error that an `io::Error` wraps.
@@ -61,11 +68,13 @@ fn authentication_failure(error: &kube::Error) -> Option<String> {
         }
     });
     causes.find_map(|cause| match cause.downcast_ref() {
-        Some(rustls::Error::InvalidCertificate(_)) => Some(format!(
+        Some(rustls::Error::InvalidCertificate(_)) => Some(StoreError::Forbidden(format!(
             "failed to verify the API server: {cause}; check the kubeconfig's certificate authority"
-        )),
-        _ if cause.is::<kube::client::AuthError>() || cause.is::<CredentialsError>() => {
-            Some(cause.to_string())
+        ))),
+        // A client connects only with valid credentials, so their source has worked before.
+        _ if cause.is::<CredentialsError>() => Some(StoreError::NoCredentials(cause.to_string())),
+        _ if cause.is::<kube::client::AuthError>() => {
+            Some(StoreError::Forbidden(cause.to_string()))
         }
         _ => None,
     })
@@ -73,8 +82,6 @@ fn authentication_failure(error: &kube::Error) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use serde_json::json;
 
     use super::*;
@@ -103,14 +110,14 @@ mod tests {
             (504, "Timeout", false, StoreError::Unknown(m())),
         ];
         for (code, reason, creates, expected) in table {
-            assert_eq!(store_error(api(code, reason), creates), expected, "{code}");
+            assert_eq!(store_error(&api(code, reason), creates), expected, "{code}");
         }
     }
 
     #[test]
     fn certificate_error_is_not_a_missing_response() {
         let failed = |cause: io::Error| {
-            store_error(kube::Error::Service(io::Error::other(cause).into()), true)
+            store_error(&kube::Error::Service(io::Error::other(cause).into()), true)
         };
         let untrusted = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
         let untrusted = failed(io::Error::new(io::ErrorKind::InvalidData, untrusted));

@@ -33,6 +33,8 @@ pub enum SeededBug {
     TakeoverCannotFinish,
     /// A take is accepted however long its grant was delayed by the network.
     TransitTimeIgnored,
+    /// The lock manager does not retry its requests.
+    LockRequestNotRetried,
     /// Pools never yield claims to each other. Progress must not depend on that optimisation.
     NoLocalEviction,
 }

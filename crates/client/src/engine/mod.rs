@@ -47,7 +47,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::data::{AcquireError, Clock, LimitStatus, Obstacles, SeededBug, Stamp, Wanted, locked};
 use crate::hold::{EventSink, Hold, Listener};
-use crate::store::Store;
+use crate::store::{Retry, Store, with_timeout};
 
 use admission::Admission;
 pub(crate) use admission::{Admitted, Permit};
@@ -268,9 +268,10 @@ impl Engine {
             let (engine, key) = (Arc::clone(self), key.to_owned());
             async move {
                 let read = engine.call_store(move |store| async move {
-                    let wanted = [Wanted { lock: false, key }];
-                    let read = tokio::time::timeout(within, store.limit_statuses(&wanted));
-                    read.await.ok()?.pop()
+                    let wanted = Wanted { lock: false, key };
+                    let read = Retry::SHORT.run(|| store.read_limit(&wanted));
+                    let (status, _) = with_timeout(within, read).await.ok()?;
+                    Some(status)
                 });
                 read.await.flatten().unwrap_or_default()
             }

@@ -2,7 +2,7 @@
 //! processes request it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::{Either, select};
 
@@ -12,7 +12,7 @@ use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock, TryAcquireError, whole_seconds};
-use crate::store::{ClaimVersion, Store, StoreError, create_lock};
+use crate::store::{ClaimVersion, Retry, Store, StoreError, create_lock};
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 use sluice_api::status::LockMode;
 
@@ -26,8 +26,9 @@ impl Locks {
         timeout: Option<Duration>,
         hold: Option<Duration>,
     ) -> Result<bool, LockError> {
-        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let left = || deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        let started = self.client.engine().now();
+        let left = || timeout.map(|timeout| self.remaining(started, timeout));
+        let retry = || Retry::within(left());
         let entry = self.entry(&key_holder.id);
         // Another thread may be acquiring the lock for the same holder.
         let guard = match left() {
@@ -49,32 +50,29 @@ impl Locks {
             // trust the lease.
             let is_same =
                 |claim: Option<ClaimVersion>| claim.is_some_and(|it| it.uid == held.claim.uid);
-            if self.granted(key_holder).await.map_or(true, is_same) {
+            if self
+                .granted(key_holder, Retry::SHORT)
+                .await
+                .map_or(true, is_same)
+            {
                 return Ok(true);
             }
         }
         // Drop a lost guard before requesting the lock again.
         *guard = None;
         loop {
-            *guard = self.join(key_holder).await?;
+            *guard = self.join(key_holder, retry()).await?;
             if guard.is_some() {
                 return Ok(true);
             }
-            match self
-                .request_lock(
-                    key_holder,
-                    timeout.map(|_| left().unwrap_or_default()),
-                    hold,
-                )
-                .await
-            {
+            match self.request_lock(key_holder, left(), hold).await {
                 Ok(slots) => {
                     let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
                     *guard = Some(self.guard(claim, Tenure::Sole(slots), hold));
                     return Ok(true);
                 }
                 Err(AcquireError::Timeout { .. }) => return Ok(false),
-                Err(AcquireError::Missing { .. }) if self.create(key_holder).await? => {}
+                Err(AcquireError::Missing { .. }) if self.create(key_holder, retry()).await? => {}
                 // The same holder is waiting for the lock in another process, with different
                 // timeouts.
                 Err(AcquireError::IdConflict { .. }) => {
@@ -86,7 +84,7 @@ impl Locks {
                 // Another process of the holder may have renewed the claim before this one was
                 // notified of the grant.
                 Err(error @ AcquireError::Unavailable(_)) => {
-                    *guard = self.join(key_holder).await.ok().flatten();
+                    *guard = self.join(key_holder, Retry::IMMEDIATE).await.ok().flatten();
                     return guard
                         .as_ref()
                         .map(|_| true)
@@ -143,7 +141,7 @@ impl Locks {
     }
 
     /// Creates a missing lock if there is a template. Returns whether to request the lock again.
-    async fn create(&self, key_holder: &KeyHolder<'_>) -> Result<bool, LockError> {
+    async fn create(&self, key_holder: &KeyHolder<'_>, retry: Retry) -> Result<bool, LockError> {
         let Some(template) = &self.template else {
             return Ok(false);
         };
@@ -152,8 +150,8 @@ impl Locks {
         let create = |store: Arc<dyn Store>| async move {
             // A reference has no name to record, and neither has a key that exceeds a name's bounds.
             match named.hashed_key().is_some_and(|it| it == lock) {
-                true => named.create(store.as_ref()).await,
-                false => create_lock(store.as_ref(), &lock, &template).await,
+                true => named.create_with(store.as_ref(), retry).await,
+                false => create_lock(store.as_ref(), &lock, &template, retry).await,
             }
         };
         let created = self.client.engine().call_store(create).await;
@@ -164,8 +162,12 @@ impl Locks {
 
     /// Renews the holder's claim if it is granted, and returns a guard for it. The process that
     /// created the claim may have exited.
-    async fn join(&self, key_holder: &KeyHolder<'_>) -> Result<Option<Guard>, LockError> {
-        let Some(found) = self.granted(key_holder).await? else {
+    async fn join(
+        &self,
+        key_holder: &KeyHolder<'_>,
+        retry: Retry,
+    ) -> Result<Option<Guard>, LockError> {
+        let Some(found) = self.granted(key_holder, retry).await? else {
             return Ok(None);
         };
         if self.client.engine().is_closed() {
@@ -173,7 +175,7 @@ impl Locks {
         }
         let claim = self.shared_claim(key_holder, found.uid);
         let renewing = claim.clone();
-        let renewed = self.call_store(|_| async move { renewing.renew().await });
+        let renewed = self.call_store(retry, |_| async move { renewing.renew().await });
         match renewed.await {
             Ok(lease) => Ok(lease.map(|it| self.guard(claim, Tenure::Shared(it), None))),
             Err(StoreError::Forbidden(why)) => Err(key_holder.failed(AcquireError::Forbidden(format!(

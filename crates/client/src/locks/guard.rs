@@ -14,6 +14,7 @@ use super::Locks;
 use super::shared::{SharedClaim, SharedLease};
 use crate::claim::Slots;
 use crate::data::{Loss, locked, sleep};
+use crate::store::Retry;
 
 /// How much earlier than this process the controller may consider the hold timeout expired. It
 /// measures from the grant, and this process from when it was notified.
@@ -109,7 +110,7 @@ impl Locks {
             let ends_soon = tokio::time::timeout(HOLD_SKEW_MAX, hold_timer);
             if is_hold_over || (hold.is_some() && ends_soon.await.is_ok()) {
                 // If this fails, the controller enforces the timeout.
-                let _ = claim.release().await;
+                let _ = Retry::SHORT.run(|| claim.release()).await;
             }
             let entry = held
                 .upgrade()

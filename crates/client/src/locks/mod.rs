@@ -17,14 +17,14 @@ mod shared;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::client::Client;
-use crate::data::{lock_named, lock_of, locked, with_idle_default};
-use crate::store::{ClaimVersion, Store, StoreError};
+use crate::data::{SeededBug, Stamp, lock_named, lock_of, locked, with_idle_default};
+use crate::store::{ClaimVersion, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
@@ -176,7 +176,7 @@ impl Locks {
     /// Returns the name under which the lock's current holder acquired it, or `None` if the lock is
     /// free.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
-        let held_by = self.held_by(key).await?;
+        let held_by = self.held_by(key, Retry::DEFAULT).await?;
         Ok(held_by.map(|it| match it.holder.is_empty() {
             true => it.who,
             false => it.holder,
@@ -212,10 +212,14 @@ impl Locks {
     }
 
     /// Returns this holder's claim if it is granted.
-    async fn granted(&self, key_holder: &KeyHolder<'_>) -> Result<Option<ClaimVersion>, LockError> {
+    async fn granted(
+        &self,
+        key_holder: &KeyHolder<'_>,
+        retry: Retry,
+    ) -> Result<Option<ClaimVersion>, LockError> {
         let id = key_holder.id.clone();
         let found = self
-            .call_store(|store| async move { store.get(&id).await })
+            .call_store(retry, |store| async move { store.get(&id).await })
             .await;
         let found = found.map_err(|error| unknown(key_holder.key, error))?;
         Ok(found.filter(ClaimVersion::is_held))
@@ -232,18 +236,31 @@ impl Locks {
         }
     }
 
-    /// Runs a request on the client's I/O thread, because a blocking caller has no runtime.
+    /// Sends a request with retries on the client's I/O thread, because a blocking caller has no runtime.
     async fn call_store<T, F>(
         &self,
-        request: impl FnOnce(Arc<dyn Store>) -> F,
+        mut retry: Retry,
+        request: impl FnOnce(Arc<dyn Store>) -> F + Clone + Send + Sync + 'static,
     ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, StoreError>> + Send + 'static,
     {
+        let engine = self.client.engine();
+        if engine.has_bug(SeededBug::LockRequestNotRetried) {
+            retry = Retry::NEVER;
+        }
+        let response = engine.call_store(|store| async move {
+            let attempt = || request.clone()(Arc::clone(&store));
+            retry.send(store.as_ref(), attempt).await
+        });
         let stopped = || StoreError::Unknown("the client's I/O thread has stopped".to_owned());
-        let response = self.client.engine().call_store(request).await;
-        response.unwrap_or_else(|| Err(stopped()))
+        response.await.unwrap_or_else(|| Err(stopped()))
+    }
+
+    /// Returns what is left of a timeout that started at `started`.
+    fn remaining(&self, started: Stamp, timeout: Duration) -> Duration {
+        timeout.saturating_sub(self.client.engine().now().at_least_since(started))
     }
 
     async fn back_off(&self) {
@@ -281,7 +298,7 @@ impl LockManager for Locks {
     }
 
     async fn is_locked(&self, key: &str) -> Result<bool, LockError> {
-        Ok(self.read_lock(key).await?.held > 0)
+        Ok(self.read_lock(key, Retry::DEFAULT).await?.held > 0)
     }
 
     async fn is_lock_holder(&self, key: &str, holder: &str) -> Result<bool, LockError> {
@@ -290,7 +307,12 @@ impl LockManager for Locks {
             let guard = entry.try_lock().ok()?;
             guard.as_ref().map(|guard| guard.check().is_ok())
         });
-        match (own, self.granted(&key_holder).await) {
+        let retry = if own.is_some() {
+            Retry::SHORT
+        } else {
+            Retry::DEFAULT
+        };
+        match (own, self.granted(&key_holder, retry).await) {
             (Some(false), _) => Ok(false),
             (_, Ok(claim)) => Ok(claim.is_some()),
             // The read failed, but the lease has not expired, so the lock is still held.
@@ -300,19 +322,20 @@ impl LockManager for Locks {
     }
 
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError> {
-        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let first = self.read_lock(key).await?;
+        let started = self.client.engine().now();
+        let first = self.read_lock(key, Retry::within(timeout)).await?;
         let mut now = first.clone();
         loop {
             let same = now.tokens.iter().any(|token| first.tokens.contains(token));
             if now.held == 0 || !same {
                 return Ok(true);
             }
-            if deadline.is_some_and(|at| at <= Instant::now()) {
+            let remaining = self.remaining(started, timeout.unwrap_or(Duration::MAX));
+            if remaining.is_zero() {
                 return Ok(false);
             }
             self.back_off().await;
-            now = self.read_lock(key).await?;
+            now = self.read_lock(key, Retry::for_all_of(remaining)).await?;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Releases locks, including those that the same holder acquired in another process, and queries
 //! their holders.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::error::unknown;
 use super::guard::Guard;
@@ -9,9 +9,9 @@ use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{Found, HeldBy, Loss, ReleaseError, Wanted};
-use crate::store::{StoreError, explain};
+use crate::store::{Retry, StoreError, explain};
 
-/// How long a release waits for the lock's status to reflect it.
+/// How long a release waits for the lock's status to reflect it, which takes up to three writes.
 const RELEASE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Locks {
@@ -50,7 +50,7 @@ impl Locks {
             Err(error) => return Err(unknown(key_holder.key, error)),
         }
         // That release had no effect if another process of the holder has just renewed the claim.
-        let released = self.call_store(|_| async move { claim.release().await });
+        let released = self.call_store(Retry::DEFAULT, |_| async move { claim.release().await });
         released
             .await
             .map_err(|error| unknown(key_holder.key, error))?;
@@ -59,25 +59,33 @@ impl Locks {
 
     /// Releases a lock that the same holder acquired in another process, and returns its tokens.
     async fn release_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<Vec<i64>, LockError> {
-        let Some(claim) = self.granted(key_holder).await? else {
+        let Some(claim) = self.granted(key_holder, Retry::DEFAULT).await? else {
             return Err(self.not_holder(key_holder, "it has no granted claim").await);
         };
         let at = claim.at();
         let released = self
-            .call_store(|store| async move { store.release(&at).await })
+            .call_store(
+                Retry::DEFAULT,
+                |store| async move { store.release(&at).await },
+            )
             .await;
         match released {
-            Ok(_) => Ok(claim.status.grants.iter().map(|it| it.token).collect()),
-            Err(StoreError::NotFound(_)) => Err(self
-                .not_holder(key_holder, "its claim no longer exists")
-                .await),
+            // If the response to an earlier attempt was lost, the controller has deleted the claim.
+            Ok(_) | Err(StoreError::NotFound(_)) => {
+                Ok(claim.status.grants.iter().map(|it| it.token).collect())
+            }
             Err(error) => Err(unknown(key_holder.key, error)),
         }
     }
 
     /// Returns a [`LockError::NotHolder`] that names the current holder, if known.
     async fn not_holder(&self, key_holder: &KeyHolder<'_>, detail: &str) -> LockError {
-        match self.held_by(key_holder.key).await.ok().flatten() {
+        match self
+            .held_by(key_holder.key, Retry::SHORT)
+            .await
+            .ok()
+            .flatten()
+        {
             Some(held_by) => key_holder.not_holder(
                 &format!("{detail}; the current holder is {held_by}"),
                 Some(held_by.who),
@@ -87,13 +95,17 @@ impl Locks {
     }
 
     /// Returns the holder of a lock, including its description if that is readable.
-    pub(super) async fn held_by(&self, key: &str) -> Result<Option<HeldBy>, LockError> {
-        let found = self.read_lock(key).await?;
+    pub(super) async fn held_by(
+        &self,
+        key: &str,
+        retry: Retry,
+    ) -> Result<Option<HeldBy>, LockError> {
+        let found = self.read_lock(key, retry).await?;
         let Some(mut held_by) = found.holders.into_iter().next() else {
             return Ok(None);
         };
-        let described = self.call_store(|store| async move {
-            explain::load_description(store.as_ref(), &mut held_by).await;
+        let described = self.call_store(retry, |store| async move {
+            explain::load_description(store.as_ref(), &mut held_by, Retry::SHORT).await;
             Ok(Some(held_by))
         });
         described.await.map_err(|error| unknown(key, error))
@@ -105,14 +117,14 @@ impl Locks {
         key_holder: &KeyHolder<'_>,
         tokens: Vec<i64>,
     ) -> Result<(), LockError> {
-        let deadline = Instant::now() + RELEASE_VISIBLE_TIMEOUT;
+        let started = self.client.engine().now();
         loop {
-            match self.read_lock(key_holder.key).await {
+            match self.read_lock(key_holder.key, Retry::SHORT).await {
                 Ok(found) if found.tokens.iter().any(|token| tokens.contains(token)) => {}
                 // Without permission to read the lock, the acknowledged release has to suffice.
                 Ok(_) | Err(_) => return Ok(()),
             }
-            if Instant::now() >= deadline {
+            if self.remaining(started, RELEASE_VISIBLE_TIMEOUT).is_zero() {
                 let key = key_holder.key.to_owned();
                 return Err(LockError::StillHeld { key });
             }
@@ -121,21 +133,21 @@ impl Locks {
     }
 
     /// Reads the state of a lock. A lock that does not exist is free.
-    pub(super) async fn read_lock(&self, key: &str) -> Result<Found, LockError> {
-        let wanted = [Wanted {
+    pub(super) async fn read_lock(&self, key: &str, retry: Retry) -> Result<Found, LockError> {
+        let wanted = Wanted {
             lock: true,
             key: self.lock_of(key),
-        }];
-        let statuses =
-            self.call_store(|store| async move { Ok(store.limit_statuses(&wanted).await) });
-        match statuses.await.unwrap_or_default().pop() {
-            Some(status) if status.missing => Ok(Found::default()),
-            Some(status) => {
-                let cause = "permission denied, or the server is not responding";
-                status.found.ok_or_else(|| unknown(key, cause))
-            }
-            None => Err(unknown(key, "the server returned no status")),
+        };
+        let read = self.call_store(
+            retry,
+            |store| async move { store.read_limit(&wanted).await },
+        );
+        let (status, _) = read.await.map_err(|error| unknown(key, error))?;
+        if status.missing {
+            return Ok(Found::default());
         }
+        let cause = "permission denied; check that this account has get permission on locks";
+        status.found.ok_or_else(|| unknown(key, cause))
     }
 }
 

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use sluice_api::key::quoted;
 use sluice_api::lock::LockSpec;
 
-use super::{Store, StoreError, probe_lock};
+use super::{Retry, Store, StoreError, probe_lock};
 use crate::data::{AcquireError, LimitStatus, OnDemandLock, Wanted, advice};
 
 /// Creates a lock, and succeeds if it already exists.
@@ -12,8 +12,12 @@ pub(crate) async fn create_lock(
     store: &dyn Store,
     key: &str,
     spec: &LockSpec,
+    retry: Retry,
 ) -> Result<(), AcquireError> {
-    outcome(key, store.create_lock(key, spec).await)
+    outcome(
+        key,
+        retry.send(store, || store.create_lock(key, spec)).await,
+    )
 }
 
 /// Converts the response to the creation of the lock that messages call `label`.
@@ -21,7 +25,9 @@ fn outcome(label: &str, response: Result<(), StoreError>) -> Result<(), AcquireE
     let failed = |why: &str| format!("failed to create missing lock {label}: {why}");
     match response {
         Ok(()) | Err(StoreError::Exists(_)) => Ok(()),
-        Err(StoreError::Forbidden(why)) => Err(AcquireError::Forbidden(failed(&why))),
+        Err(StoreError::Forbidden(why) | StoreError::NoCredentials(why)) => {
+            Err(AcquireError::Forbidden(failed(&why)))
+        }
         Err(StoreError::Invalid(why)) => Err(AcquireError::Invalid(failed(&why))),
         Err(StoreError::NotFound(why)) => Err(AcquireError::Missing {
             request: format!("lock {label}"),
@@ -35,23 +41,33 @@ impl OnDemandLock {
     /// Creates the lock unless it exists, for callers that write their own claims.
     #[doc(hidden)]
     pub async fn create(&self, store: &dyn Store) -> Result<(), AcquireError> {
+        self.create_with(store, Retry::DEFAULT).await
+    }
+
+    pub(crate) async fn create_with(
+        &self,
+        store: &dyn Store,
+        retry: Retry,
+    ) -> Result<(), AcquireError> {
         let key = self.key()?;
-        if status(store, &key).await.found.is_some() {
-            return Ok(());
+        match status(store, &key, retry).await {
+            Ok(status) if status.found.is_none() => {}
+            result => return outcome(&quoted(&self.name), result.map(drop)),
         }
         if key == self.name {
-            return create_lock(store, &key, &self.template).await;
+            return create_lock(store, &key, &self.template, retry).await;
         }
-        self.check_references(store).await?;
-        let created = store.create_hashed_lock(&key, &self.name, &self.template);
-        outcome(&quoted(&self.name), created.await)
+
+        self.check_references(store, retry).await?;
+        let create = || store.create_hashed_lock(&key, &self.name, &self.template);
+        outcome(&quoted(&self.name), retry.send(store, create).await)
     }
 
     /// Fails if the name also refers to an existing lock, as in `namespace/key` or a list. The
     /// caller probably meant that lock, whose holders the new one would not exclude.
-    async fn check_references(&self, store: &dyn Store) -> Result<(), AcquireError> {
+    async fn check_references(&self, store: &dyn Store, retry: Retry) -> Result<(), AcquireError> {
         let (name, references) = (quoted(&self.name), self.references());
-        let found = join_all(references.iter().map(|it| exists(store, it))).await;
+        let found = join_all(references.iter().map(|it| exists(store, it, retry))).await;
         for (reference, found) in references.iter().zip(found) {
             match found {
                 Ok(false) => {}
@@ -69,19 +85,19 @@ impl OnDemandLock {
 }
 
 /// Returns whether a lock exists. One that the caller can neither read nor acquire does not count.
-async fn exists(store: &dyn Store, key: &str) -> Result<bool, StoreError> {
-    match status(store, key).await {
+async fn exists(store: &dyn Store, key: &str, retry: Retry) -> Result<bool, StoreError> {
+    match status(store, key, retry).await? {
         LimitStatus { found: Some(_), .. } => Ok(true),
         LimitStatus { missing: true, .. } => Ok(false),
-        _ => probe_lock::is_available(store, key).await,
+        _ => probe_lock::is_available(store, key, retry).await,
     }
 }
 
-async fn status(store: &dyn Store, key: &str) -> LimitStatus {
-    let wanted = [Wanted {
+async fn status(store: &dyn Store, key: &str, retry: Retry) -> Result<LimitStatus, StoreError> {
+    let wanted = Wanted {
         lock: true,
         key: key.to_owned(),
-    }];
-    let mut statuses = store.limit_statuses(&wanted).await;
-    statuses.pop().unwrap_or_default()
+    };
+    let (status, _) = retry.send(store, || store.read_limit(&wanted)).await?;
+    Ok(status)
 }

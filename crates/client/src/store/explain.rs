@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{NameStatus, Store, StoreError};
+use super::{NameStatus, Retry, Store, StoreError};
 use crate::data::{Found, Health, HeldBy, LimitStatus, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
@@ -46,6 +46,8 @@ struct State {
     names: Vec<NameStatus>,
     /// The end time of each listed hold, by the name of its claim.
     hold_ends: BTreeMap<String, Timestamp>,
+    /// A transient error that left a limit unread.
+    failure: Option<StoreError>,
 }
 
 impl State {
@@ -107,18 +109,21 @@ pub(crate) async fn brief(
     detail(waited, &limits, &state.names, status.as_ref())
 }
 
-/// Describes an unreachable API server. A status does not record why its limit was not read, so this
-/// distinguishes an outage from a missing permission.
+/// Describes an unreachable or overloaded API server, which must not be reported as a missing
+/// permission.
 async fn outage(
     store: &dyn Store,
     state: &State,
     reported: Option<&StatusMessage>,
 ) -> Option<String> {
     let is_read = |it: &LimitStatus| it.missing || it.found.is_some();
-    if reported.is_some() || state.limits.iter().any(is_read) {
-        return None;
-    }
-    let why = check_responds(store, "", false).await.err()?;
+    let why = match &state.failure {
+        _ if reported.is_some() => return None,
+        Some(StoreError::Unknown(why)) => why.clone(),
+        Some(error) => return Some(error.to_string()),
+        None if state.limits.iter().any(is_read) => return None,
+        None => check_responds(store, "", false).await.err()?,
+    };
     Some(format!("{}: {why}", Health::ServerUnreachable))
 }
 
@@ -151,14 +156,16 @@ async fn read_state(
     wanted: &[Wanted],
     claim: Option<&str>,
 ) -> (State, Option<StatusMessage>) {
-    let limits = read_limits(store, wanted);
+    let limits = read_limits(store, wanted, Retry::IMMEDIATE);
     let reads = futures::future::join(limits, status_message(store, claim));
     let read = tokio::time::timeout(READ_TIMEOUT, reads).await;
     read.unwrap_or_default()
 }
 
 async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<StatusMessage> {
-    let (claim, ahead) = store.get_with_position(claim?).await.ok()??;
+    let name = claim?;
+    let read = Retry::IMMEDIATE.run(|| store.get_with_position(name));
+    let (claim, ahead) = read.await.ok()??;
     if claim.status.phase == ClaimPhase::Granted {
         // The claim was granted to another acquisition of this client.
         return None;
@@ -193,7 +200,7 @@ pub(crate) async fn check_responds(
         false => FIRST_READ_TIMEOUT,
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
-    match tokio::time::timeout(timeout, store.get(claim)).await {
+    match tokio::time::timeout(timeout, Retry::IMMEDIATE.run(|| store.get(claim))).await {
         Ok(Err(StoreError::Unknown(why))) => Err(why),
         Ok(_) => Ok(()),
         Err(_) => Err("request timed out".to_owned()),
@@ -202,23 +209,34 @@ pub(crate) async fn check_responds(
 
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitStatus> {
-    read_limits(store, wanted).await.limits
+    read_limits(store, wanted, Retry::SHORT).await.limits
 }
 
 /// Like [`statuses`], but also returns the state of slot names and the end times of holds.
-async fn read_limits(store: &dyn Store, wanted: &[Wanted]) -> State {
-    let read = store.limit_statuses_with_names(wanted).await;
-    let (mut statuses, names): (Vec<LimitStatus>, _) = read.into_iter().unzip();
+async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> State {
+    let reads = wanted
+        .iter()
+        .map(|wanted| retry.send(store, move || store.read_limit(wanted)));
+    let reads = futures::future::join_all(reads).await;
+    let failure = reads.iter().find_map(|read| read.as_ref().err()).cloned();
+    let unread = |wanted| (LimitStatus::of(wanted), NameStatus::default());
+    let (mut statuses, names): (Vec<LimitStatus>, _) = reads
+        .into_iter()
+        .zip(wanted)
+        .map(|(read, wanted)| read.unwrap_or_else(|_| unread(wanted)))
+        .unzip();
+
     let found = statuses
         .iter_mut()
         .filter_map(|status| status.found.as_mut());
     let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
-    let lookups = lookups.map(|held_by| load_description(store, held_by));
+    let lookups = lookups.map(|held_by| load_description(store, held_by, retry));
     let hold_ends = futures::future::join_all(lookups).await;
     State {
         limits: statuses,
         names,
         hold_ends: hold_ends.into_iter().flatten().collect(),
+        failure,
     }
 }
 
@@ -227,13 +245,14 @@ async fn read_limits(store: &dyn Store, wanted: &[Wanted]) -> State {
 pub(crate) async fn load_description(
     store: &dyn Store,
     held_by: &mut HeldBy,
+    retry: Retry,
 ) -> Option<(String, Timestamp)> {
     let name = held_by
         .claim
         .clone()
         .filter(|_| held_by.holder.is_empty())?;
     // If the claim is unreadable, the message still includes its name.
-    let claim = store.get(&name).await.ok()??;
+    let claim = retry.send(store, || store.get(&name)).await.ok()??;
     // A claim without a grant has only taken the name of a deleted holder.
     claim.status.grants.first()?;
     let end = claim.spec.hold_until();
@@ -481,6 +500,7 @@ mod tests {
             holder: "demo".to_owned(),
         };
         let state = State {
+            failure: None,
             limits: vec![limit(Found {
                 held: 1,
                 holders: vec![hold],

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `claim` | the claim types for creates, reads, writes and watches |
 //! | `in_process` | the synchronous extension for in-process stores |
+//! | `retry` | which errors are transient, and how requests are retried |
 //! | `create_lock` | creation of locks on demand |
 //! | `probe_lock` | whether a lock exists, without permission to read it |
 //! | `probe_controller` | whether a controller responds |
@@ -23,6 +24,7 @@ pub mod in_process;
 mod name_status;
 mod probe_controller;
 mod probe_lock;
+mod retry;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -44,6 +46,12 @@ pub use in_process as at_once;
 pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};
 pub use name_status::NameStatus;
 pub(crate) use probe_controller::ControllerProbe;
+pub use retry::{RESPONSE_TIMEOUT_MIN, Retry, Retryable};
+pub(crate) use retry::{RETRY_BACKOFF, RETRY_WINDOW, with_timeout};
+
+/// How long a controller may take to grant a new claim or to report it as blocked. That takes up to
+/// five writes if its limit is new, and a slow API server needs three seconds for each.
+pub const DECISION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An error from a store request, including an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,6 +72,9 @@ pub enum StoreError {
     /// The caller does not have permission. The request was not applied.
     #[error("forbidden: {0}")]
     Forbidden(String),
+    /// The credentials have expired, and their refresh failed. The request was not sent.
+    #[error("{0}")]
+    NoCredentials(String),
     /// The server is overloaded. The request was not applied.
     #[error("the server is overloaded: {why}")]
     Busy {
@@ -81,10 +92,7 @@ pub enum StoreError {
 impl StoreError {
     /// Returns the delay that the server requested before the next request, or zero.
     pub(crate) fn pause(&self) -> Duration {
-        match self {
-            Self::Busy { pause, .. } => *pause,
-            _ => Duration::ZERO,
-        }
+        self.retry_after().unwrap_or_default()
     }
 }
 
@@ -251,6 +259,15 @@ pub trait Store: Debug + Send + Sync + 'static {
     async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
         let statuses = self.limit_statuses(wanted).await.into_iter();
         statuses.map(|it| (it, NameStatus::default())).collect()
+    }
+
+    /// Like [`Store::limit_statuses_with_names`] for one limit or lock, but fails if a retry may
+    /// succeed.
+    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
+        let mut statuses = self
+            .limit_statuses_with_names(std::slice::from_ref(wanted))
+            .await;
+        Ok(statuses.pop().unwrap_or_default())
     }
 
     /// Returns the poll interval for a lock that a caller is waiting for.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use sluice_api::claim::{ClaimIfMissing, ClaimKind, ClaimPhase, ClaimSlots, SlotClaimSpec};
 
-use super::{NewClaim, Store, StoreError};
+use super::{NewClaim, Retryable as _, Store, StoreError, with_timeout};
 use crate::data::random;
 
 /// The key of the limit that is assumed not to exist.
@@ -56,12 +56,9 @@ impl ControllerProbe {
 
     /// Deletes the claim. Returns the minimum delay before a retry, if the failure is temporary.
     pub(crate) async fn delete(&self, store: &dyn Store) -> Option<Duration> {
-        let (name, uid) = (self.name(), self.uid.as_ref()?);
-        match tokio::time::timeout(store.request_timeout(), store.delete(&name, uid)).await {
-            Err(_) | Ok(Err(StoreError::Unknown(_))) => Some(Duration::ZERO),
-            Ok(Err(StoreError::Busy { pause, .. })) => Some(pause),
-            Ok(_) => None,
-        }
+        let uid = self.uid.as_ref()?;
+        let deleted = with_timeout(store.request_timeout(), store.delete(&self.name(), uid)).await;
+        deleted.err()?.retry_after()
     }
 
     fn new_claim(&self, user: String) -> NewClaim {

@@ -10,23 +10,38 @@ use sluice_api::status::LockMode;
 use sluice_core::Reason;
 
 use super::explain::NO_CONTROLLER;
-use super::{ClaimVersion, NewClaim, Store, StoreError};
+use super::{ClaimVersion, DECISION_TIMEOUT, NewClaim, Retry, Store, StoreError};
 use crate::data::random;
 
 /// Poll interval for the controller's decision.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns whether a lock exists and serves the store's namespace.
-pub(super) async fn is_available(store: &dyn Store, key: &str) -> Result<bool, StoreError> {
-    let mut claim = store.create(&new_claim(key, store.user().await?)).await?;
-    // Callers allow one request timeout for the whole creation of a lock.
-    let timeout = store.request_timeout() / 2;
-    let decided = tokio::time::timeout(timeout, wait_for_decision(store, &mut claim)).await;
-    // If this fails, the claim expires, and the controller deletes it.
-    let _ = match claim.status.phase.is_final() {
-        true => store.delete(&claim.name, &claim.uid).await,
-        false => store.release(&claim.at()).await.map(drop),
+pub(super) async fn is_available(
+    store: &dyn Store,
+    key: &str,
+    retry: Retry,
+) -> Result<bool, StoreError> {
+    let new = new_claim(key, retry.send(store, || store.user()).await?);
+    let mut claim = match retry.send(store, || store.create(&new)).await {
+        // The response to an earlier attempt was lost.
+        Err(StoreError::Exists(_)) => read(store, &new.name, retry).await?,
+        created => created?,
     };
+    let decided = tokio::time::timeout(
+        DECISION_TIMEOUT,
+        wait_for_decision(store, &mut claim, retry),
+    )
+    .await;
+
+    // If this fails, the claim expires, and the controller deletes it.
+    let at = claim.at();
+    if claim.status.phase.is_final() {
+        let _ = retry.send(store, || store.delete(&at.name, &at.uid)).await;
+    } else {
+        let _ = retry.send(store, || store.release(&at)).await;
+    }
+
     decided.map_err(|_| {
         StoreError::Unknown(format!(
             "timed out checking whether lock {key} exists: {NO_CONTROLLER}"
@@ -59,11 +74,19 @@ fn new_claim(key: &str, user: String) -> NewClaim {
 }
 
 /// Updates `claim` until it is no longer pending.
-async fn wait_for_decision(store: &dyn Store, claim: &mut ClaimVersion) -> Result<(), StoreError> {
+async fn wait_for_decision(
+    store: &dyn Store,
+    claim: &mut ClaimVersion,
+    retry: Retry,
+) -> Result<(), StoreError> {
     while claim.status.phase == ClaimPhase::Pending {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let deleted = || StoreError::Unknown(format!("claim {} was deleted", claim.name));
-        *claim = store.get(&claim.name).await?.ok_or_else(deleted)?;
+        *claim = read(store, &claim.name, retry).await?;
     }
     Ok(())
+}
+
+async fn read(store: &dyn Store, name: &str, retry: Retry) -> Result<ClaimVersion, StoreError> {
+    let claim = retry.send(store, || store.get(name)).await?;
+    claim.ok_or_else(|| StoreError::Unknown(format!("claim {name} was deleted")))
 }

@@ -2,21 +2,13 @@
 //!
 //! Every write has a precondition or a fixed name, so it is safe to repeat after a lost response.
 
-use std::time::{Duration, Instant};
-
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::client::store::{ClaimVersion, StoreError};
+use crate::client::store::{ClaimVersion, Retry, StoreError};
 use crate::client::{AcquireError, Cluster, Store as _};
 use crate::ledger::Micros;
 
-/// Timeout for one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request is retried if it gets no response or the server is overloaded.
-const RETRY_WINDOW: Duration = Duration::from_secs(30);
-/// Delay between retries, unless the server requests a longer one.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of responses to read until two agree on the server's time.
 const CLOCK_READS_MAX: usize = 10;
 
@@ -43,15 +35,23 @@ impl Claims {
         &self.server.namespace
     }
 
+    /// Sends a request with retries.
+    pub(super) async fn retry<T, F>(&self, request: impl FnMut() -> F) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        Retry::DEFAULT.send(&self.store, request).await
+    }
+
     /// Reads a claim, or returns `None` if it does not exist.
     pub(super) async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, CliError> {
-        let found = retry(async || self.store.get(name).await).await;
+        let found = self.retry(|| self.store.get(name)).await;
         found.map_err(|error| failed(&format!("failed to read claim/{name}"), error))
     }
 
     /// Returns the authenticated user name.
     pub(super) async fn user(&self) -> Result<String, CliError> {
-        let user = retry(async || self.store.user().await).await;
+        let user = self.retry(|| self.store.user()).await;
         user.map_err(|error| failed("failed to determine your user name", error))
     }
 
@@ -61,10 +61,12 @@ impl Claims {
         // A new clock, because an existing one is behind if this machine was suspended.
         let Server { client, clock, .. } = self.scope.open().await?;
         for _ in 0..CLOCK_READS_MAX {
-            let read = retry(async || match client.apiserver_version().await {
-                // An error response has a date too.
-                Ok(_) | Err(kube::Error::Api(_)) => Ok(()),
-                Err(error) => Err(StoreError::Unknown(error.to_string())),
+            let read = self.retry(|| async {
+                match client.apiserver_version().await {
+                    // An error response has a date too.
+                    Ok(_) | Err(kube::Error::Api(_)) => Ok(()),
+                    Err(error) => Err(StoreError::Unknown(error.to_string())),
+                }
             });
             read.await.map_err(|error| failed(WHAT, error))?;
             if let micros @ 1.. = clock.agreed_micros() {
@@ -80,41 +82,10 @@ impl Claims {
     }
 }
 
-/// Sends a request once, with a timeout.
-async fn once<T>(request: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-    let response = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
-    response.unwrap_or_else(|_| Err(StoreError::Unknown("the request timed out".to_owned())))
-}
-
-/// Repeats a request until the server processes it or [`RETRY_WINDOW`] has passed.
-pub(super) async fn retry<T>(
-    request: impl AsyncFn() -> Result<T, StoreError>,
-) -> Result<T, StoreError> {
-    let since = Instant::now();
-    loop {
-        let result = once(request()).await;
-        match result.as_ref().err().and_then(retry_delay) {
-            Some(delay) if since.elapsed() + delay < RETRY_WINDOW => {
-                tokio::time::sleep(delay).await
-            }
-            _ => return result,
-        }
-    }
-}
-
-/// Returns the delay before a retry, or `None` if the error is the server's final response.
-fn retry_delay(error: &StoreError) -> Option<Duration> {
-    match error {
-        StoreError::Unknown(_) => Some(RETRY_DELAY),
-        StoreError::Busy { pause, .. } => Some(RETRY_DELAY.max(*pause)),
-        _ => None,
-    }
-}
-
 /// Converts the error of the operation `what`.
 pub(super) fn failed(what: &str, error: StoreError) -> CliError {
     let (code, cause) = match error {
-        StoreError::Forbidden(message) => {
+        StoreError::Forbidden(message) | StoreError::NoCredentials(message) => {
             (exit::REFUSED, AcquireError::Forbidden(message).to_string())
         }
         StoreError::Invalid(message) => (exit::USAGE, message),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::claims::{Claims, failed, retry};
+use super::claims::{Claims, failed};
 use crate::api::ClaimPhase;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
@@ -75,7 +75,11 @@ pub(super) async fn extend(
         let until = end
             .timestamp(now)
             .max(claim.spec.hold_until().unwrap_or_default());
-        match retry(async || claims.store.renew_until(&claim.at(), seq, until).await).await {
+        let at = claim.at();
+        match claims
+            .retry(|| claims.store.renew_until(&at, seq, until))
+            .await
+        {
             Ok(claim) => {
                 ensure_stored(&claim)?;
                 let until = Micros(until.as_microsecond().unsigned_abs());

@@ -7,7 +7,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
-use super::claims::{Claims, failed, retry};
+use super::claims::{Claims, failed};
 use super::end_time::{self, EndTime, Hold};
 use super::manifest;
 use crate::api::ClaimPhase;
@@ -21,13 +21,13 @@ use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
-use crate::client::store::{ClaimVersion, NewClaim, StoreError};
+use crate::client::store::{ClaimVersion, NewClaim, Retry, StoreError};
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::Reason;
 
 /// How long `--timeout 0` waits for the controller's decision.
 const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for checking that the server responds, and for cancelling the claim.
+/// Timeout for cancelling the claim.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before reading a claim again that another client or the controller is changing.
 const CONFLICT_DELAY: Duration = Duration::from_millis(300);
@@ -242,7 +242,7 @@ impl<'a> Waiter<'a> {
                 None => {
                     self.origin.set(Origin::Created);
                     self.session.replace(Some(new.spec.session.clone()));
-                    match retry(async || claims.store.create(&new).await).await {
+                    match claims.retry(|| claims.store.create(&new)).await {
                         Ok(claim) => return end_time::ensure_stored(&claim).map(|()| claim),
                         Err(StoreError::Exists(_)) => {}
                         Err(error) => return Err(not_created(claims, error).await),
@@ -337,8 +337,8 @@ impl<'a> Waiter<'a> {
         request: &ValidatedRequest,
         waited: Duration,
     ) -> CliError {
-        let probe = tokio::time::timeout(CLEANUP_TIMEOUT, claims.store.get(&self.name)).await;
-        if matches!(probe, Err(_) | Ok(Err(StoreError::Unknown(_)))) {
+        let probe = Retry::IMMEDIATE.send(&claims.store, || claims.store.get(&self.name));
+        if matches!(probe.await, Err(StoreError::Unknown(_))) {
             let message = format!("failed to hold {request}: the API server is not responding");
             return with_exit_code(exit::FAILED, message);
         }
@@ -395,7 +395,7 @@ impl<'a> Waiter<'a> {
     /// Releases the claim if it has this session. Returns `false` if it may remain.
     async fn release(&self, claims: &Claims, session: &str) -> bool {
         loop {
-            let claim = match retry(async || claims.store.get(&self.name).await).await {
+            let claim = match claims.retry(|| claims.store.get(&self.name)).await {
                 Ok(Some(claim)) if claim.spec.session == session && !claim.is_ending() => claim,
                 Ok(_) => return true,
                 Err(_) => return false,
@@ -405,7 +405,8 @@ impl<'a> Waiter<'a> {
             if self.has_id && seq > 0 {
                 return false;
             }
-            match retry(async || claims.store.release_after(&claim.at(), seq).await).await {
+            let at = claim.at();
+            match claims.retry(|| claims.store.release_after(&at, seq)).await {
                 Ok(_) | Err(StoreError::NotFound(_)) => return true,
                 Err(StoreError::Refused(_)) => tokio::time::sleep(CONFLICT_DELAY).await,
                 Err(_) => return false,
@@ -423,7 +424,10 @@ async fn check_limits(
 ) -> Result<(), CliError> {
     for mention in &request.mentions {
         let target = limit_key(mention, claims.namespace());
-        let object = limits::find(&claims.server, &target).await.ok().flatten();
+        let object = Retry::SHORT
+            .run(|| limits::find(&claims.server, &target))
+            .await;
+        let object = object.ok().flatten();
         if object
             .as_ref()
             .is_some_and(|it| it.data["spec"]["mode"] == "Disabled")
@@ -449,7 +453,10 @@ async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliEr
         tokio::time::sleep(CONFLICT_DELAY).await;
         return Ok(());
     }
-    match retry(async || claims.store.delete(&claim.name, &claim.uid).await).await {
+    match claims
+        .retry(|| claims.store.delete(&claim.name, &claim.uid))
+        .await
+    {
         Ok(()) | Err(StoreError::NotFound(_)) => Ok(()),
         Err(StoreError::Refused(_))
             if claims

@@ -14,6 +14,7 @@ use crate::cli::output::{self, format};
 use crate::cli::poll;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::{claims, limits, rows};
+use crate::client::store::Retryable as _;
 use crate::ledger::{ClaimView, HolderKind, Stall};
 
 /// Releases the named claim and waits for the controller to free its slots.

@@ -1,0 +1,168 @@
+//! Retries for the requests that no claim's state machine sends. Shared by the SDK and the CLI.
+//!
+//! A retried write must be safe to repeat after a lost response: it has a fixed name or a
+//! precondition. `tests/workloads/src/sweep` fails each request of each operation once.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Store, StoreError};
+use crate::data::Backoff;
+
+/// How long a request is retried by default, which outlasts the restart of an API server.
+pub(crate) const RETRY_WINDOW: Duration = Duration::from_secs(30);
+/// The window of a caller with a shorter timeout, which covers one `Retry-After` of a second.
+const RETRY_WINDOW_MIN: Duration = Duration::from_secs(2);
+/// The time that any request gets for its response, which covers a write of three seconds.
+pub const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+/// The delays between attempts.
+pub(crate) const RETRY_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+
+/// An error after which a retry may succeed.
+pub trait Retryable {
+    /// Returns the minimum delay before a retry, or `None` if the error is final.
+    fn retry_after(&self) -> Option<Duration>;
+
+    /// Returns whether a retry may succeed.
+    fn is_transient(&self) -> bool {
+        self.retry_after().is_some()
+    }
+}
+
+impl Retryable for StoreError {
+    fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Busy { pause, .. } => Some(*pause),
+            Self::Unknown(_) | Self::NoCredentials(_) => Some(Duration::ZERO),
+            Self::Exists(_)
+            | Self::NotFound(_)
+            | Self::Refused(_)
+            | Self::Invalid(_)
+            | Self::Forbidden(_) => None,
+        }
+    }
+}
+
+/// A retry policy: the time from the first attempt in which further ones may start.
+#[derive(Clone, Copy, Debug)]
+pub struct Retry {
+    window: Duration,
+}
+
+impl Retry {
+    /// For a caller without a timeout.
+    pub const DEFAULT: Self = Self {
+        window: RETRY_WINDOW,
+    };
+    /// For a caller that tries once, or that can continue without the response.
+    pub const SHORT: Self = Self {
+        window: RETRY_WINDOW_MIN,
+    };
+    /// For the explanation of an error, which must not delay it noticeably.
+    pub const IMMEDIATE: Self = Self {
+        window: Duration::from_millis(300),
+    };
+    pub(crate) const NEVER: Self = Self {
+        window: Duration::ZERO,
+    };
+
+    /// Returns the policy for a caller with this much of its timeout left.
+    pub fn within(timeout: Option<Duration>) -> Self {
+        timeout.map_or(Self::DEFAULT, |it| Self::for_all_of(it.min(RETRY_WINDOW)))
+    }
+
+    /// Like [`Retry::within`], for a wait that must outlast an outage.
+    pub fn for_all_of(timeout: Duration) -> Self {
+        Self {
+            window: timeout.max(RETRY_WINDOW_MIN),
+        }
+    }
+
+    /// Calls `request` until it has a final result, or the window has passed.
+    pub async fn run<T, E: Retryable, F>(self, mut request: impl FnMut() -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let started = Instant::now();
+        let mut backoff = RETRY_BACKOFF;
+        let mut is_first_attempt = true;
+        loop {
+            let error = match request().await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            let Some(retry_after) = error.retry_after() else {
+                return Err(error);
+            };
+
+            let delay = backoff.pause(fastrand::f64()).max(retry_after);
+            let mut elapsed = started.elapsed();
+            // A slow server must not use up a short window with its first response.
+            if is_first_attempt && elapsed < RESPONSE_TIMEOUT_MIN {
+                elapsed = Duration::ZERO;
+            }
+            if elapsed + delay > self.window {
+                return Err(error);
+            }
+            is_first_attempt = false;
+            tokio::time::sleep(delay).await;
+        }
+    }
+
+    /// Like [`Retry::run`], with a timeout for each attempt.
+    pub async fn send<T, F>(
+        self,
+        store: &dyn Store,
+        mut request: impl FnMut() -> F,
+    ) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        let timeout = self
+            .window
+            .max(RESPONSE_TIMEOUT_MIN)
+            .min(store.request_timeout());
+        self.run(|| with_timeout(timeout, request())).await
+    }
+}
+
+/// Waits for a response. After `timeout`, the outcome of the request is unknown.
+pub(crate) async fn with_timeout<T>(
+    timeout: Duration,
+    request: impl Future<Output = Result<T, StoreError>>,
+) -> Result<T, StoreError> {
+    let response = tokio::time::timeout(timeout, request).await;
+    response.unwrap_or_else(|_| Err(StoreError::Unknown(format!("timed out after {timeout:?}"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn retries_respect_the_timeout_and_the_requested_delay() {
+        let seconds = Duration::from_secs;
+        let busy = |pause| StoreError::Busy {
+            why: String::new(),
+            pause: seconds(pause),
+        };
+        for (timeout, error, attempts, elapsed) in [
+            (None, StoreError::Forbidden(String::new()), 1, 0),
+            (None, busy(4), 8, 28),
+            (Some(3_600), busy(4), 8, 28),
+            (Some(10), busy(4), 3, 8),
+            (Some(0), busy(4), 1, 0),
+        ] {
+            let started = Instant::now();
+            let mut count = 0;
+            let result = Retry::within(timeout.map(seconds)).run(|| {
+                count += 1;
+                std::future::ready(Err::<(), _>(error.clone()))
+            });
+            assert_eq!(result.await, Err(error));
+            assert_eq!((count, started.elapsed().as_secs()), (attempts, elapsed));
+        }
+    }
+}
