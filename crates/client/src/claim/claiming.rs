@@ -268,7 +268,12 @@ impl Claiming {
         let spec = resolved(&found.spec, &params.namespace);
         let is_waiting = found.status.phase == ClaimPhase::Pending;
         if own && is_lost_response && plan.difference(&spec, &spec.user, true).is_none() {
-            return Ok(Some(self.created(Arc::clone(found), cx)));
+            let mut claimed = self.created(Arc::clone(found), cx);
+            if params.create_in_doubt {
+                // The claim may be older than this acquisition's create, so it is renewed before use.
+                claimed.origin = Origin::AdoptedWaiting { sent: cx.now };
+            }
+            return Ok(Some(claimed));
         }
         let user = self.user.as_deref().unwrap_or_default();
         if plan.id.is_none() && plan.pod.is_some() {

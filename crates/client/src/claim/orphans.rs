@@ -16,7 +16,7 @@ use super::task::event_context;
 use crate::data::{Backoff, Plan};
 use crate::engine::Engine;
 use crate::hold::RenewalSequence;
-use crate::store::{ClaimAt, StoreError};
+use crate::store::{ClaimAt, ClaimVersion, StoreError};
 
 /// How long to search for a claim after a create with an unknown outcome.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,6 +35,26 @@ pub(crate) fn reap(engine: &Arc<Engine>, name: &str) {
         // The guard unregisters the name even if this task panics or its runtime shuts down.
         let registration = OrphanRegistration { engine: task, name };
         search(&registration.engine, &registration.name).await;
+    });
+}
+
+/// Releases a claim that the watch has delivered, if a late create of this client made it.
+pub(super) fn reap_if_stray(engine: &Arc<Engine>, claim: &ClaimVersion) {
+    let is_ours = claim.spec.session == engine.session();
+    if is_ours && !claim.is_ending() && engine.is_stray(&claim.name, &claim.uid) {
+        debug!(target: "sluice::client", claim = claim.name, "found an orphaned claim");
+        reap(engine, &claim.name);
+    }
+}
+
+/// Releases a claim that holds nothing after one request timeout. If the process exits first, the
+/// controller deletes the claim.
+pub(super) fn release_after_late_creates(engine: &Arc<Engine>, at: ClaimAt, last: i64) {
+    let delay = engine.store().request_timeout();
+    let released = release(engine, at, last);
+    engine.spawn(async move {
+        tokio::time::sleep(delay).await;
+        released.await;
     });
 }
 

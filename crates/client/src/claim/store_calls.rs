@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::events::{StoreCall, StoreResponse};
 use crate::data::{Plan, Wanted};
 use crate::engine::Engine;
-use crate::store::{NewClaim, Store, StoreError, with_timeout};
+use crate::store::{HEDGE_AFTER, NewClaim, Store, StoreError, with_timeout};
 use sluice_api::claim::SlotClaimSpec;
 
 /// Timeout for the first request of a try-once acquisition, so that an unresponsive server does not
@@ -27,9 +29,17 @@ pub(super) async fn send(
     };
     // The user name usually comes from a cache, which says nothing about the server.
     let is_user = request == StoreCall::User;
-    let is_watched = matches!(request, StoreCall::Create(_) | StoreCall::Renew(..));
+    let is_create = matches!(request, StoreCall::Create(_));
+    let is_watched = is_create || matches!(request, StoreCall::Renew(..));
     let position = engine.watch.position();
+
+    let sent = Instant::now();
     let response = with_timeout(timeout, call_store(engine, name, plan, request)).await;
+
+    let is_unknown = matches!(response, Err(StoreError::Unknown(_)));
+    if is_create && (is_unknown || sent.elapsed() >= HEDGE_AFTER) {
+        engine.record_in_doubt(name);
+    }
     if !is_user || response.is_err() {
         engine.record_request(&response);
     }

@@ -194,6 +194,10 @@ impl Task {
             });
             for action in actions {
                 match action {
+                    Action::Send(StoreCall::Release(at, last)) if self.must_retain_name() => {
+                        orphans::release_after_late_creates(&self.engine, at, last);
+                        return (TaskOutcome::Released(Ok(())), was_withdrawn);
+                    }
                     Action::Send(request) => in_flight = Some(self.send(request)),
                     Action::Finish(outcome) => return (outcome, was_withdrawn),
                     Action::Requeue => {
@@ -228,6 +232,13 @@ impl Task {
                 () = sleep(next_wakeup) => LifecycleEvent::Timer,
             };
         }
+    }
+
+    /// Returns whether the claim is a granted take whose create may be delivered again. The copy would
+    /// be charged before the client could release it, so it must find the name in use.
+    fn must_retain_name(&self) -> bool {
+        let claim = self.lifecycle.claim();
+        is_take(claim) && claim.is_held() && self.engine.is_in_doubt(&claim.name)
     }
 
     fn perform(&mut self, action: Action) {
@@ -368,9 +379,6 @@ impl Task {
             } => {
                 // Free the name for a later acquisition. Until one starts, `orphans` searches for
                 // the claim.
-                if open {
-                    self.engine.record_in_doubt(&claim);
-                }
                 self.registration = None;
                 self.name_lock = None;
                 if let Some(uid) = swapped {
@@ -421,6 +429,14 @@ impl Task {
             }
         };
         self.hold.finish(result);
+
+        // The watch delivered to this task any claim that a late create has made in the meantime.
+        self.registration = None;
+        if let Some(ClaimUpdate::Version(version)) = &*self.updates.borrow()
+            && version.uid != self.hold.uid()
+        {
+            orphans::reap_if_stray(&self.engine, version);
+        }
     }
 
     fn emit_lost(&self, loss: Loss, follows: u64) {

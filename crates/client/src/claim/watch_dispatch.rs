@@ -93,11 +93,5 @@ fn on_version(engine: &Arc<Engine>, version: ClaimVersion) {
         });
         return;
     }
-    if version.spec.session == engine.session()
-        && !version.is_ending()
-        && engine.is_stray(&version.name, &version.uid)
-    {
-        debug!(target: "sluice::client", claim = version.name, "found an orphaned claim");
-        orphans::reap(engine, &version.name);
-    }
+    orphans::reap_if_stray(engine, &version);
 }

@@ -94,7 +94,7 @@ impl Engine {
         inner.tasks.values().any(|hold| hold.is_waiting())
     }
 
-    /// Records that a create of this name got no response and may still be applied.
+    /// Records that a create of this name, or a copy of it, may still be applied.
     pub(crate) fn record_in_doubt(&self, name: &str) {
         self.inner().in_doubt.insert(name);
     }

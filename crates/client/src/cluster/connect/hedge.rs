@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep_until};
 use tower::BoxError;
 
 use crate::data::locked;
+use crate::store::HEDGE_AFTER;
 
 /// The minimum age of a request at each copy. A load balancer may send a copy to the failed server too.
-const COPY_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
+const COPY_AFTER: [Duration; 2] = [HEDGE_AFTER, Duration::from_secs(3)];
 /// How long a slow response postpones copies.
 const LATENCY_WINDOW: Duration = Duration::from_secs(4);
 /// The maximum number of requests that have copies, which bounds the load added to a failing server.
