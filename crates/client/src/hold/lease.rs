@@ -313,9 +313,10 @@ impl ClaimLease {
         predecessor_may_hold.map_or(end, |predecessor_may_hold| predecessor_may_hold.min(end))
     }
 
-    /// Returns the timeout for one renewal attempt.
+    /// Returns the timeout for one renewal attempt. With the shortest lease, it covers a write of three
+    /// seconds, and leaves time for a second attempt.
     pub(crate) fn attempt_timeout(&self) -> Duration {
-        (self.duration / 6).min(ATTEMPT_TIMEOUT_MAX)
+        renewal_timeout(self.duration)
     }
 
     /// Records that a renewal is being sent, and returns its sequence number.
@@ -329,7 +330,7 @@ impl ClaimLease {
     /// Records that an attempt was rejected or timed out.
     pub(crate) fn on_failure(&mut self, now: Stamp, jitter: f64) {
         self.misses = self.misses.saturating_add(1);
-        let delay = (self.duration / 30).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        let delay = renewal_backoff(self.duration);
         let delay = if self.unconfirmed {
             BACKOFF_MIN.saturating_mul(2)
         } else {
@@ -428,7 +429,7 @@ impl ClaimLease {
 
     /// Returns the renewal interval: a third of the lease, with up to 10% jitter.
     fn interval(&self, jitter: f64) -> Duration {
-        (self.duration / 3).mul_f64(0.9 + 0.2 * unit(jitter))
+        renewal_interval(self.duration).mul_f64(0.9 + 0.2 * unit(jitter))
     }
 }
 
@@ -438,6 +439,21 @@ fn unit(jitter: f64) -> f64 {
     } else {
         0.5
     }
+}
+
+/// Returns the interval between the renewals of a lease of this duration.
+pub(crate) fn renewal_interval(duration: Duration) -> Duration {
+    duration / 3
+}
+
+/// Returns the timeout for one renewal of a lease of this duration.
+pub(crate) fn renewal_timeout(duration: Duration) -> Duration {
+    renewal_interval(duration).min(ATTEMPT_TIMEOUT_MAX)
+}
+
+/// Returns the delay after a failed renewal of a lease of this duration.
+pub(crate) fn renewal_backoff(duration: Duration) -> Duration {
+    (duration / 30).clamp(BACKOFF_MIN, BACKOFF_MAX)
 }
 
 /// Returns how long a holder may rely on a lease of this duration, after its safety margin.

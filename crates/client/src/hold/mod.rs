@@ -36,7 +36,10 @@ pub use events::{Event, EventKind};
 pub(crate) use events::{EventSink, Listener};
 use inline_guard::OnRelease;
 pub(crate) use inline_guard::{BackingClaim, InlineGuard};
-pub(crate) use lease::{ClaimLease, Origin, RenewalSequence, lease_validity};
+pub(crate) use lease::{
+    ClaimLease, Origin, RenewalSequence, lease_validity, renewal_backoff, renewal_interval,
+    renewal_timeout,
+};
 pub(crate) use scope_tracker::ScopeTracker;
 pub(crate) use successor::Successor;
 

@@ -14,6 +14,7 @@ use super::Locks;
 use super::shared::{SharedClaim, SharedLease};
 use crate::claim::Slots;
 use crate::data::{Loss, locked, sleep};
+use crate::hold::renewal_interval;
 use crate::store::Retry;
 
 /// How much earlier than this process the controller may consider the hold timeout expired. It
@@ -159,7 +160,7 @@ async fn wait_until_shared(
 ) -> Option<(SharedLease, Duration)> {
     let lost = match &*locked(&*tenure.upgrade()?) {
         Tenure::Sole(slots) => slots.lost(),
-        Tenure::Shared(lease) => return Some((*lease, lease.duration / 3)),
+        Tenure::Shared(lease) => return Some((*lease, renewal_interval(lease.duration))),
         Tenure::Over => return None,
     };
     if lost.await != Loss::Adopted {

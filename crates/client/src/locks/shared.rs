@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::data::{Clock, Stamp, lease_or_default};
-use crate::hold::lease_validity;
+use crate::hold::{lease_validity, renewal_backoff, renewal_interval, renewal_timeout};
 use crate::store::{ClaimVersion, Store, StoreError};
 
 /// Maximum number of consecutive renewals that may conflict with those of other processes.
@@ -78,7 +78,7 @@ impl SharedClaim {
         let remaining = |lease: &SharedLease| lease.remaining(self.clock.now());
         loop {
             tokio::time::sleep(delay.min(remaining(&lease))).await;
-            let timeout = (lease.duration / 6).min(self.store.request_timeout());
+            let timeout = renewal_timeout(lease.duration).min(self.store.request_timeout());
             let renewed = match remaining(&lease) {
                 Duration::ZERO => None,
                 left => tokio::time::timeout(timeout.min(left), self.renew())
@@ -90,11 +90,12 @@ impl SharedClaim {
                 _ if remaining(&lease).is_zero() => return "no renewal was acknowledged in time",
                 Some(Ok(None)) => return "the claim was released or revoked",
                 Some(Ok(Some(renewed))) => {
-                    (lease, delay) = (renewed, renewed.duration / 3);
+                    lease = renewed;
+                    delay = renewal_interval(lease.duration);
                     on_renewal(renewed);
                 }
-                Some(Err(error)) => delay = error.pause().max(lease.duration / 30),
-                None => delay = lease.duration / 30,
+                Some(Err(error)) => delay = error.pause().max(renewal_backoff(lease.duration)),
+                None => delay = renewal_backoff(lease.duration),
             }
         }
     }
