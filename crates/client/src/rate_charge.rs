@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use sluice_api::Decay;
 
+use crate::claim::Slots;
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Stamp, locked, merged};
 use crate::request::Request;
@@ -44,6 +45,9 @@ struct RateCharge {
     /// The limits whose debt cannot be paid now, such as missing ones.
     unpayable: Vec<String>,
     is_settled: bool,
+    /// Whether a grant has been delayed in transit. That repeats the take only once, because a slow
+    /// server would delay every repetition too.
+    was_delayed: bool,
     started: Stamp,
 }
 
@@ -127,6 +131,7 @@ impl RateCharge {
             takes: takes.collect(),
             unpayable: Vec::new(),
             is_settled: false,
+            was_delayed: false,
             started: client.engine().now(),
             request,
         };
@@ -174,7 +179,7 @@ impl RateCharge {
     /// Takes the slots. Returns the grant time if the caller had to wait, and whether the request
     /// exceeds the burst of a per-minute limit. In that case only the burst is taken, and
     /// [`Self::charge_remainder`] charges the rest.
-    async fn acquire(&self) -> Result<(Option<Stamp>, bool), AcquireError> {
+    async fn acquire(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
         let mut request = self.remaining_request();
         let (draft, mut is_large) = (&mut request.draft, false);
         for ((_, slots), take) in draft.slots.iter_mut().zip(&self.takes) {
@@ -193,10 +198,22 @@ impl RateCharge {
         }
         // The guard holds nothing, so dropping it does not return the slots.
         let slots = request.acquire().await?;
-        Ok((
-            slots.hold().and_then(|hold| hold.grant(|it| it.granted_at)),
-            is_large,
-        ))
+        Ok((self.granted_at(&slots), is_large))
+    }
+
+    /// Returns the time of a grant for which the caller had to wait.
+    fn granted_at(&mut self, slots: &Slots) -> Option<Stamp> {
+        let hold = slots.hold()?;
+        let received_at = hold.grant(|it| it.granted_at)?;
+        if self.was_delayed {
+            return Some(received_at);
+        }
+        let transit = hold.grant(|it| it.transit);
+        self.was_delayed = !transit.is_zero();
+        Some(Stamp {
+            monotonic: received_at.monotonic.saturating_sub(transit),
+            wall: received_at.wall.saturating_sub(transit),
+        })
     }
 
     /// Returns the request with the remainder of its timeout.

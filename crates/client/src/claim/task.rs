@@ -13,7 +13,7 @@ use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreRespon
 use super::lifecycle::{ClaimLifecycle, is_take};
 use super::requeue::{self, Stage};
 use super::{orphans, recreate, store_calls, transit};
-use crate::data::{AcquireError, Loss, OnLoss, ReleaseError, SeededBug, Stamp, Token, sleep};
+use crate::data::{AcquireError, Loss, OnLoss, ReleaseError, SeededBug, Token, sleep};
 use crate::engine::{
     ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard, UnfinishedTakeover,
 };
@@ -304,7 +304,8 @@ impl Task {
             uses: uses.unwrap_or(1),
             copies: claim.spec.copies_in(&claim.status),
             refill: claim.status.comes_back,
-            granted_at: takes.then(|| self.take_granted_at(claim)),
+            granted_at: None,
+            transit: self.transit_time(claim),
         };
         self.hold.grant(|it| *it = grant);
         let plan = Arc::clone(self.caller.plan());
@@ -337,16 +338,25 @@ impl Task {
         }
     }
 
-    /// Returns when a take was granted, on this client's clocks.
-    fn take_granted_at(&self, claim: &ClaimVersion) -> Stamp {
-        let server_time = self.engine.store().server_time();
-        let server_time =
-            server_time.filter(|_| !self.engine.has_bug(SeededBug::TransitTimeIgnored));
-        let delay = transit::delay(claim, server_time, self.caller.waited());
-        let now = self.engine.now();
-        Stamp {
-            monotonic: now.monotonic.saturating_sub(delay),
-            wall: now.wall.saturating_sub(delay),
+    /// Returns how long a network stall delayed the grant of a take.
+    fn transit_time(&self, claim: &ClaimVersion) -> Duration {
+        if !is_take(claim) || self.engine.has_bug(SeededBug::TransitTimeIgnored) {
+            return Duration::ZERO;
+        }
+        let delay = transit::delay(
+            claim,
+            self.engine.store().server_time(),
+            self.caller.waited(),
+        );
+        if delay.is_zero() {
+            return delay;
+        }
+
+        let since_previous = self.engine.record_delayed_take();
+        if since_previous.is_some_and(|it| it < transit::BURST_WITHIN) {
+            delay
+        } else {
+            Duration::ZERO
         }
     }
 

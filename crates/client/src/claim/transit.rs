@@ -1,7 +1,8 @@
 //! Estimates how long a take's grant was delayed on its way to the client.
 //!
 //! After a network stall, the grants of many seconds arrive together. `rate_charge.rs` repeats those
-//! takes, like the ones that a blocked event loop delayed. Tested by `tests/workloads`.
+//! takes, like the ones that a blocked event loop delayed. A grant that arrives alone is used: a slow
+//! server delays all grants alike, which causes no burst. Tested by `tests/workloads`.
 
 use std::time::Duration;
 
@@ -10,6 +11,9 @@ use crate::store::ClaimVersion;
 /// `status.grantedAt` has whole seconds, and the controller's estimate of the server's clock lags.
 /// A grant that appears younger than this may have just been written.
 const UNCERTAINTY: Duration = Duration::from_millis(1_250);
+
+/// Delayed grants that arrive within this time of each other are a burst.
+pub(super) const BURST_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the age of a grant by the server's clock, or zero if it may be fresh. It cannot exceed
 /// the time that the caller has `waited`, whatever the clocks report.

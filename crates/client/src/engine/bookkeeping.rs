@@ -4,6 +4,7 @@
 //! Queried by the claim watch and by orphan cleanup. Tested by `tests/it/sdk`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -142,6 +143,13 @@ impl Engine {
     pub(crate) fn remove_orphan(&self, name: &str) {
         self.inner().orphans.remove(name);
         self.notify_change();
+    }
+
+    /// Records that the delayed grant of a take has arrived. Returns the time since the previous one.
+    pub(crate) fn record_delayed_take(&self) -> Option<Duration> {
+        let now = self.now();
+        let previous = self.inner().delayed_take_at.replace(now)?;
+        Some(now.at_most_since(previous))
     }
 
     /// Returns whether a limit is known to exist.

@@ -137,6 +137,8 @@ struct EngineState {
     /// finished.
     in_doubt: BoundedSet,
     known_limits: HashSet<String>,
+    /// When the latest delayed grant of a take arrived.
+    delayed_take_at: Option<Stamp>,
     /// Unfinished takeovers, by claim name.
     takeovers: HashMap<String, UnfinishedTakeover>,
 }

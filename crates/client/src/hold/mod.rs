@@ -97,9 +97,10 @@ pub(crate) struct Grant {
     pub(crate) refill: Option<Decay>,
     /// Requested limits and locks that do not exist, if the request ignores missing ones.
     pub(crate) missing: Vec<Wanted>,
-    /// When the slots were granted, as far as the client can tell; `None` if the caller did not have
-    /// to wait.
+    /// When the slots were granted to this client; `None` if the caller did not have to wait.
     pub(crate) granted_at: Option<Stamp>,
+    /// How long a network stall delayed the grant of a take before that.
+    pub(crate) transit: Duration,
 }
 
 /// The mutable state of a [`Hold`].
