@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, locked};
 use crate::reuse::{PAYER_TURN, Payer, Role};
 
-/// The explanation of a timeout while another call is paying.
+/// The explanation of a timeout while a debt is being paid.
 const IN_DEBT: &str =
     "the limit has not refilled the usage that this client reported through `spent`";
 
@@ -175,7 +175,18 @@ impl RateCharge {
         draft.slots = vec![(key, slots)];
         draft.if_missing = ClaimIfMissing::Deny;
 
-        let guard = request.acquire().await?;
+        let guard = match request.acquire().await {
+            Err(AcquireError::Timeout {
+                request, detail, ..
+            }) => {
+                return Err(AcquireError::Timeout {
+                    request,
+                    waited: self.waited(),
+                    detail: format!("{IN_DEBT}: {detail}"),
+                });
+            }
+            result => result?,
+        };
         // A take from allotments has no token, and is granted in full.
         let granted = guard
             .hold()
