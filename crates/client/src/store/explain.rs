@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The shorter timeout for a server that has never responded.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Placeholder name to read if there is no claim yet. An empty name would list all claims.
-const NO_CLAIM: &str = "none";
+pub(crate) const NO_CLAIM: &str = "none";
 const COUNTED_WITHIN: Duration = Duration::from_millis(sluice_core::bounds::COUNTED_WITHIN.0);
 /// Time within which a running controller grants free slots.
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);

@@ -5,6 +5,7 @@
 
 mod state;
 
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -15,7 +16,8 @@ use tracing::warn;
 
 use super::Engine;
 use crate::data::{AcquireError, Health, locked};
-use crate::store::{ControllerProbe, Store, StoreError};
+use crate::store::explain::NO_CLAIM;
+use crate::store::{ControllerProbe, Store, StoreError, with_timeout};
 use state::{HealthState, Observation};
 
 /// How often the monitor checks its deadlines, and polls a new probe.
@@ -219,7 +221,7 @@ async fn run_probe(
         if begins {
             warn!(
                 target: "sluice::client", outage = "began",
-                "{health}; proceeding without slots until it responds"
+                "{health}; proceeding without slots until it responds (a queued request waits for 30 s first)"
             );
         }
         (engine.health.probes).send_if_modified(|_| health != Health::Healthy);
@@ -252,19 +254,33 @@ async fn poll_until_response(
     let started = Instant::now();
     let mut rejections = 0;
     loop {
-        match timeout(store.request_timeout(), probe.poll(store)).await {
-            Err(_) => continue,
-            Ok(Ok(true)) => return Ok(()),
-            Ok(Ok(false)) => *locked(observed) = Observation::Pending,
-            Ok(Err(StoreError::Unknown(_))) => *locked(observed) = Observation::Failed,
-            Ok(Err(error @ StoreError::Busy { .. })) => return Err(error),
-            Ok(Err(error)) if rejections == REJECTIONS_MAX => return Err(error),
-            Ok(Err(_)) => {
+        let response = tokio::select! {
+            biased;
+            response = with_timeout(store.request_timeout(), probe.poll(store)) => response,
+            never = observe_reads(store, observed) => match never {},
+        };
+        match response {
+            Ok(true) => return Ok(()),
+            Ok(false) => *locked(observed) = Observation::Pending,
+            Err(StoreError::Unknown(_)) => *locked(observed) = Observation::Failed,
+            Err(error @ StoreError::Busy { .. }) => return Err(error),
+            Err(error) if rejections == REJECTIONS_MAX => return Err(error),
+            Err(_) => {
                 rejections += 1;
                 *locked(observed) = Observation::Rejected;
             }
         }
         let is_new = started.elapsed() < SLOW_POLL_AFTER && rejections == 0;
         sleep(if is_new { TICK } else { SLOW_POLL_INTERVAL }).await;
+    }
+}
+
+/// Sends reads while a request of the probe is overdue, so that slow writes are not mistaken for silence.
+async fn observe_reads(store: &dyn Store, observed: &Mutex<Observation>) -> Infallible {
+    loop {
+        sleep(SLOW_POLL_AFTER).await;
+        if store.get(NO_CLAIM).await.is_ok() {
+            *locked(observed) = Observation::Slow;
+        }
     }
 }

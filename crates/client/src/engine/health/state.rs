@@ -28,6 +28,8 @@ pub(super) enum Observation {
     Nothing,
     /// The connection failed, or the response was a 5xx.
     Failed,
+    /// The write has no response yet, but the API server has responded to a read.
+    Slow,
     /// The API server returned the pending claim.
     Pending,
     /// The request was rejected, which is no symptom of an outage.
@@ -153,6 +155,10 @@ impl HealthState {
                 Health::ServerUnreachable,
             ),
             Observation::Pending => (&mut symptoms.pending, PENDING_FOR, Health::NoController),
+            Observation::Slow => {
+                symptoms.silent = None;
+                return false;
+            }
             Observation::Rejected => return false,
         };
         let since = *since.get_or_insert(now);
