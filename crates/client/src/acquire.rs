@@ -21,10 +21,8 @@ use crate::fail_open;
 use crate::hold::Hold;
 use crate::request::Request;
 use crate::reuse::{Checkout, ReuseCache};
+use crate::store::DECISION_TIMEOUT;
 
-/// How long a try-once request waits for the controller. A running controller responds within five
-/// seconds.
-const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay between attempts, jittered by up to 50% in either direction.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -288,7 +286,7 @@ fn begin(mut request: Request, attempt: Attempt) -> Result<PendingAcquire, Acqui
     let may_share = plan.may_share;
     let tried_once = plan.timeout == Some(Duration::ZERO);
     let (wait_timeout, had_no_claim, plan) = match attempt {
-        Attempt::Normal if tried_once => (Some(TRY_ONCE_TIMEOUT), None, plan),
+        Attempt::Normal if tried_once => (Some(DECISION_TIMEOUT), None, plan),
         Attempt::Normal => (plan.timeout, None, plan),
         Attempt::Short(had_no_claim) => (plan.timeout, Some(had_no_claim), plan),
         Attempt::Final => (Some(REPORT_TIMEOUT), None, plan.tried_once()),

@@ -74,11 +74,12 @@ where
     if needs_probe && watch.confirms_outage().await? {
         return Ok(Slots::bypassed());
     }
-    match step {
+    let error = match step {
         NextStep::Fail | NextStep::ProbeOrFail => return Err(error),
         NextStep::TimeOut => return Err(queued_timeout(request, error, waited)),
-        NextStep::TryOnce | NextStep::ProbeOrTryOnce => {}
-    }
+        NextStep::TryOnce => queued_timeout(request.clone(), error, waited),
+        NextStep::ProbeOrTryOnce => error,
+    };
 
     request.draft.timeout = Some(Duration::ZERO);
     request.max_retries = None;

@@ -15,6 +15,9 @@ use crate::cli::query::{family, limits};
 use crate::client::{AcquireError, Advice, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
+/// How long to check for a controller if the API server may be unreachable.
+const DIAGNOSIS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Converts an SDK acquisition error into a [`CliError`].
 pub(in crate::cli) async fn to_cli_error(
     server: &Server,
@@ -39,6 +42,12 @@ pub(in crate::cli) async fn to_cli_error(
                     waited.as_secs_f64()
                 )
             })
+        }
+        AcquireError::Unavailable(_) => {
+            let cause =
+                tokio::time::timeout(DIAGNOSIS_TIMEOUT, controller_warning(server, request)).await;
+            let cause = cause.ok().flatten();
+            cause.map(|cause| format!("{request} was not granted: {cause}"))
         }
         AcquireError::Missing { .. } => describe_missing(server, request).await,
         _ => None,

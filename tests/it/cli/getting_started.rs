@@ -34,7 +34,7 @@ async fn commands_report_a_missing_controller() {
     fixture.pod("first").slots("gpu").create().await;
     let started = std::time::Instant::now();
     let (code, out, stderr) = run(&fixture, "lock deploy --timeout 4s", "echo ran");
-    assert_eq!((code, out.as_str()), (Some(124), ""), "{stderr}");
+    assert_eq!((code, out.as_str()), (Some(125), ""), "{stderr}");
     assert!(stderr.contains("no controller is responding"), "{stderr}");
     let message = why_becomes(&fixture, "first", "NoController").await;
     assert!(message.contains("`sluice check`"), "{message}");

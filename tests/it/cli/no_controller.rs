@@ -85,7 +85,7 @@ async fn commands_lead_with_the_missing_controller() {
         "{limits}"
     );
     let (code, _, stderr) = run(&fixture, "run --slots one --timeout 2s", "true");
-    assert_eq!(code, Some(124), "{stderr}");
+    assert_eq!(code, Some(125), "{stderr}");
     let all_report_it = stderr
         .lines()
         .all(|it| it.contains(&format!(": {NO_GRANTS_NOTE}")));

@@ -11,17 +11,19 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::diagnosis::diagnose;
+use super::events::StoreResponse;
 use super::{AcquireRequest, RecallCallback, Reply};
-use crate::data::{AcquireError, Explanation, Plan, Stamp, seconds, sleep};
+use crate::data::{AcquireError, Explanation, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, Hold, Intent};
-use crate::store::explain;
+use crate::store::{DECISION_TIMEOUT, RESPONSE_TIMEOUT_MIN, explain};
 use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
-/// How long a claim with a shorter timeout waits for the controller to grant it or report it as
-/// blocked. A running controller responds within this time.
+/// A response that takes this long indicates a slow API server.
+const SLOW_RESPONSE: Duration = Duration::from_millis(500);
+/// A claim with a shorter timeout waits until the controller grants it or reports it as blocked.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
 
 /// Why the caller stopped waiting for an acquisition.
@@ -49,9 +51,11 @@ pub(crate) struct Caller {
     tried_once: bool,
     /// See [`AcquireRequest::had_no_claim`]. `None` once the request creates its claim.
     had_no_claim: Option<Arc<AtomicBool>>,
-    /// While the controller's report is outstanding, the time that replaces `deadline`.
+    /// While the controller's report is outstanding, the time before which `deadline` does not apply.
     report_deadline: Option<Instant>,
-    /// When the create of the claim was sent, for as long as it has no response.
+    /// Whether the request is known to be blocked.
+    is_blocked: bool,
+    /// When the first request was sent, for as long as the server has not returned a claim.
     creating_since: Option<Instant>,
     cancel: Option<CancellationToken>,
     explanation: Option<Explanation>,
@@ -79,6 +83,7 @@ impl Caller {
             tried_once: request.tried_once,
             had_no_claim: request.had_no_claim,
             report_deadline: None,
+            is_blocked: false,
             creating_since: None,
             cancel: request.cancel,
             explanation: request.explanation,
@@ -135,24 +140,51 @@ impl Caller {
     /// controller's report. Returns whether that report decides the result.
     pub(super) fn expect_report(&mut self) -> bool {
         let is_short = self.had_no_claim.take().is_some();
-        self.report_deadline = is_short.then(|| Instant::now() + REPORT_TIMEOUT);
-        is_short || !self.plan.may_wait()
+        let needs_report = is_short || !self.plan.may_wait();
+        self.report_deadline = needs_report.then(|| Instant::now() + RESPONSE_TIMEOUT_MIN);
+        self.creating_since = Some(Instant::now());
+        needs_report
     }
 
     /// Records that the request is known to be blocked, so that its timeout can expire.
     pub(super) fn mark_blocked(&mut self) {
+        self.is_blocked = true;
         self.report_deadline = None;
     }
 
-    /// Records whether the create of the claim is awaiting a response.
-    pub(super) fn set_creating(&mut self, is_creating: bool) {
-        self.creating_since = is_creating.then(Instant::now);
+    /// Records a response. Until the claim exists, each one extends the wait for the report, because
+    /// the time that the server takes is no evidence that the slots are in use.
+    pub(super) fn on_response(&mut self, response: &StoreResponse) {
+        let Some(since) = self.creating_since else {
+            return;
+        };
+        let mut allowance = RESPONSE_TIMEOUT_MIN;
+        if matches!(
+            response,
+            StoreResponse::Written(_) | StoreResponse::Found { .. }
+        ) {
+            self.creating_since = None;
+            allowance = DECISION_TIMEOUT;
+        }
+
+        let is_slow = since.elapsed() >= SLOW_RESPONSE;
+        let may_expire_first =
+            is_slow && self.plan.timeout.is_some_and(|it| it <= DECISION_TIMEOUT);
+        let needs_report = self.report_deadline.is_some() || may_expire_first;
+        if needs_report && !self.is_blocked && !self.engine.has_bug(SeededBug::ReportDeadlineFixed)
+        {
+            self.report_deadline = Some(Instant::now() + allowance);
+        }
     }
 
-    /// Returns whether most of the wait was for the API server, so the slots may well be free.
-    fn was_never_queued(&self) -> bool {
-        self.creating_since
-            .is_some_and(|it| it.elapsed() > self.waited() / 2)
+    /// Returns whether the slots may well be free, because the controller's report is outstanding or
+    /// most of the wait was for the API server.
+    fn is_undecided(&self) -> bool {
+        let was_never_queued = self
+            .creating_since
+            .is_some_and(|it| it.elapsed() > self.waited() / 2);
+        let is_short = self.plan.timeout.is_some_and(|it| it < REPORT_TIMEOUT);
+        self.tried_once || (is_short && self.report_deadline.is_some()) || was_never_queued
     }
 
     /// Waits for an event. Returns `None` if the caller gives up first.
@@ -168,7 +200,8 @@ impl Caller {
     /// sent, only waits for the guard to be dropped.
     pub(crate) async fn gives_up(&mut self) -> GiveUpReason {
         let is_waiting = self.reply.is_some();
-        let (was_dropped, deadline) = (self.guard_dropped, self.report_deadline.or(self.deadline));
+        let was_dropped = self.guard_dropped;
+        let deadline = self.deadline.max(self.report_deadline);
         let (intents, closing, cancel) = (&mut self.intents, &mut self.closing, &self.cancel);
         let dropped = async {
             if was_dropped {
@@ -209,7 +242,7 @@ impl Caller {
                 let request = self.plan.summary.clone();
                 self.fail(AcquireError::Cancelled { request });
             }
-            GiveUpReason::TimedOut if self.tried_once || self.was_never_queued() => {
+            GiveUpReason::TimedOut if self.is_undecided() => {
                 self.fail_without_decision();
             }
             GiveUpReason::TimedOut => match self.had_no_claim.take() {

@@ -138,6 +138,10 @@ impl Claiming {
         if matches!(request, StoreCall::Create(_)) {
             self.first_sent.get_or_insert(now);
         }
+        if request == StoreCall::User {
+            // The server may never have responded.
+            self.failing_since.get_or_insert(now);
+        }
         request
     }
 
@@ -181,6 +185,7 @@ impl Claiming {
         match (request, response) {
             (StoreCall::User, Ok(StoreResponse::User(user))) => {
                 self.user = Some(user);
+                self.failing_since = None;
                 Ok(None)
             }
             (StoreCall::Limit(_), Ok(_) | Err(StoreError::Exists(_))) => {

@@ -13,7 +13,7 @@ use super::lifecycle::ClaimLifecycle;
 use super::recreate;
 use crate::data::{OnDemandLock, Plan, Stamp, sleep};
 use crate::hold::Origin;
-use crate::store::{ClaimVersion, Store, StoreError, with_timeout};
+use crate::store::{ClaimVersion, Store, StoreError, Watched, with_timeout};
 
 /// Waits until a claim is no longer pending, and returns its last version, or `None` if the request
 /// must be queued again. Recreates deleted `on_demand` locks, and passes each read to `report`.
@@ -69,7 +69,12 @@ pub async fn wait(
         }
         if !must_read {
             event = tokio::select! {
-                _ = changes.next() => LifecycleEvent::MaybeStale,
+                change = changes.next() => match change {
+                    Some(Watched::Version(claim)) if claim.name == name && claim.is_held() => {
+                        LifecycleEvent::Watched(claim.into())
+                    }
+                    _ => LifecycleEvent::MaybeStale,
+                },
                 () = sleep(lifecycle.next_wakeup(None, &context())) => LifecycleEvent::Timer,
             };
             continue;

@@ -181,7 +181,8 @@ impl ClaimLifecycle {
             LifecycleEvent::Response(response) => {
                 if let Err(error) = &response {
                     self.retry_after = (cx.now, error.pause());
-                    if matches!(error, StoreError::Unknown(_)) {
+                    // One failure is retried even after a short timeout.
+                    if self.is_unreachable && matches!(error, StoreError::Unknown(_)) {
                         self.mark_blocked();
                     }
                 }

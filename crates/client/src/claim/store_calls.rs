@@ -8,12 +8,8 @@ use tokio::time::Instant;
 use super::events::{StoreCall, StoreResponse};
 use crate::data::{Plan, Wanted};
 use crate::engine::Engine;
-use crate::store::{HEDGE_AFTER, NewClaim, Store, StoreError, with_timeout};
+use crate::store::{HEDGE_AFTER, NewClaim, RESPONSE_TIMEOUT_MIN, Store, StoreError, with_timeout};
 use sluice_api::claim::SlotClaimSpec;
-
-/// Timeout for the first request of a try-once acquisition, so that an unresponsive server does not
-/// block the caller.
-const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends a request for the named claim and waits for the response, up to the request's timeout.
 pub(super) async fn send(
@@ -24,7 +20,8 @@ pub(super) async fn send(
 ) -> Result<StoreResponse, StoreError> {
     let timeout = match request {
         StoreCall::Renew(_, renewal) | StoreCall::Confirm(renewal) => renewal.timeout,
-        StoreCall::User if plan.timeout == Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
+        // A server that has never responded must not block a try-once caller for long.
+        StoreCall::User if plan.timeout == Some(Duration::ZERO) => RESPONSE_TIMEOUT_MIN,
         _ => engine.store().request_timeout(),
     };
     // The user name usually comes from a cache, which says nothing about the server.

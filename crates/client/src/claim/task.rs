@@ -218,7 +218,9 @@ impl Task {
                     _ => LifecycleEvent::GaveUp,
                 },
                 response = next_response(&mut in_flight) => {
-                    self.caller.set_creating(false);
+                    if let Ok(response) = &response {
+                        self.caller.on_response(response);
+                    }
                     LifecycleEvent::Response(response)
                 }
                 updates = next_update(&mut self.updates), if wants_updates => match updates {
@@ -478,8 +480,6 @@ impl Task {
             };
             return std::future::ready(taken).boxed();
         }
-        self.caller
-            .set_creating(matches!(request, StoreCall::Create(_)));
         let deletes_own = request == StoreCall::Delete(self.hold.uid());
         if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
             return std::future::ready(Ok(StoreResponse::Done)).boxed();

@@ -35,6 +35,8 @@ pub enum SeededBug {
     TransitTimeIgnored,
     /// The lock manager does not retry its requests.
     LockRequestNotRetried,
+    /// The wait for the controller's report includes the time that the create took.
+    ReportDeadlineFixed,
     /// Pools never yield claims to each other. Progress must not depend on that optimisation.
     NoLocalEviction,
 }

@@ -61,7 +61,7 @@ pub(super) fn next_step(call: FailedCall) -> NextStep {
     let has_timed_out = call.timeout.is_some_and(|timeout| call.waited >= timeout);
     if has_timed_out && call.is_queued {
         // After an interruption, a probe can overtake a call whose limit is free.
-        if call.failure == Failure::Timeout && call.was_interrupted && call.is_healthy {
+        if call.was_interrupted && call.is_healthy {
             return NextStep::TryOnce;
         }
         return NextStep::TimeOut;
@@ -96,7 +96,8 @@ mod tests {
             (Timeout, 9, Some(9), "queued", TimeOut),
             (Timeout, 9, Some(9), "queued interrupted", TryOnce),
             (Timeout, 9, Some(9), "queued interrupted outage", TimeOut),
-            (Unavailable, 9, Some(9), "queued interrupted", TimeOut),
+            (Unavailable, 9, Some(9), "queued interrupted", TryOnce),
+            (Unavailable, 9, Some(9), "queued outage", TimeOut),
             (Unavailable, 1, Some(9), "queued", ProbeOrFail),
             (Unavailable, 1, None, "", ProbeOrFail),
             (Unavailable, 30, None, "interrupted", ProbeOrTryOnce),

@@ -7,6 +7,8 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
+
 use super::claims::{Claims, failed};
 use super::end_time::{self, EndTime, Hold};
 use super::manifest;
@@ -21,12 +23,14 @@ use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
-use crate::client::store::{ClaimVersion, NewClaim, Retry, StoreError};
+use crate::client::store::{
+    ClaimVersion, DECISION_TIMEOUT, NewClaim, RESPONSE_TIMEOUT_MIN, Retry, StoreError,
+};
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::Reason;
 
-/// How long `--timeout 0` waits for the controller's decision.
-const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most writes that the controller needs to grant a free limit, if that is new.
+const DECISION_WRITES: u32 = 5;
 /// Timeout for cancelling the claim.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before reading a claim again that another client or the controller is changing.
@@ -56,6 +60,8 @@ pub(super) struct Waiter<'a> {
     /// The session of the claim to cancel on failure, once such a claim may exist.
     session: RefCell<Option<String>>,
     origin: Cell<Origin>,
+    /// The time before which the timeout does not apply, because the slots may be free.
+    undecided_until: watch::Sender<Instant>,
     /// The controller's explanation, if the claim is waiting for something other than capacity.
     reported: RefCell<Option<String>>,
 }
@@ -70,6 +76,7 @@ impl<'a> Waiter<'a> {
             has_id: id.is_some(),
             session: RefCell::default(),
             origin: Cell::new(Origin::Created),
+            undecided_until: watch::Sender::new(Instant::now()),
             reported: RefCell::default(),
         }
     }
@@ -85,22 +92,27 @@ impl<'a> Waiter<'a> {
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);
         let timeout = match request.timeout {
-            Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
+            Some(Duration::ZERO) => DECISION_TIMEOUT,
             timeout => timeout.unwrap_or(Duration::MAX),
         };
         let connected = Instant::now();
+        self.defer_timeout(RESPONSE_TIMEOUT_MIN);
         loop {
             let remaining = timeout.saturating_sub(connected.elapsed());
-            let granting = self.granted_before(claims, &request, end);
-            let result = match tokio::time::timeout(remaining, granting).await {
-                Ok(Ok(Some(claim))) => {
+            let granted = tokio::select! {
+                biased;
+                granted = self.granted_before(claims, &request, end) => granted,
+                () = self.expire(remaining) => Ok(None),
+            };
+            let result = match granted {
+                Ok(Some(claim)) => {
                     match end_time::extend(claims, &self.name, Some(&claim.uid), end).await {
                         Err(_) if self.has_lapsed(claims, &request).await => continue,
                         confirmed => confirmed,
                     }
                 }
-                Ok(Err(error)) => Err(error),
-                Ok(Ok(None)) | Err(_) => {
+                Err(error) => Err(error),
+                Ok(None) => {
                     return Err(self.timed_out(claims, &request, since.elapsed()).await);
                 }
             };
@@ -114,6 +126,27 @@ impl<'a> Waiter<'a> {
                 "claim/{}, which an earlier command created, was released; queueing again",
                 self.name
             ));
+        }
+    }
+
+    /// Keeps the timeout from expiring within `allowance`.
+    fn defer_timeout(&self, allowance: Duration) {
+        self.undecided_until
+            .send_replace(Instant::now() + allowance);
+    }
+
+    /// Returns once `timeout` has passed and is not deferred.
+    async fn expire(&self, timeout: Duration) {
+        tokio::time::sleep(timeout).await;
+        let mut undecided_until = self.undecided_until.subscribe();
+        loop {
+            let deadline = *undecided_until.borrow_and_update();
+            if tokio::time::timeout_at(deadline.into(), undecided_until.changed())
+                .await
+                .is_err()
+            {
+                return;
+            }
         }
     }
 
@@ -190,8 +223,13 @@ impl<'a> Waiter<'a> {
                 if let Err(error) = lock.create(&claims.store).await {
                     return Err(to_cli_error(&claims.server, request, error.into()).await);
                 }
+                self.defer_timeout(RESPONSE_TIMEOUT_MIN);
             }
+
+            let sent = Instant::now();
             let claim = self.enqueue(claims, request).await?;
+            self.defer_timeout((sent.elapsed() * DECISION_WRITES).min(DECISION_TIMEOUT));
+
             let Some(claim) = self.decided(claims, request, claim).await? else {
                 continue;
             };
@@ -242,6 +280,7 @@ impl<'a> Waiter<'a> {
                 None => {
                     self.origin.set(Origin::Created);
                     self.session.replace(Some(new.spec.session.clone()));
+                    self.defer_timeout(RESPONSE_TIMEOUT_MIN);
                     match claims.retry(|| claims.store.create(&new)).await {
                         Ok(claim) => return end_time::ensure_stored(&claim).map(|()| claim),
                         Err(StoreError::Exists(_)) => {}
@@ -264,6 +303,9 @@ impl<'a> Waiter<'a> {
             return Ok(Some(claim));
         }
         let report = |read: Result<&ClaimVersion, &StoreError>| {
+            if read.is_ok_and(|claim| !claim.status.reason.is_empty()) {
+                self.defer_timeout(Duration::ZERO);
+            }
             let message = match read.map(|it| &it.status) {
                 Ok(it)
                     if it.phase != ClaimPhase::Pending
@@ -342,7 +384,7 @@ impl<'a> Waiter<'a> {
             let message = format!("failed to hold {request}: the API server is not responding");
             return with_exit_code(exit::FAILED, message);
         }
-        if request.timeout == Some(Duration::ZERO) && waited >= TRY_ONCE_TIMEOUT {
+        if request.timeout == Some(Duration::ZERO) && waited >= DECISION_TIMEOUT {
             let message = format!(
                 "failed to hold {request}: no controller is responding; run `sluice check`"
             );
