@@ -174,6 +174,13 @@ impl Client {
         self.engine().health.current()
     }
 
+    /// Returns whether the latest request for a claim got a response, so that its release is worth
+    /// waiting for.
+    #[doc(hidden)]
+    pub fn is_server_responding(&self) -> bool {
+        self.engine().responsiveness().is_responding()
+    }
+
     /// Returns the namespace of the client's claims, which is `embedded` for an in-process client.
     pub fn namespace(&self) -> &str {
         self.engine().store().namespace()
@@ -184,7 +191,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().claim_for(&wanted);
-        let waited = self.engine().responsive_part(waited);
+        let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {
             explain::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };
@@ -196,7 +203,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().claim_for(&wanted);
-        let waited = self.engine().responsive_part(waited);
+        let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {
             explain::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };

@@ -33,7 +33,7 @@ pub(super) fn diagnose(
         true => Some(name.clone()),
         false => engine.claim_for(&wanted),
     };
-    let waited = engine.responsive_part(waited);
+    let waited = engine.waited_for_controller(waited);
     let key = (wanted.clone(), waited.as_secs(), probe);
     let read = async move {
         let store = store.as_ref();

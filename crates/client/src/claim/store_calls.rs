@@ -31,9 +31,18 @@ pub(super) async fn send(
     let position = engine.watch.position();
 
     let sent = Instant::now();
+    if is_create {
+        engine
+            .responsiveness()
+            .on_create_sent(engine.now().monotonic);
+    }
     let response = with_timeout(timeout, call_store(engine, name, plan, request)).await;
 
     let is_unknown = matches!(response, Err(StoreError::Unknown(_)));
+    engine.responsiveness().on_request_finished(!is_unknown);
+    if is_create {
+        engine.responsiveness().on_create_finished(sent.elapsed());
+    }
     if is_create && (is_unknown || sent.elapsed() >= HEDGE_AFTER) {
         engine.record_in_doubt(name);
     }

@@ -16,6 +16,7 @@
 //! | `idle_claims_file` | lists unused claims, in case this process is killed |
 //! | `admission` | bounds the number of pending claims on each limit |
 //! | `health` | whether the API server and a controller respond |
+//! | `responsiveness` | how slow the API server is |
 //! | `watch_status` | whether the claim watch works |
 //! | `single_flight` | lets concurrent callers share one read |
 //! | `shutdown` | graceful shutdown |
@@ -30,6 +31,7 @@ pub(crate) mod host_id;
 pub(crate) mod idle_claims_file;
 pub(crate) mod name_lock;
 mod registry;
+mod responsiveness;
 mod shutdown;
 mod single_flight;
 mod thread;
@@ -61,6 +63,7 @@ pub use name_lock::LockedName;
 pub(crate) use name_lock::{NUMBERS_MAX, NameLock, NameLocks};
 use registry::RegistryEntry;
 pub(crate) use registry::{Registration, TaskCountGuard};
+use responsiveness::Responsiveness;
 pub use shutdown::DrainReport;
 use single_flight::SingleFlight;
 pub(crate) use thread::{Thread, is_io_thread};
@@ -104,6 +107,7 @@ pub(crate) struct Engine {
     pub(crate) admission: Admission,
     /// Whether the API server and a controller respond.
     pub(crate) health: HealthMonitor,
+    responsiveness: Mutex<Responsiveness>,
     /// The diagnoses in flight, by request, seconds waited, and whether the API server is probed.
     pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, bool), Diagnosis>,
     /// The reads of rate limits in flight.
@@ -171,6 +175,7 @@ impl Engine {
                 SeededBug::LaterClaimsCountAsAhead,
             )),
             health: HealthMonitor::default(),
+            responsiveness: Mutex::default(),
             diagnoses: SingleFlight::default(),
             limit_reads: SingleFlight::default(),
             claim_names: NameLocks::default(),
@@ -183,6 +188,17 @@ impl Engine {
 
     fn inner(&self) -> MutexGuard<'_, EngineState> {
         locked(&self.inner)
+    }
+
+    pub(crate) fn responsiveness(&self) -> MutexGuard<'_, Responsiveness> {
+        locked(&self.responsiveness)
+    }
+
+    /// Returns the part of a wait that neither an unreachable nor a slow API server explains.
+    pub(crate) fn waited_for_controller(&self, waited: Duration) -> Duration {
+        let responsive = self.responsive_part(waited);
+        self.responsiveness()
+            .unexplained_part(responsive, self.now().monotonic)
     }
 
     /// Returns whether a test has enabled this seeded bug.
