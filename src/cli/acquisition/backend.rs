@@ -32,9 +32,9 @@ use crate::client::store::Wanted;
 use crate::client::{Client, Health, Pod, Request, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind};
 
-/// Timeout for closing the client if nothing was granted. Slots granted later are freed when the
-/// lease expires.
-const EMPTY_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for closing the client if the API server is not responding. Its claims are left to
+/// expire.
+const OUTAGE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum time allowed for connecting, so that a short `--timeout` does not fail where
 /// `--timeout 0` succeeds. It covers one `Retry-After` of a second.
@@ -60,8 +60,8 @@ pub(in crate::cli) struct Backend {
     connected: OnceCell<Connected>,
     /// The request, once its worker is resolved.
     resolved: OnceLock<ValidatedRequest>,
-    /// Whether slots are held, in which case closing waits longer for their release.
-    granted: Arc<AtomicBool>,
+    /// Whether the command has already waited for its release, so that closing need not.
+    was_release_awaited: Arc<AtomicBool>,
     /// The time of the last controller health check, and its warning if no controller is running.
     controller_warning: Mutex<Option<(Instant, Option<String>)>>,
 }
@@ -100,7 +100,7 @@ impl Backend {
             warn,
             connected: OnceCell::new(),
             resolved: OnceLock::new(),
-            granted: Arc::default(),
+            was_release_awaited: Arc::default(),
             controller_warning: Mutex::default(),
         })
     }
@@ -139,7 +139,6 @@ impl Backend {
         };
         match result {
             Ok(slots) => {
-                self.granted.store(!slots.is_bypassed(), Ordering::Relaxed);
                 if let Some((requested, (_, lease))) = ask.lease.zip(slots.lease())
                     && lease < requested
                 {
@@ -158,7 +157,7 @@ impl Backend {
                     slots,
                     name_variables,
                     namespace: self.namespace().to_owned(),
-                    granted: Arc::clone(&self.granted),
+                    was_release_awaited: Arc::clone(&self.was_release_awaited),
                 })
             }
             Err(error) => Err(acquire_error::to_cli_error(&it.server, &ask, error).await),
@@ -188,11 +187,7 @@ impl Backend {
             None => rate.acquire().await.map_err(Into::into),
         };
         match result {
-            Ok(()) => {
-                let is_granted = it.client.health() == Health::Healthy;
-                self.granted.store(is_granted, Ordering::Relaxed);
-                Ok(())
-            }
+            Ok(()) => Ok(()),
             Err(error) => Err(acquire_error::to_cli_error(&it.server, &request, error).await),
         }
     }
@@ -368,12 +363,15 @@ impl Backend {
         let Some(Connected { client, .. }) = self.connected.into_inner() else {
             return;
         };
-        let timeout = match self.granted.load(Ordering::Relaxed) {
-            true => RELEASE_TIMEOUT,
-            false => EMPTY_CLOSE_TIMEOUT,
-        };
         // The warning about the outage has covered a claim that cannot be released.
         let is_reported = client.health() != Health::Healthy;
+        let can_release =
+            client.is_server_responding() && !self.was_release_awaited.load(Ordering::Relaxed);
+        let timeout = if can_release {
+            RELEASE_TIMEOUT
+        } else {
+            OUTAGE_CLOSE_TIMEOUT
+        };
         let report = client.close(timeout).await;
         if !report.is_clean() && !is_reported {
             output::print_stderr(format_args!(

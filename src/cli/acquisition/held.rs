@@ -14,7 +14,7 @@ use crate::cli::process::signals::Signals;
 use crate::client::{Slots, Token};
 
 /// Timeout for releasing the slots after the command exits.
-pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(in crate::cli) const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The release timeout for slots held on behalf of a pod. Much longer, because they are otherwise
 /// not freed until the pod terminates.
 const POD_RELEASE_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -31,8 +31,8 @@ pub(in crate::cli) struct Held {
     pub(super) namespace: String,
     /// The environment variables for the slot names.
     pub(in crate::cli) name_variables: NameVariables,
-    /// Whether slots are held, in which case closing the client waits longer for their release.
-    pub(super) granted: Arc<AtomicBool>,
+    /// Set once the release has been awaited, so that closing the client does not wait again.
+    pub(super) was_release_awaited: Arc<AtomicBool>,
 }
 
 impl Held {
@@ -91,7 +91,7 @@ impl Held {
                 Err(format!("the API server did not respond within {} s", timeout.as_secs()))
             }
         };
-        self.granted.store(false, Ordering::Relaxed);
+        self.was_release_awaited.store(true, Ordering::Relaxed);
         released
     }
 }

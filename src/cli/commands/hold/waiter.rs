@@ -15,6 +15,7 @@ use super::manifest;
 use crate::api::ClaimPhase;
 use crate::cli::acquisition::acquire_error::to_cli_error;
 use crate::cli::acquisition::backend::{Backend, Detail, limit_key};
+use crate::cli::acquisition::held::RELEASE_TIMEOUT;
 use crate::cli::acquisition::request_args::ValidatedRequest;
 use crate::cli::acquisition::warnings;
 use crate::cli::args::target::qualified_args;
@@ -31,8 +32,6 @@ use crate::ledger::Reason;
 
 /// The most writes that the controller needs to grant a free limit, if that is new.
 const DECISION_WRITES: u32 = 5;
-/// Timeout for cancelling the claim.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before reading a claim again that another client or the controller is changing.
 const CONFLICT_DELAY: Duration = Duration::from_millis(300);
 /// How often a lock that is created on demand may be deleted as idle before the claim finds it.
@@ -416,7 +415,7 @@ impl<'a> Waiter<'a> {
         if self.origin.get() == Origin::Confirmed && !matches!(error, CliError::Killed { .. }) {
             return error;
         }
-        let releasing = tokio::time::timeout(CLEANUP_TIMEOUT, self.release(claims, &session));
+        let releasing = tokio::time::timeout(RELEASE_TIMEOUT, self.release(claims, &session));
         if matches!(signals.unless_interrupted(releasing).await, Some(Ok(true))) {
             return error;
         }
