@@ -74,3 +74,17 @@ def test_paused_name_is_skipped_and_reported() -> None:
             assert resumed.name("env") == "amber"
     with pytest.raises(ValueError, match="cannot be removed"):
         client.define({"env": 2})
+
+
+@pytest.mark.parametrize("worker", ["GPU_small", "Worker_1", "worker-1"])
+def test_key_accepts_every_worker_name(worker: str) -> None:
+    client = sluice.embedded({"gpu:*": ["amber"]})
+    key = f"gpu:{worker}"
+    with client.concurrency(key) as slots:
+        assert slots.token(key) == slots.token("gpu") is not None
+        assert slots.name(key) == "amber"
+        limit = client.look(key)
+        assert limit
+        assert limit.held == 1
+        with pytest.raises(sluice.NotFree):
+            client.worker(worker).concurrency("gpu", wait=False).acquire()

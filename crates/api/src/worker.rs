@@ -81,6 +81,25 @@ pub fn with_names(text: &str) -> String {
     })
 }
 
+/// Replaces the worker name that ends each key in a list such as `gpu:GPU_small=2, db` with its
+/// [`segment`]. Valid keys and all other text are unchanged.
+#[doc(hidden)]
+pub fn with_segments(list: &str) -> Cow<'_, str> {
+    if !list.contains(':') {
+        return list.into();
+    }
+    let map_entry = |entry: &str| {
+        let key = entry.split('=').next()?.trim_end();
+        let amount = entry.strip_prefix(key)?;
+        let (family, name) = key.rsplit_once(':')?;
+        Some(format!("{family}:{}{amount}", segment(name).ok()?))
+    };
+    let entries = list
+        .split(',')
+        .map(|entry| map_entry(entry).unwrap_or_else(|| entry.to_owned()));
+    entries.collect::<Vec<_>>().join(",").into()
+}
+
 /// Returns a warning about the first setting of a family that matches no pod. `family` is its
 /// object name. The `family-hint` admission policy has the same rules.
 #[doc(hidden)]
@@ -199,6 +218,17 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn only_worker_names_in_a_list_are_mapped() {
+        assert_eq!(
+            with_segments("db, team/api:big_co =2"),
+            "db, team/api:big-co-4322f781 =2"
+        );
+        for unchanged in ["Big_co", "gpu:worker-1=2", "gpu:a b", "gpu:", "GPU:a"] {
+            assert_eq!(with_segments(unchanged), unchanged);
+        }
+    }
 
     #[test]
     fn stored_segments_never_change() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use sluice_api::claim::MIN_LEASE_DURATION_SECONDS;
 use sluice_api::key::{QualifiedKey, quoted};
+use sluice_api::worker::with_segments;
 use tracing::warn;
 
 use crate::client::Client;
@@ -52,7 +53,7 @@ impl Client {
             return warn!(target: "sluice::client", "back_off: {error}");
         }
         for key in keys.keys() {
-            if let Err(why) = self.start_back_off(&key, time.min(BACK_OFF_MAX)) {
+            if let Err(why) = self.start_back_off(&with_segments(&key), time.min(BACK_OFF_MAX)) {
                 warn!(target: "sluice::client", "back_off: failed to suspend limit {}: {why}", quoted(&key));
             }
         }

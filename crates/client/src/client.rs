@@ -7,6 +7,7 @@ use crate::data::{Draft, Health, Keys, LimitStatus, Pod, SeededBug, Wanted, reso
 use crate::engine::{DrainReport, Engine};
 use crate::reuse::{BackOffs, RateDebt, ReuseCache};
 use crate::store::{Pace, Store, explain, find_lock};
+use sluice_api::worker::with_segments;
 use tokio::sync::Notify;
 
 /// A handle for acquiring slots and locks.
@@ -135,7 +136,11 @@ impl Client {
     /// # }
     /// ```
     pub async fn look(&self, keys: impl Keys) -> Vec<LimitStatus> {
-        self.statuses(false, keys.keys()).await
+        let keys = keys
+            .keys()
+            .into_iter()
+            .map(|key| with_segments(&key).into_owned());
+        self.statuses(false, keys.collect()).await
     }
 
     /// Like [`Client::look`], for locks.

@@ -15,6 +15,7 @@ use crate::request::{LimitTemplate, Request};
 use crate::reuse::Spend;
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::key::QualifiedKey;
+use sluice_api::worker::with_segments;
 
 /// The maximum absolute amount for one call to [`Client::spent`].
 const SPENT_MAX: i64 = 1_000_000;
@@ -76,6 +77,7 @@ impl Client {
     pub fn spent(&self, keys: impl Keys, slots: i64) {
         let clamped = slots.clamp(-SPENT_MAX, SPENT_MAX);
         for key in keys.keys() {
+            let key = with_segments(&key);
             if let Err(why) = QualifiedKey::check(&key) {
                 warn!(target: "sluice::client", "spent: invalid limit key {key:?}: {why}");
                 continue;

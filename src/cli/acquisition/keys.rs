@@ -6,6 +6,7 @@ use super::request_args::{LockOptions, Subcommand};
 use crate::api::key::{Key, LOCK_MODE_SEGMENTS, quoted};
 use crate::api::names;
 use crate::api::request::{self, Amount, Mention, MentionKind, Problem};
+use crate::api::worker::with_segments;
 use crate::cli::args::{kind, target};
 use crate::cli::error::CliError;
 use crate::client::OnDemandLock;
@@ -33,7 +34,11 @@ pub(super) fn parse(
             )));
         }
     }
-    let mut mentions = parse_list(names::SLOTS, slots_label, slots)?;
+    let slots: Vec<String> = slots
+        .iter()
+        .map(|it| with_segments(it).into_owned())
+        .collect();
+    let mut mentions = parse_list(names::SLOTS, slots_label, &slots)?;
     let mut on_demand = OnDemandNames::new();
     if options.create {
         for name in locks {

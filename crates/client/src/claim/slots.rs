@@ -10,6 +10,7 @@ use crate::data::{
 };
 use crate::engine::Engine;
 use crate::hold::{Hold, Intent};
+use sluice_api::worker::with_segments;
 
 /// An RAII guard for acquired slots and locks.
 ///
@@ -99,12 +100,25 @@ impl Slots {
     }
 
     /// Returns the fencing token for the limit or lock with this key, or for the [`OnDemandLock`]
-    /// with this name.
+    /// with this name. For a worker's limit, the key of its family suffices if only one is held.
     pub fn token(&self, key: &str) -> Option<i64> {
         let tokens = self.tokens();
         let find = |key: &str| tokens.iter().find(|token| token.key == key);
         let found = find(key).or_else(|| find(&OnDemandLock::new(key).key().ok()?));
-        found.map(|token| token.token)
+        if let Some(token) = found.or_else(|| find(&with_segments(key))) {
+            return Some(token.token);
+        }
+
+        let is_worker = |token: &&Token| {
+            !token.lock
+                && token
+                    .key
+                    .rsplit_once(':')
+                    .is_some_and(|(family, _)| family == key)
+        };
+        let mut workers = tokens.iter().filter(is_worker);
+        let first = workers.next()?;
+        workers.next().is_none().then_some(first.token)
     }
 
     /// Returns the name of the slot that is held of a limit with slot names.
@@ -169,7 +183,8 @@ impl Slots {
     /// ```
     pub fn names(&self, key: &str) -> Result<Vec<String>, NameError> {
         let held = self.held.as_ref();
-        let query = NameQuery::new(key, held.map_or("", |it| it.engine.store().namespace()));
+        let key = with_segments(key);
+        let query = NameQuery::new(&key, held.map_or("", |it| it.engine.store().namespace()));
         let found = held.and_then(|held| held.hold.slot_names().find(&query));
         let found = found.ok_or_else(|| query.error(&self.tokens(), &self.missing()));
         // Checked last, because an in-process store forgets the grant of a lost claim.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use sluice_api::names;
 use sluice_api::request::{self, Amount, Mention, Problem};
 use sluice_api::status::LockMode;
+use sluice_api::worker::with_segments;
 
 /// Parses limits such as `db`, `db=2` or `licences/matlab=2, gpu`. A limit without a number gets
 /// `slots`.
@@ -19,7 +20,7 @@ pub fn limit_entries(text: String, slots: u32) -> Vec<(String, u32)> {
         }
         _ => Some((key_of(mention), slots)),
     };
-    let parsed = needs_parsing(&text).then(|| parse(names::SLOTS, &text).ok());
+    let parsed = needs_parsing(&text).then(|| parse(names::SLOTS, &with_segments(&text)).ok());
     let entries = parsed.flatten().and_then(|mentions| {
         let entries = mentions.iter().zip(text.split(',')).map(entry);
         entries.collect::<Option<Vec<_>>>()
