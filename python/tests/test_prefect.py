@@ -67,6 +67,47 @@ def test_signatures_match_prefect(module: str) -> None:
         assert shapes[0] == shapes[1]
 
 
+def test_create_if_missing_creates_a_limit_that_is_not_enforced(sluice_limits: SetLimits) -> None:
+    client = sluice_limits({"cpu:*": 1})
+    with sync.concurrency("fresh", occupy=3, strict=True, create_if_missing=True), sync.concurrency("fresh"):
+        limit = client.look("fresh")
+        assert limit
+        assert limit.slots == 1
+    asyncio.run(drop_in_async.rate_limit("fresh-rate", strict=True, create_if_missing=True))
+    assert client.look("fresh-rate")
+    sync.rate_limit("absent", create_if_missing=False)
+    assert client.look("absent") is None
+    with sync.concurrency("cpu:new", create_if_missing=True), pytest.raises(sluice.NotFree):
+        client.concurrency("cpu:new", wait=False).acquire()
+
+
+def test_create_if_missing_warns_without_permission(
+    sluice_limits: SetLimits, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    sluice_limits({})
+    concurrency = sluice.Client.concurrency
+
+    def deny_creation(client: sluice.Client, *args: Any, **options: Any) -> sluice.Request:
+        if "create" in options:
+            raise sluice.Forbidden("cannot create concurrencylimits")
+        return concurrency(client, *args, **options)
+
+    monkeypatch.setattr(sluice.Client, "concurrency", deny_creation)
+    with sync.concurrency("denied", create_if_missing=True):
+        assert "['denied'] do not exist" in caplog.text
+
+
+def test_mapping_that_selects_another_worker_warns_once(
+    sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture
+) -> None:
+    sluice_limits({"tpu:*": 1, "team:my-tag": 1})
+    for name in ["tpu:TPU_small", "tpu:TPU_small", "tpu:large", "team:My_Tag"]:
+        with sync.concurrency(name):
+            pass
+    [warning] = [message for message in caplog.messages if "different worker" in message]
+    assert "'tpu:TPU_small' is mapped to 'tpu:tpu-small'" in warning
+
+
 def test_flows_and_tasks_take_slots(sluice_limits: SetLimits, events: list[tuple[str, dict[str, str]]]) -> None:
     client = sluice_limits({"db-writes": 2, "api": "5/s"})
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import inspect
+import re
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeVar
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
@@ -40,8 +42,24 @@ ADVICE = {
 }
 """The advice for each cause of an error, where Prefect's parameters differ from Sluice's."""
 
+NOT_ENFORCED = {"slots": 1, "mode": "Disabled"}
+"""The spec for `create_if_missing`. Prefect creates an inactive limit of one slot."""
+WORKER_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
+
 _names: dict[str, str] = {}
+_checked_workers: set[str] = set()
+_creation_attempts: WeakKeyDictionary[sluice.Client, dict[str, float]] = WeakKeyDictionary()
 _sizes: WeakKeyDictionary[sluice.Client, dict[str, tuple[float, str | None]]] = WeakKeyDictionary()
+
+F = TypeVar("F", bound=Callable[..., object])
+
+
+def with_current_signature(function: F) -> F:
+    """Omits `create_if_missing` from the reported signature. It is accepted, but Prefect has removed it."""
+    signature = inspect.signature(function)
+    parameters = [it for it in signature.parameters.values() if it.name != "create_if_missing"]
+    function.__dict__["__signature__"] = signature.replace(parameters=parameters)
+    return function
 
 
 def key_of(name: str) -> str:
@@ -165,7 +183,47 @@ class Call:
     def uncached(self) -> list[str]:
         """Returns the limits whose size is not cached or is stale."""
         known = _sizes.setdefault(self._client, {})
-        return [key for key in self.keys if key not in known or known[key][0] < time.monotonic() - SIZE_TTL]
+        keys = [*self.keys, *self._remapped_workers().values()]
+        return [key for key in keys if key not in known or known[key][0] < time.monotonic() - SIZE_TTL]
+
+    def _remapped_workers(self) -> dict[str, str]:
+        """Returns the unchecked keys whose mapping changes what may be a worker's name, each with its family."""
+        families = {}
+        for key, name in self.keys.items():
+            family, _, segment = key.rpartition(":")
+            worker = name.rpartition(":")[2]
+            if ":" in name and family and worker != segment and WORKER_NAME.fullmatch(worker):
+                families[key] = family
+        return {key: family for key, family in families.items() if key not in _checked_workers}
+
+    def warn_about_remapped_workers(self) -> None:
+        """Warns once per name that selects another worker than the pod label would. Needs the cached sizes."""
+        for key, family in self._remapped_workers().items():
+            _checked_workers.add(key)
+            if _sizes[self._client][family][1] is not None:
+                name = self.keys[key]
+                logger().warning(
+                    f"Concurrency limit {name!r} is mapped to {key!r}. If {family!r} has perWorker, that is a "
+                    f"different worker; to share its slots and overrides, use sluice.concurrency({name!r})."
+                )
+
+    def to_create(self) -> list[str]:
+        """Returns the missing limits whose creation has not failed recently. Needs the cached sizes."""
+        attempts = _creation_attempts.setdefault(self._client, {})
+        missing = [key for key in self.keys if _sizes[self._client][key][1] is None]
+        return [key for key in missing if key not in attempts or attempts[key] < time.monotonic() - SIZE_TTL]
+
+    def create(self, key: str) -> None:
+        """Creates a limit that is not enforced. Without permission, the limit remains missing."""
+        with suppress(sluice.Forbidden, sluice.NotFree):
+            # The controller creates a worker's limit at its first request, and nothing must replace that.
+            with self._client.concurrency(key, wait=False, if_missing="ignore") as slots:
+                is_missing = bool(slots.missing)
+            if is_missing:
+                self._client.concurrency(key, wait=False, create=NOT_ENFORCED).acquire().release()
+        _creation_attempts[self._client][key] = time.monotonic()
+        # The size is read again after the acquisition.
+        _sizes[self._client][key] = float("-inf"), None
 
     @contextmanager
     def caching_size(self, key: str) -> Iterator[list[sluice.Limit | None]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING
@@ -12,7 +13,7 @@ import sluice
 from sluice._aio import settled
 
 from ._block import warn_if_collected
-from ._common import Call, holder_of, if_missing, lease_of
+from ._common import Call, holder_of, if_missing, lease_of, with_current_signature
 
 if TYPE_CHECKING:
     from prefect.client.schemas.objects import ConcurrencyLeaseHolder
@@ -22,6 +23,7 @@ __all__ = ["AcquireConcurrencySlotTimeoutError", "ConcurrencySlotAcquisitionErro
 
 
 @asynccontextmanager
+@with_current_signature
 async def concurrency(
     names: str | list[str],
     occupy: int = 1,
@@ -31,12 +33,16 @@ async def concurrency(
     strict: bool = False,
     holder: ConcurrencyLeaseHolder | None = None,
     raise_on_lease_renewal_failure: bool | None = None,
+    *,
+    create_if_missing: bool | None = None,
 ) -> AsyncGenerator[sluice.Slots | None, None]:
     """Holds slots of the named limits while the body runs."""
     if not names:
         yield None
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    if create_if_missing:
+        await create_missing(call)
     request = sluice.concurrency(
         list(call.keys),
         occupy,
@@ -76,16 +82,21 @@ async def held(call: Call, request: sluice.Request, *, fails: bool) -> AsyncGene
             call.emit("released", keys, events)
 
 
+@with_current_signature
 async def rate_limit(
     names: str | list[str],
     occupy: int = 1,
     timeout_seconds: float | None = None,
     strict: bool = False,
+    *,
+    create_if_missing: bool | None = None,
 ) -> None:
     """Takes slots from the named rate limits, waiting until they are available."""
     if not names:
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    if create_if_missing:
+        await create_missing(call)
     holder = holder_of(None)
     with call.acquiring():
         await sluice.arate_limit(
@@ -102,3 +113,12 @@ async def load_sizes(call: Call) -> None:
     for key in call.uncached():
         with call.caching_size(key) as found:
             found.append((await settled(sluice.client()._look([key], False)))[0])
+    call.warn_about_remapped_workers()
+
+
+async def create_missing(call: Call) -> None:
+    """Implements Prefect 3.0's `create_if_missing`."""
+    await load_sizes(call)
+    for key in call.to_create():
+        with call.acquiring():
+            await asyncio.to_thread(call.create, key)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import sluice
 
 from ._block import guarded, warn_if_collected
-from ._common import Call, holder_of, if_missing, lease_of
+from ._common import Call, holder_of, if_missing, lease_of, with_current_signature
 
 if TYPE_CHECKING:
     from prefect.client.schemas.objects import ConcurrencyLeaseHolder
@@ -19,6 +19,7 @@ __all__ = ["concurrency", "rate_limit"]
 
 
 @guarded
+@with_current_signature
 def concurrency(
     names: str | list[str],
     occupy: int = 1,
@@ -28,12 +29,16 @@ def concurrency(
     strict: bool = False,
     holder: ConcurrencyLeaseHolder | None = None,
     raise_on_lease_renewal_failure: bool | None = None,
+    *,
+    create_if_missing: bool | None = None,
 ) -> Generator[sluice.Slots | None, None, None]:
     """Holds slots of the named limits while the body runs."""
     if not names:
         yield None
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    if create_if_missing:
+        create_missing(call)
     request = sluice.concurrency(
         list(call.keys),
         occupy,
@@ -73,16 +78,21 @@ def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluic
             call.emit("released", keys, events)
 
 
+@with_current_signature
 def rate_limit(
     names: str | list[str],
     occupy: int = 1,
     timeout_seconds: float | None = None,
     strict: bool = False,
+    *,
+    create_if_missing: bool | None = None,
 ) -> None:
     """Takes slots from the named rate limits, blocking until they are available."""
     if not names:
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    if create_if_missing:
+        create_missing(call)
     with call.acquiring():
         sluice.rate_limit(
             list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder_of(None)
@@ -98,3 +108,12 @@ def load_sizes(call: Call) -> None:
     for key in call.uncached():
         with call.caching_size(key) as found:
             found.append(sluice.client()._look([key], False).wait()[0])
+    call.warn_about_remapped_workers()
+
+
+def create_missing(call: Call) -> None:
+    """Implements Prefect 3.0's `create_if_missing`."""
+    load_sizes(call)
+    for key in call.to_create():
+        with call.acquiring():
+            call.create(key)
