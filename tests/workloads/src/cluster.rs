@@ -45,6 +45,10 @@ struct State {
     server: Server,
     rng: Rng,
     busy_until: Instant,
+    /// The additional time before each write is applied, as with a slow admission webhook.
+    write_delay: Duration,
+    /// Whether the create of a claim has failed or was slow enough to be hedged.
+    had_doubtful_create: bool,
     /// Dropping it stops the controller.
     controller: JoinSet<()>,
 }
@@ -76,6 +80,8 @@ impl Cluster {
                 server,
                 rng: Rng::new(workload.seed),
                 busy_until: started,
+                write_delay: Duration::ZERO,
+                had_doubtful_create: false,
                 controller: JoinSet::new(),
             }),
         }));
@@ -91,6 +97,18 @@ impl Cluster {
             // A controller that exits makes the run miss its deadline.
             let _ = controller::run(config, transport, stopped).await;
         });
+    }
+
+    pub(crate) fn set_write_delay(&self, delay: Duration) {
+        self.state().write_delay = delay;
+    }
+
+    pub(crate) fn record_doubtful_create(&self) {
+        self.state().had_doubtful_create = true;
+    }
+
+    pub(crate) fn had_doubtful_create(&self) -> bool {
+        self.state().had_doubtful_create
     }
 
     /// Kills the controller.
@@ -181,7 +199,7 @@ impl Cluster {
     fn enqueue_write(&self) -> Instant {
         let mut state = self.state();
         state.busy_until = state.busy_until.max(Instant::now()) + WRITE_TIME;
-        state.busy_until
+        state.busy_until + state.write_delay
     }
 
     /// Streams the changes from now on that `select` maps to an event, each after the network latency.

@@ -3,7 +3,8 @@
 //! [`generate()`] and [`generate_focused`] each turn a seed into a [`Workload`]. [`check()`] runs it twice on the modelled
 //! API server of `sluice-sim`, once with a dedicated claim per acquisition and once with every optimisation on, and
 //! verifies safety, progress, errors, cost and the absence of leaks. One thread runs everything, so a seed replays
-//! exactly. [`Outage`] and [`Disturbance`] check the options for an outage, which have no baseline.
+//! exactly. [`Outage`] and [`Disturbance`] check the options for an outage, which have no baseline. [`sweep`] runs
+//! each operation of the SDK with one failed request, and on a slow server.
 //! docs/internals/testing.md lists the assumptions.
 
 mod check;
@@ -15,6 +16,7 @@ mod outage;
 mod outcome;
 mod run;
 mod store;
+pub mod sweep;
 pub mod workload;
 
 pub use check::{Violation, check, check_run, violations};

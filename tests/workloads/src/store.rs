@@ -17,13 +17,17 @@ use sluice::controller::transport::{Address, Failure, Kind, PatchOperation, Subr
 use sluice::ledger::{Level, LimitKey, LimitKind, LimitSpec, Mode};
 use sluice_client::convert::{api_decay, limit_spec, lock_spec};
 use sluice_client::store::{
-    ClaimAt, ClaimVersion, Found, LimitStatus, NewClaim, Store, StoreError, Swap, Wanted, Watched,
+    ClaimAt, ClaimVersion, Found, LimitStatus, NameStatus, NewClaim, Store, StoreError, Swap,
+    Wanted, Watched,
 };
 use sluice_sim::server::{Change, SeenClaim, Server, Writer};
 
 use crate::cluster::{Cluster, GUEST_NAMESPACE};
 use crate::limit_spec::NAMESPACE;
 use crate::workload::Process;
+
+/// When the real transport sends a copy of a request.
+const HEDGE_AFTER: Duration = Duration::from_secs(1);
 
 /// The connection of one process to the simulated cluster.
 #[derive(Debug)]
@@ -41,6 +45,8 @@ pub(crate) struct Connection {
     /// Watches that started before the latest increment deliver nothing.
     watch_epoch: Arc<AtomicUsize>,
     reads: AtomicUsize,
+    requests: AtomicUsize,
+    creates: AtomicUsize,
 }
 
 /// How a working connection is impaired.
@@ -50,6 +56,21 @@ pub(crate) struct Degradation {
     pub(crate) delay: Duration,
     /// If set, every request gets a 429 with this `Retry-After`.
     pub(crate) retry_after: Option<Duration>,
+    /// The number of the one request that fails, counting from 0, and its fault.
+    pub(crate) fault: Option<(usize, Fault)>,
+}
+
+/// How one request fails.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    /// The response is a 429.
+    Throttled,
+    /// The response is a 503, or the connection closes before the request is applied.
+    NotApplied,
+    /// The connection closes after the request is applied.
+    ResponseLost,
+    /// The transport's copy gets the response, and the original is delivered after this long.
+    Late(Duration),
 }
 
 impl Connection {
@@ -76,6 +97,8 @@ impl Connection {
             degradation: Mutex::default(),
             watch_epoch: Arc::default(),
             reads: AtomicUsize::new(0),
+            requests: AtomicUsize::new(0),
+            creates: AtomicUsize::new(0),
         })
     }
 
@@ -105,7 +128,53 @@ impl Connection {
         self.reads.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of requests that were sent.
+    pub(crate) fn requests(&self) -> usize {
+        self.requests.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of creates that were sent for claims.
+    pub(crate) fn creates(&self) -> usize {
+        self.creates.load(Ordering::Relaxed)
+    }
+
+    /// Sends a request, and injects the fault that is planned for it.
     async fn send<T: Send + 'static>(
+        &self,
+        is_write: bool,
+        handle: impl FnOnce(&mut Server) -> Result<T, StoreError> + Clone + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let number = self.requests.fetch_add(1, Ordering::Relaxed);
+        let planned = self.degradation().fault;
+        let Some((_, fault)) = planned.filter(|(target, _)| *target == number) else {
+            return self.deliver(is_write, handle).await;
+        };
+
+        let why = format!("{fault:?}");
+        match fault {
+            Fault::Throttled => Err(StoreError::Busy {
+                why,
+                pause: Duration::from_secs(1),
+            }),
+            Fault::NotApplied => Err(StoreError::Unknown(why)),
+            Fault::ResponseLost => {
+                let _ = self.deliver(is_write, handle).await;
+                Err(StoreError::Unknown(why))
+            }
+            Fault::Late(delay) => {
+                let cluster = self.cluster.clone();
+                let original = handle.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(delay).await;
+                    cluster.request(is_write, original).await
+                });
+                tokio::time::sleep(HEDGE_AFTER).await;
+                self.deliver(is_write, handle).await
+            }
+        }
+    }
+
+    async fn deliver<T: Send + 'static>(
         &self,
         is_write: bool,
         handle: impl FnOnce(&mut Server) -> Result<T, StoreError> + Send + 'static,
@@ -223,14 +292,20 @@ impl Store for Connection {
     ) -> Result<ClaimVersion, StoreError> {
         let (writer, claim, extension) = (self.writer, claim.clone(), extension.clone());
         let namespace = self.namespace;
-        self.send(true, move |server| {
+        let sent = self.cluster.elapsed();
+        self.creates.fetch_add(1, Ordering::Relaxed);
+        let created = self.send(true, move |server| {
             let (namespace, name) = (namespace.into(), (&*claim.name).into());
             match server.create_extended_claim(writer, &namespace, &name, &claim.spec, &extension) {
                 Ok(claim) => Ok(version(&claim)),
                 Err(failure) => Err(StoreError::Exists(failure.to_string())),
             }
-        })
-        .await
+        });
+        let created = created.await;
+        if created.is_err() || self.cluster.elapsed() >= sent + HEDGE_AFTER {
+            self.cluster.record_doubtful_create();
+        }
+        created
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
@@ -342,15 +417,20 @@ impl Store for Connection {
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        let reads = wanted.iter().map(|wanted| async {
-            let (wanted, namespace) = (wanted.clone(), self.namespace);
-            let reads_limits = self.reads_limits;
-            let status = self.send(false, move |server| {
-                status(server, &wanted, namespace, reads_limits)
-            });
-            status.await.unwrap_or_default()
-        });
+        let reads = wanted
+            .iter()
+            .map(|wanted| async { self.read_limit(wanted).await.unwrap_or_default().0 });
         futures::future::join_all(reads).await
+    }
+
+    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
+        let wanted = wanted.clone();
+        let namespace = self.namespace;
+        let reads_limits = self.reads_limits;
+        let status = self.send(false, move |server| {
+            status(server, &wanted, namespace, reads_limits)
+        });
+        Ok((status.await?, NameStatus::default()))
     }
 }
 

@@ -12,7 +12,7 @@ use sluice_client::SeededBug;
 use sluice_sim::thread_pool;
 use sluice_workloads::{
     Disturbance, Options, Outage, Violation, Workload, check, generate, generate_focused, run,
-    violations,
+    sweep, violations,
 };
 
 /// The number of seeds in `tests/run`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
@@ -110,6 +110,36 @@ fn no_pair_of_options_mistakes_a_disturbance_for_an_outage() {
         .filter_map(|it| Some(format!("{}: {it:?}", it.check().err()?)))
         .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn operations_survive_any_one_failed_request() {
+    let seeds = seeds().into_iter().step_by(100);
+    let failures: Vec<String> = seeds
+        .flat_map(|seed| sweep::failed_requests(seed, None))
+        .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn operations_survive_slow_writes() {
+    let seeds = seeds().into_iter().step_by(20);
+    let failures: Vec<String> = seeds
+        .flat_map(|seed| sweep::slow_writes(seed, None))
+        .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn finds_a_request_that_is_not_retried() {
+    let failures = sweep::failed_requests(1, Some(SeededBug::LockRequestNotRetried));
+    assert!(failures.iter().any(|it| it.starts_with("ManagedLock")));
+}
+
+#[test]
+fn finds_a_deadline_that_assumes_fast_writes() {
+    let failures = sweep::slow_writes(1, Some(SeededBug::ReportDeadlineFixed));
+    assert!(failures.iter().any(|it| it.starts_with("ShortTimeout")));
 }
 
 #[test]

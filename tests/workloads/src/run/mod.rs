@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::ready;
 use std::time::Duration;
 
+use sluice::api::claim::ClaimKind;
 use sluice::ledger::LedgerBug;
 use sluice_client::{CancellationToken, Client, Locks, SeededBug, random};
 use tokio::runtime::{Builder, Handle};
@@ -24,6 +25,8 @@ use crate::workload::{LEASE, Workload};
 const DEADLINE: Duration = Duration::from_secs(3_600);
 /// Idle claims are released within this time.
 const IDLE_RELEASED_WITHIN: Duration = Duration::from_secs(7);
+/// A take whose create may be delivered again is released after this time.
+const DOUBTFUL_TAKE_RETAINED_FOR: Duration = Duration::from_secs(10);
 /// The holder description of requests that need a dedicated claim, which the bound on pending claims does not apply to.
 pub(crate) const DEDICATED: &str = "dedicated";
 
@@ -208,12 +211,21 @@ pub(crate) async fn leaked(cluster: &Cluster, workload: &Workload) -> Vec<String
             let open = claims.filter(|it| !it.spec.release && !it.status.phase.is_final());
             let statuses = server.limits().filter_map(|limit| limit.status.read());
             let leases = statuses.flat_map(|status| status.entries());
-            open.map(|claim| format!("claim {} ({:?})", claim.uid, claim.status.phase))
+            open.map(|claim| format!("claim {} ({:?})", claim.name, claim.status.phase))
                 .chain(leases.map(|lease| format!("lease of {}", lease.uid)))
                 .collect::<Vec<String>>()
         })
     };
     sleep(IDLE_RELEASED_WITHIN).await;
+    let has_only_takes = cluster.with(|server| {
+        let mut claims = server.claims().map(|it| &it.claim);
+        claims.all(|it| {
+            it.spec.release || it.status.phase.is_final() || it.spec.kind == ClaimKind::RateLimit
+        })
+    });
+    if has_only_takes && cluster.had_doubtful_create() {
+        sleep(DOUBTFUL_TAKE_RETAINED_FOR).await;
+    }
     // The pending claims of a killed process are granted, and expire, one after the other.
     let deadline = cluster.elapsed() + LEASE * 64 * u32::from(workload.has_kills());
     while !remaining().is_empty() && cluster.elapsed() < deadline {
