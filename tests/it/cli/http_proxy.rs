@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use http::header::DATE;
-use http::{HeaderMap, Request, Response};
-use http_body_util::BodyExt as _;
+use http::header::{DATE, RETRY_AFTER};
+use http::{HeaderMap, Method, Request, Response};
+use http_body_util::{BodyExt as _, Either, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -36,11 +36,27 @@ pub(super) struct Faults {
     pub(super) stalled: usize,
     /// The offset added to every `Date` header.
     pub(super) clock_offset: SignedDuration,
+    /// The method and path of each request so far, of any kind.
+    pub(super) requests: Vec<String>,
+    /// The index in `requests` of the one request that fails, and its fault.
+    pub(super) once: Option<(usize, Fault)>,
+    /// The delay before each write of any kind. A write whose client disconnects is cancelled.
+    pub(super) write_delay: Duration,
+}
+
+/// How one request fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Status(u16),
+    ClosedBefore,
+    ClosedAfter,
+    /// The request is delivered shortly after the transport's copy.
+    Late,
 }
 
 pub(super) struct HttpProxy {
     faults: Arc<Mutex<Faults>>,
-    kubeconfig: PathBuf,
+    pub(super) kubeconfig: PathBuf,
     _listener: Listener,
     _kubectl: Process,
 }
@@ -96,6 +112,10 @@ async fn serve(client: TcpStream, upstream: SocketAddr, faults: Arc<Mutex<Faults
         async move {
             let (head, body) = request.into_parts();
             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+            if head.method != Method::GET {
+                let delay = faults.lock().unwrap().write_delay;
+                tokio::time::sleep(delay).await;
+            }
             // hyper cancels this future if the client disconnects, but a request that was sent must still reach the server.
             tokio::spawn(forward(Request::from_parts(head, body), upstream, faults)).await?
         }
@@ -111,11 +131,32 @@ async fn forward(
     request: Request<Bytes>,
     upstream: SocketAddr,
     faults: Arc<Mutex<Faults>>,
-) -> io::Result<Response<Incoming>> {
+) -> io::Result<Response<Either<Incoming, Full<Bytes>>>> {
     let faults = || faults.lock().unwrap();
     let is_sluice = request.uri().path().starts_with("/apis/sluice.dev/");
     let method = request.method().clone();
     let matches = |wanted: &str| is_sluice && method == wanted;
+
+    let fault = {
+        let mut faults = faults();
+        let index = faults.requests.len();
+        faults.requests.push(format!("{method} {}", request.uri()));
+        faults
+            .once
+            .take_if(|(target, _)| *target == index)
+            .map(|(_, fault)| fault)
+    };
+    match fault {
+        Some(Fault::Status(code)) => {
+            let response = Response::builder().status(code).header(RETRY_AFTER, 1);
+            return Ok(response
+                .body(Either::Right("try again later".into()))
+                .unwrap());
+        }
+        Some(Fault::ClosedBefore) => return Err(io::Error::other("request dropped on purpose")),
+        Some(Fault::Late) => tokio::time::sleep(Duration::from_millis(1_200)).await,
+        Some(Fault::ClosedAfter) | None => {}
+    }
 
     let is_stalled = || faults().stall.is_some_and(matches);
     if is_stalled() {
@@ -131,11 +172,11 @@ async fn forward(
     };
 
     let mut response = http_client::stream(upstream, request).await?;
-    if loses_response {
+    if loses_response || fault == Some(Fault::ClosedAfter) {
         return Err(io::Error::other("response dropped on purpose"));
     }
     shift_date(response.headers_mut(), faults().clock_offset);
-    Ok(response)
+    Ok(response.map(Either::Left))
 }
 
 fn shift_date(headers: &mut HeaderMap, offset: SignedDuration) {

@@ -37,6 +37,7 @@ mod request_status;
 mod run;
 mod server;
 mod spellings;
+mod sweep;
 mod transparency;
 mod ui;
 mod unhealthy;

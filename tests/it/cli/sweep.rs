@@ -1,0 +1,315 @@
+//! Runs each command that acquires or releases with one failed request, and with slow writes.
+//!
+//! The commands and the lock manager use the real transport. `tests/workloads/src/sweep` covers all
+//! operations of the SDK in virtual time.
+
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::Stdio;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use sluice::api::claim::ClaimKind;
+use sluice::client::{Client, LockManager as _, configuration_of};
+
+use super::hold::outcome;
+use super::http_proxy::{Fault, Faults, HttpProxy};
+use super::run::send;
+use crate::support::Fixture;
+
+const FAULTS: [Fault; 5] = [
+    Fault::Status(429),
+    Fault::Status(503),
+    Fault::ClosedBefore,
+    Fault::ClosedAfter,
+    Fault::Late,
+];
+/// How long work lasts. A create that is delivered after its process has exited holds for a lease.
+const WORK: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Run,
+    CreateLock,
+    Busy,
+    Acquire,
+    Hold,
+    Extend,
+    Release,
+    ForcedRelease,
+    Take,
+    LockManager,
+}
+
+const OPERATIONS: [Operation; 10] = [
+    Operation::Run,
+    Operation::CreateLock,
+    Operation::Busy,
+    Operation::Acquire,
+    Operation::Hold,
+    Operation::Extend,
+    Operation::Release,
+    Operation::ForcedRelease,
+    Operation::Take,
+    Operation::LockManager,
+];
+
+/// One run of an operation. Its limit, lock and hold are called `name`.
+struct Run<'a> {
+    fixture: &'a Fixture,
+    proxy: &'a HttpProxy,
+    name: String,
+}
+
+impl Run<'_> {
+    /// Runs a command through the proxy, and checks its exit code.
+    async fn disturbed(&self, line: &str, expected: i32) {
+        let line = line.replace("NAME", &self.name);
+        let mut command = self.proxy.sluice(self.fixture, &line);
+        command.env("SLUICE_WORKER", "Worker_1");
+        let (code, stderr) = outcome(command).await;
+        let requests = self.proxy.faults().requests.clone();
+        assert_eq!(code, Some(expected), "{line}: {stderr}{requests:#?}");
+    }
+
+    async fn direct(&self, line: &str) {
+        let line = line.replace("NAME", &self.name);
+        let (code, stderr) = outcome(self.fixture.sluice_here(&line)).await;
+        assert_eq!(code, Some(0), "{line}: {stderr}");
+    }
+
+    async fn block(&self) {
+        self.direct("hold lock/NAME --create --for 1h --id NAME")
+            .await;
+    }
+
+    /// Returns the claims of this run that are waiting or holding.
+    async fn open_claims(&self) -> Vec<String> {
+        let mut claims = self.fixture.all_claims().await;
+        claims.retain(|claim| {
+            let spec = &claim.spec;
+            let mut keys = spec
+                .slots
+                .iter()
+                .map(|it| &it.limit)
+                .chain(spec.locks.iter().map(|it| &it.lock));
+            let is_finished = claim.status.as_ref().is_some_and(|it| it.phase.is_final());
+            keys.any(|key| key.split(':').next() == Some(&self.name))
+                && spec.kind != ClaimKind::RateLimit
+                && !spec.release
+                && !is_finished
+        });
+        claims
+            .into_iter()
+            .filter_map(|it| it.metadata.name)
+            .collect()
+    }
+
+    async fn release_only_claim(&self) {
+        let [claim] = self.open_claims().await.try_into().expect(&self.name);
+        self.direct(&format!("release claim/{claim}")).await;
+    }
+
+    async fn check(&self, operation: Operation) {
+        match operation {
+            Operation::Run => {
+                self.fixture.family(&self.name, 1).await;
+                self.disturbed("run -q --slots NAME --timeout 0 -- sleep 1", 0)
+                    .await;
+            }
+            Operation::CreateLock => self.disturbed("lock -q NAME --create -- sleep 1", 0).await,
+            Operation::Busy => {
+                self.block().await;
+                self.disturbed(
+                    "lock -q NAME --timeout 0 --if-unavailable proceed -- true",
+                    124,
+                )
+                .await;
+                self.direct("release claim/NAME").await;
+            }
+            Operation::Acquire => {
+                self.fixture.limit(&self.name, 1).await;
+                let parent = std::process::id();
+                self.disturbed(
+                    &format!("acquire -q --slots NAME --parent {parent} --on-loss nothing"),
+                    0,
+                )
+                .await;
+                tokio::time::sleep(WORK).await;
+                self.release_only_claim().await;
+            }
+            Operation::Hold => {
+                self.disturbed("hold -q lock/NAME --create --for 1h --timeout 0", 0)
+                    .await;
+                tokio::time::sleep(WORK).await;
+                self.release_only_claim().await;
+            }
+            Operation::Extend => {
+                self.block().await;
+                self.disturbed("hold claim/NAME --for 2h", 0).await;
+                self.release_only_claim().await;
+            }
+            Operation::Release => {
+                self.block().await;
+                self.disturbed("release claim/NAME", 0).await;
+            }
+            Operation::ForcedRelease => {
+                self.block().await;
+                self.disturbed("release lock/NAME --holder NAME --force --reason sweep", 0)
+                    .await;
+            }
+            Operation::Take => self.take().await,
+            Operation::LockManager => self.manage_lock().await,
+        }
+        self.nothing_remains().await;
+    }
+
+    /// The deadline is shorter than a lease, so an expiry does not count as a release.
+    async fn nothing_remains(&self) {
+        let what = format!("the claims of {} to be released", self.name);
+        self.fixture
+            .within(30, &what, async || self.open_claims().await.is_empty())
+            .await;
+    }
+
+    async fn take(&self) {
+        let spec = json!({"slots": 2, "decay": {"slots": 1, "perSeconds": 86_400}});
+        self.fixture.limit_with(&self.name, spec).await;
+        self.disturbed("rate-limit -q NAME", 0).await;
+        tokio::time::sleep(WORK).await;
+        // This fails if the first call was charged twice.
+        self.direct("rate-limit NAME --timeout 0").await;
+    }
+
+    async fn manage_lock(&self) {
+        let name = &self.name;
+        let config = configuration_of(Some(&self.proxy.kubeconfig), None)
+            .await
+            .unwrap();
+        let client = Client::builder()
+            .config(config)
+            .namespace(self.fixture.namespace())
+            .connect()
+            .await
+            .unwrap();
+        let locks = client.lock_manager();
+        self.fixture.lock(name).await;
+        assert!(
+            locks
+                .acquire(name, "a", Some(Duration::ZERO), None)
+                .await
+                .expect(name)
+        );
+        assert_eq!(locks.holder(name).await.expect(name).as_deref(), Some("a"));
+        locks.release(name, "a").await.expect(name);
+        tokio::time::sleep(WORK).await;
+        self.nothing_remains().await;
+    }
+
+    /// Terminates a command while it is waiting.
+    async fn cancel(&self, line: &str) {
+        self.block().await;
+        let mut command = tokio::process::Command::from(
+            self.proxy
+                .sluice(self.fixture, &line.replace("NAME", &self.name)),
+        );
+        let mut child = command
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+        self.fixture
+            .eventually("a waiting claim", async || {
+                self.open_claims().await.len() == 2
+            })
+            .await;
+        send("-TERM", child.id().unwrap());
+        assert_eq!(child.wait().await.unwrap().signal(), Some(15), "{line}");
+        self.fixture
+            .within(30, line, async || self.open_claims().await.len() == 1)
+            .await;
+        self.release_only_claim().await;
+    }
+}
+
+fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Faults) -> Run<'a> {
+    *proxy.faults() = faults;
+    let name = label.to_lowercase().replace(['(', ')'], "");
+    Run {
+        fixture,
+        proxy,
+        name,
+    }
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn commands_survive_any_one_failed_request() {
+    let fixture = Fixture::new("cli-sweep").await;
+    let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
+    let sweep = async |(operation, proxy): (Operation, &HttpProxy)| {
+        start(
+            &fixture,
+            proxy,
+            &format!("{operation:?}"),
+            Faults::default(),
+        )
+        .check(operation)
+        .await;
+        // A poll repeats its request, more often on a busy machine.
+        let requests = proxy.faults().requests.clone();
+        let is_repeated = |index: &usize| {
+            requests[..*index]
+                .iter()
+                .filter(|it| **it == requests[*index])
+                .count()
+                > 2
+        };
+        for index in (0..requests.len()).filter(|index| !is_repeated(index)) {
+            for fault in FAULTS {
+                let faults = Faults {
+                    once: Some((index, fault)),
+                    ..Faults::default()
+                };
+                let label = format!("{operation:?}-{index}-{fault:?}");
+                start(&fixture, proxy, &label, faults)
+                    .check(operation)
+                    .await;
+            }
+        }
+    };
+    join_all(OPERATIONS.into_iter().zip(&proxies).map(sweep)).await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn commands_survive_slow_writes() {
+    let fixture = Fixture::new("cli-slow").await;
+    let acquire = format!(
+        "acquire --lock NAME --parent {} --on-loss nothing",
+        std::process::id()
+    );
+    let waiting = ["lock NAME -- true", "hold lock/NAME --for 1h", &acquire];
+    let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
+    for millis in [300, 1_000, 3_000] {
+        let slow = |index: usize, label: &str| {
+            let faults = Faults {
+                write_delay: Duration::from_millis(millis),
+                ..Faults::default()
+            };
+            start(
+                &fixture,
+                &proxies[index],
+                &format!("{label}-{index}-{millis}"),
+                faults,
+            )
+        };
+        let check = async |(index, operation)| slow(index, "slow").check(operation).await;
+        join_all(OPERATIONS.into_iter().enumerate().map(check)).await;
+        let cancel = async |(index, line)| slow(index, "cancelled").cancel(line).await;
+        join_all(waiting.into_iter().enumerate().map(cancel)).await;
+    }
+    fixture.finish().await;
+}
