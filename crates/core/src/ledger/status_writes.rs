@@ -1,4 +1,4 @@
-//! Reconciles an enqueued limit, which may need a live read, a recount step or a status write.
+//! Polls a limit for its next status, and starts writing it.
 
 use super::Ledger;
 use super::timers::Timer;
@@ -6,38 +6,8 @@ use crate::data::{Effect, LimitKey};
 use crate::limit::WriteContext;
 
 impl Ledger {
-    /// Reconciles a limit, starting a live read, a recount step or a write as needed.
-    pub(super) fn reconcile_limit(&mut self, key: &LimitKey) {
-        let now = self.context.now.tick;
-        let Some(limit) = self.context.limits.get_mut(key) else {
-            return;
-        };
-        if let Some(at) = limit.no_write_before(now) {
-            self.work_queue.wake(at, Timer::Limit(key.clone()));
-            return;
-        }
-        if limit.start_read() {
-            self.work_queue.effect(Effect::ReadLimit(key.clone()));
-        }
-        if !limit.is_free_to_write() {
-            return;
-        }
-        if limit.fill_level(now) {
-            self.work_queue.pass(key);
-        }
-        let is_writable = limit.is_writable();
-        self.update_yielding_workers(key);
-        self.delete_if_idle(key);
-        if is_writable {
-            self.write(key);
-        } else {
-            self.write_conditions_only(key);
-        }
-        self.reconcile_workers(key);
-    }
-
     /// Writes the next status of a limit if it differs from the current one.
-    fn write(&mut self, key: &LimitKey) {
+    pub(super) fn write(&mut self, key: &LimitKey) {
         let Some(purpose) = self.step_recount(key) else {
             return;
         };
@@ -83,7 +53,7 @@ impl Ledger {
     }
 
     /// Writes only the conditions of a status that must not be replaced, so that users can see why.
-    fn write_conditions_only(&mut self, key: &LimitKey) {
+    pub(super) fn write_conditions_only(&mut self, key: &LimitKey) {
         let now = self.context.now.server;
         let limit = self.context.limits.get_mut(key);
         if let Some(conditions) = limit.and_then(|limit| limit.conditions_write(now)) {
