@@ -165,7 +165,7 @@ impl Server {
             commands.into_iter().chain(self.watch_events()).collect();
         while let Some(command) = commands.pop_front() {
             self.handle(command);
-            // Like the driver: a batch of commands, then all effects.
+            // Like the reconciler: a batch of commands, then all effects.
             if !commands.is_empty() {
                 continue;
             }

@@ -51,10 +51,10 @@ pub struct Election {
     pub timing: Timing,
 }
 
-/// Capacity of the driver's message queue. Senders wait while it is full. Queued requests are
+/// Capacity of the reconciler's message queue. Senders wait while it is full. Queued requests are
 /// outside the memory quota.
 pub(super) const INBOX_MAX: usize = 2_048;
-/// Maximum number of messages that the driver handles before polling the ledger for effects.
+/// Maximum number of messages that the reconciler handles before polling the ledger for effects.
 pub(super) const BATCH_MAX: usize = 512;
 /// Maximum number of in-flight patches to pods, claims and Jobs, such as opening a gate or raising
 /// an attempt.

@@ -10,13 +10,13 @@ use tracing::{debug, info, warn};
 
 use super::config::{CRD_CHECK_INTERVAL, OUTDATED_CRD_CHECK_INTERVAL};
 use super::kube_transport::SharedTransport;
-use super::watches::DriverMessage;
+use super::watches::ReconcilerMessage;
 use crate::ledger::Command;
 
 /// Checks the CRDs periodically and reports missing fields to the ledger.
 pub(super) async fn check_periodically(
     transport: SharedTransport,
-    driver: mpsc::Sender<DriverMessage>,
+    reconciler: mpsc::Sender<ReconcilerMessage>,
 ) {
     let mut reported = String::new();
     loop {
@@ -30,7 +30,11 @@ pub(super) async fn check_periodically(
                 let command = Command::CrdsSeen {
                     lacking: lacking.as_str().into(),
                 };
-                if driver.send(DriverMessage::Command(command)).await.is_err() {
+                if reconciler
+                    .send(ReconcilerMessage::Command(command))
+                    .await
+                    .is_err()
+                {
                     return;
                 }
                 reported = lacking;

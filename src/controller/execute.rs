@@ -1,4 +1,4 @@
-//! Executes the ledger's effects as API requests and returns the responses to the driver as
+//! Executes the ledger's effects as API requests and returns the responses to the reconciler as
 //! commands.
 //!
 //! Each class of request has an [`InFlightLimiter`]. Retries and all other decisions are left to
@@ -19,7 +19,7 @@ use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
-use super::watches::DriverMessage;
+use super::watches::ReconcilerMessage;
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
     LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall, StatusWrite,
@@ -39,7 +39,7 @@ pub(super) struct Executor {
 #[derive(Clone)]
 struct EffectRunner {
     transport: SharedTransport,
-    responses: Sender<DriverMessage>,
+    responses: Sender<ReconcilerMessage>,
     events: EventSender,
     metrics: Metrics,
     /// Namespaces to serve. Empty means all namespaces.
@@ -49,7 +49,7 @@ struct EffectRunner {
 impl Executor {
     pub(super) fn new(
         transport: SharedTransport,
-        responses: Sender<DriverMessage>,
+        responses: Sender<ReconcilerMessage>,
         events: EventSender,
         metrics: Metrics,
         scopes: Arc<[Name]>,
@@ -69,7 +69,7 @@ impl Executor {
         }
     }
 
-    /// Starts an effect, whose result is sent to the driver's queue.
+    /// Starts an effect, whose result is sent to the reconciler's queue.
     ///
     /// The ledger has at most one outstanding effect per limit and per request, which bounds the
     /// number of waiting tasks.
@@ -105,7 +105,10 @@ impl Executor {
             let _permit = permit.acquire().await;
             let command = runner.execute(effect, ahead).await;
             // The receiver is gone during shutdown.
-            let _ = runner.responses.send(DriverMessage::Command(command)).await;
+            let _ = runner
+                .responses
+                .send(ReconcilerMessage::Command(command))
+                .await;
         });
     }
 
@@ -325,7 +328,10 @@ impl EffectRunner {
             if let Object::Request(view) = object {
                 let command = Command::RequestListed { ticket, view };
                 // The receiver is gone during shutdown.
-                let _ = self.responses.send(DriverMessage::Command(command)).await;
+                let _ = self
+                    .responses
+                    .send(ReconcilerMessage::Command(command))
+                    .await;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Fault injection for tests: crashes, lost responses, status conflicts, a hung driver and server
+//! Fault injection for tests: crashes, lost responses, status conflicts, a hung reconciler and server
 //! clock skew.
 //!
 //! Faults are configured by environment variables, which only debug builds read.
@@ -19,7 +19,7 @@ const CRASH_AFTER_WRITES: &str = "SLUICE_FAULT_CRASH_AFTER_WRITES";
 const LOSE_RESPONSES: &str = "SLUICE_FAULT_LOSE_ANSWERS";
 /// Fails every Nth status write with a conflict, without sending it.
 const CONFLICTS: &str = "SLUICE_FAULT_CONFLICTS";
-/// Blocks the driver's thread forever when a watch delivers a pod with this name.
+/// Blocks the reconciler's thread forever when a watch delivers a pod with this name.
 const HANG_AT: &str = "SLUICE_FAULT_HANG_AT";
 /// Shifts the server's clock forward by this many seconds.
 const CLOCK_AHEAD_SECONDS: &str = "SLUICE_FAULT_CLOCK_AHEAD_SECONDS";

@@ -1,6 +1,6 @@
 //! The history log: one structured line per grant, adoption and release (docs/history.md).
 //!
-//! The driver numbers the lines and passes them through a bounded channel to a dedicated thread, so
+//! The reconciler numbers the lines and passes them through a bounded channel to a dedicated thread, so
 //! a stalled log stream cannot block it. A line that does not fit is dropped and counted, and
 //! leaves a gap in the sequence. The field names are a public interface, pinned by
 //! `tests/it/scenarios/history_lines.rs`.
@@ -32,7 +32,7 @@ pub struct HistoryLine {
     pub entry: HistoryEntry,
 }
 
-/// The driver's end of the channel.
+/// The reconciler's end of the channel.
 pub(super) struct HistorySender {
     lines: SyncSender<HistoryLine>,
     leader: Name,

@@ -1,9 +1,9 @@
 //! HTTP endpoints for metrics and health probes.
 //!
-//! `/healthz` succeeds while the driver keeps completing passes, and `/readyz` once all watches
+//! `/healthz` succeeds while the reconciler keeps completing passes, and `/readyz` once all watches
 //! have completed their initial list. Each port serves only its own paths.
 //!
-//! Each port has a dedicated thread and runtime, so `/healthz` can report a driver that is blocking
+//! Each port has a dedicated thread and runtime, so `/healthz` can report a reconciler that is blocking
 //! its thread. Clients are untrusted: the connection count, header size and header read time are
 //! limited, and probes are served even during a connection flood. Tested by
 //! `tests/it/faults/hung.rs`.
@@ -66,7 +66,7 @@ impl EndpointState {
         let is_ready = |ready: &watch::Receiver<bool>| *ready.borrow();
         match path {
             "/healthz" if !self.heartbeat.is_fresh() => Some(format!(
-                "the driver is hung: its last pass completed {} s ago; save this controller's log and restart it\n",
+                "the reconciler is hung: its last pass completed {} s ago; save this controller's log and restart it\n",
                 self.heartbeat.age().as_secs()
             )),
             "/readyz" if !is_ready(&self.ready) => Some(

@@ -71,7 +71,7 @@ impl LeaseStore for TransportLeaseStore {
 pub(super) struct Candidacy {
     /// The permission to write, present while this controller is the leader.
     pub(super) mandate: MandateSeen,
-    /// The election task, which returns why the candidacy ended. It runs separately from the driver
+    /// The election task, which returns why the candidacy ended. It runs separately from the reconciler
     /// so that a long pass cannot delay Lease renewal.
     task: JoinSet<Loss>,
     leave: watch::Sender<bool>,

@@ -2,7 +2,7 @@
 //!
 //! There are series per limit and lock ([`limits`]) but never per pod, so cardinality grows only
 //! with the number of limits. Gauges are computed lazily: [`Metrics::scrape`] requests them from
-//! the driver, which avoids needless work when there are many limits.
+//! the reconciler, which avoids needless work when there are many limits.
 
 mod limits;
 #[cfg(feature = "cli")]
@@ -42,7 +42,7 @@ const HOLD_BUCKETS: [f64; 13] = [
     259_200.0,
 ];
 
-/// How long a scrape waits for the driver before serving the last known gauges.
+/// How long a scrape waits for the reconciler before serving the last known gauges.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long scrapes reuse the same gauges, which are expensive to compute with many limits.
 const GAUGE_TTL: Duration = Duration::from_millis(500);
@@ -164,7 +164,7 @@ pub(super) struct Metrics(Arc<MetricsState>);
 struct MetricsState {
     registry: Registry,
     /// Time of the latest gauge request from a scrape. `measured` is the latest such request that
-    /// the driver has served.
+    /// the reconciler has served.
     gauge_requests: watch::Sender<Option<Instant>>,
     measured: watch::Sender<Option<Instant>>,
     last: Mutex<Stats>,
@@ -213,7 +213,7 @@ impl Metrics {
         Self(Arc::new(inner))
     }
 
-    /// Renders all metrics. Gauges are at most [`GAUGE_TTL`] old, unless the driver is
+    /// Renders all metrics. Gauges are at most [`GAUGE_TTL`] old, unless the reconciler is
     /// unresponsive.
     pub(super) async fn scrape(&self) -> String {
         let now = Instant::now();
@@ -226,8 +226,8 @@ impl Metrics {
             is_due
         });
         let mut measured = self.0.measured.subscribe();
-        // If the driver is busy or hung, serve the last known gauges. `/healthz` reports a hung
-        // driver.
+        // If the reconciler is busy or hung, serve the last known gauges. `/healthz` reports a hung
+        // reconciler.
         let _ = tokio::time::timeout(SCRAPE_TIMEOUT, measured.wait_for(is_recent)).await;
         self.render()
     }

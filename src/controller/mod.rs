@@ -2,12 +2,12 @@
 //! slots.
 //!
 //! ```text
-//!  watches ──► driver ──► LEDGER ──► effects ──► execute ──► transport ──► API server
-//!                ▲                                  │
-//!                └─────────── responses ────────────┘
+//!  watches ──► reconciler ──► LEDGER ──► effects ──► execute ──► transport ──► API server
+//!                  ▲                                    │
+//!                  └──────────── responses ─────────────┘
 //! ```
 //!
-//! A single task, the driver, owns the ledger. `watches` converts watch events into commands for
+//! A single task, the reconciler, owns the ledger. `watches` converts watch events into commands for
 //! it, and `execute` runs its effects with bounded concurrency and returns the responses. Events
 //! and `history` lines use separate queues, and `sweep` labels pods that admission missed.
 //! `leader_election` provides the mandate that every write requires. All API access goes through
@@ -16,7 +16,6 @@
 mod admission_denials;
 mod config;
 mod crd_check;
-mod driver;
 mod events;
 mod execute;
 mod faults;
@@ -32,6 +31,7 @@ mod metadata;
 mod metrics;
 pub(crate) mod page;
 mod policy_check;
+mod reconciler;
 mod run;
 mod short_watch;
 mod sweep;

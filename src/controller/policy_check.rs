@@ -24,7 +24,7 @@ use super::lists;
 use super::short_watch::WatchSeconds;
 use super::translate::{MetaOnly, ParseGuard};
 use super::transport::{Failure, Kind, Object};
-use super::watches::DriverMessage;
+use super::watches::ReconcilerMessage;
 use super::wire::{Listable, failure};
 use crate::ledger::{Command, Name};
 
@@ -40,7 +40,7 @@ const MERGED_CHANGES_MAX: usize = 256;
 pub(super) async fn check_periodically(
     transport: SharedTransport,
     expected: Vec<Name>,
-    driver: mpsc::Sender<DriverMessage>,
+    reconciler: mpsc::Sender<ReconcilerMessage>,
     unguarded: watch::Sender<bool>,
 ) {
     let mut reported: Option<String> = None;
@@ -65,7 +65,11 @@ pub(super) async fn check_periodically(
                     unguarded.send_replace(!missing.is_empty());
                     let missing = missing.as_str().into();
                     let command = Command::GuardsSeen { missing };
-                    if driver.send(DriverMessage::Command(command)).await.is_err() {
+                    if reconciler
+                        .send(ReconcilerMessage::Command(command))
+                        .await
+                        .is_err()
+                    {
                         return;
                     }
                 }

@@ -1,7 +1,7 @@
 //! Controller startup and shutdown: wires the components together and runs until stopped, or until
 //! an essential task exits.
 //!
-//! The future returned by [`run`] runs the driver and owns every task, including the threads
+//! The future returned by [`run`] runs the reconciler and owns every task, including the threads
 //! serving `/healthz` and `/metrics`. Dropping it stops the whole controller, which then sends no
 //! further requests.
 
@@ -14,15 +14,15 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use super::config::{Config, DRAIN_TIMEOUT, Election, INBOX_MAX, RELEASE_TIMEOUT, TERMS_MAX};
-use super::driver::Driver;
 use super::execute::Executor;
 use super::history::{HistoryLine, HistorySender, HistoryThread};
 use super::http_server::{self, Endpoint, EndpointState, ServerHandle};
 use super::kube_transport::SharedTransport;
 use super::leader_election::{self, Candidacy};
 use super::metrics::Metrics;
+use super::reconciler::Reconciler;
 use super::transport::{Kind, Transport};
-use super::watches::{self, DriverMessage};
+use super::watches::{self, ReconcilerMessage};
 use super::{crd_check, events, faults, leader_only, policy_check, sweep, watch_pacing};
 use crate::client::random;
 use crate::election::{Heartbeat, Loss};
@@ -49,8 +49,8 @@ pub enum RunError {
         "the leader election task exited unexpectedly; this is a bug, see the preceding log lines"
     )]
     Election,
-    /// The driver exited without a shutdown request.
-    #[error("the driver exited unexpectedly; this is a bug, see the preceding log lines")]
+    /// The reconciler exited without a shutdown request.
+    #[error("the reconciler exited unexpectedly; this is a bug, see the preceding log lines")]
     Ended,
 }
 
@@ -152,7 +152,7 @@ pub async fn run_with_history(
     ));
     let scopes: Arc<[Name]> = scopes.into_iter().flatten().collect();
     let process = Name::from(process);
-    let driver = Driver {
+    let reconciler = Reconciler {
         history: history.map(|lines| HistorySender::new(lines, process.clone(), metrics.clone())),
         ledger: Ledger::new(Options {
             process,
@@ -173,7 +173,7 @@ pub async fn run_with_history(
         required_epoch,
         terms,
     };
-    drive(driver, candidacy, stop).await
+    drive(reconciler, candidacy, stop).await
 }
 
 fn random_id() -> String {
@@ -219,15 +219,15 @@ fn serve(
     })
 }
 
-/// Runs the driver until `stop` is true, drains in-flight requests, and then leaves the election.
+/// Runs the reconciler until `stop` is true, drains in-flight requests, and then leaves the election.
 async fn drive(
-    driver: Driver,
+    reconciler: Reconciler,
     mut candidacy: Option<Candidacy>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), RunError> {
-    let mut driving = Box::pin(driver.run());
+    let mut driving = Box::pin(reconciler.run());
     let stop_requested = stop.clone();
-    // The driver also observes `stop`, and may exit before this branch is woken.
+    // The reconciler also observes `stop`, and may exit before this branch is woken.
     let done = tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop) => false,
@@ -274,14 +274,14 @@ fn start_watches(
     tasks: &mut JoinSet<()>,
     transport: &SharedTransport,
     scopes: &[Option<Name>],
-    driver: &mpsc::Sender<DriverMessage>,
+    reconciler: &mpsc::Sender<ReconcilerMessage>,
     metrics: &Metrics,
 ) -> usize {
     let mut lists = 0;
     let mut watch = |kind, scope: &Option<Name>| {
         let (transport, scope) = (Arc::clone(transport), scope.clone());
-        let (driver, metrics) = (driver.clone(), metrics.clone());
-        tasks.spawn(watches::watch(transport, kind, scope, driver, metrics));
+        let (reconciler, metrics) = (reconciler.clone(), metrics.clone());
+        tasks.spawn(watches::watch(transport, kind, scope, reconciler, metrics));
         lists += 1;
     };
     for scope in scopes {

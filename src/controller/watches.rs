@@ -20,9 +20,9 @@ use super::watch_audit::{self, WatchAudit};
 use super::wire::limit_kind;
 use crate::ledger::{Command, End, HolderKind, LimitObject, Name, Uid};
 
-/// A message to the driver.
+/// A message to the reconciler.
 #[derive(Debug)]
-pub(super) enum DriverMessage {
+pub(super) enum ReconcilerMessage {
     /// A command for the ledger.
     Command(Command),
     /// One watch has completed its initial list.
@@ -36,11 +36,11 @@ pub(super) async fn watch(
     transport: SharedTransport,
     kind: Kind,
     scope: Option<Name>,
-    driver: Sender<DriverMessage>,
+    reconciler: Sender<ReconcilerMessage>,
     metrics: Metrics,
 ) {
     let mut first = true;
-    while !driver.is_closed() {
+    while !reconciler.is_closed() {
         let mut relist_at = next_relist();
         let mut audit = WatchAudit::default();
         let mut audit_list = Fuse::terminated();
@@ -84,19 +84,25 @@ pub(super) async fn watch(
                     warn!(?kind, %why, "watch reported an error");
                     // A controller without permission to list Jobs still serves pods and claims.
                     if kind == Kind::Job && std::mem::take(&mut first) {
-                        let _ = driver.send(DriverMessage::InitialListDone).await;
+                        let _ = reconciler.send(ReconcilerMessage::InitialListDone).await;
                     }
                     continue;
                 }
             };
             if let Some(command) = command
-                && driver.send(DriverMessage::Command(command)).await.is_err()
+                && reconciler
+                    .send(ReconcilerMessage::Command(command))
+                    .await
+                    .is_err()
             {
                 return;
             }
             if complete
                 && std::mem::take(&mut first)
-                && driver.send(DriverMessage::InitialListDone).await.is_err()
+                && reconciler
+                    .send(ReconcilerMessage::InitialListDone)
+                    .await
+                    .is_err()
             {
                 return;
             }

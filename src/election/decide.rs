@@ -12,7 +12,7 @@
 //!   like any other candidate, for a new term. It gives up only when another process holds the
 //!   Lease.
 //! - The record's duration grows while responses are slow.
-//! - A process whose driver is hung neither renews nor acquires the Lease.
+//! - A process whose reconciler is hung neither renews nor acquires the Lease.
 //! - If the Lease is deleted, the leader recreates it immediately, and the others wait for a full
 //!   duration.
 //! - Each new term has a higher epoch than any status.
@@ -72,7 +72,7 @@ pub struct State {
     epoch_needed: u64,
     warm: bool,
     leaving: bool,
-    /// False while the driver is hung.
+    /// False while the reconciler is hung.
     works: bool,
     /// Latency of the last Lease request.
     last_latency: Duration,
@@ -165,7 +165,7 @@ impl State {
         self.warm = true;
     }
 
-    /// Records whether the driver is responsive (`true`) or hung (`false`).
+    /// Records whether the reconciler is responsive (`true`) or hung (`false`).
     pub fn works(&mut self, works: bool) {
         self.works = works;
     }

@@ -234,14 +234,14 @@ fn decides_next_step_for_each_state() {
             "stand down: Taken(\"b\")",
         ),
         (
-            "its driver is hung",
+            "its reconciler is hung",
             leader(),
             |it| it.works(false),
             2_000,
             "wait until 4000",
         ),
         (
-            "its driver is hung, and the Lease is free",
+            "its reconciler is hung, and the Lease is free",
             free(3),
             |it| it.works(false),
             0,

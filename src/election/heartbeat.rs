@@ -1,7 +1,7 @@
-//! A watchdog for the controller's driver.
+//! A watchdog for the controller's reconciler.
 //!
-//! The driver beats after each pass. The election renews the Lease, and `/healthz` succeeds, only
-//! while the last beat is recent. An infinite loop in the driver therefore ends its process's
+//! The reconciler beats after each pass. The election renews the Lease, and `/healthz` succeeds, only
+//! while the last beat is recent. An infinite loop in the reconciler therefore ends its process's
 //! leadership, even though the other tasks keep running. Tested in `task_tests` and, with a real
 //! process, in `tests/it/faults/hung.rs`.
 
@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time without a completed pass after which the driver is considered hung. An idle driver still
+/// Time without a completed pass after which the reconciler is considered hung. An idle reconciler still
 /// completes one pass per second.
 pub const HUNG_AFTER: Duration = Duration::from_secs(10);
 
-/// The time of the driver's last completed pass, shared between tasks.
+/// The time of the reconciler's last completed pass, shared between tasks.
 #[derive(Clone, Debug)]
 pub struct Heartbeat {
     start: Instant,
@@ -44,7 +44,7 @@ impl Heartbeat {
         self.start.elapsed().saturating_sub(last)
     }
 
-    /// Returns whether the driver has completed a pass within [`HUNG_AFTER`].
+    /// Returns whether the reconciler has completed a pass within [`HUNG_AFTER`].
     pub fn is_fresh(&self) -> bool {
         self.age() < HUNG_AFTER
     }

@@ -77,7 +77,7 @@ pub struct Candidate {
     pub needed: watch::Receiver<u64>,
     /// True once the candidate must release the Lease and leave the election.
     pub leave: watch::Receiver<bool>,
-    /// Indicates whether the driver is hung.
+    /// Indicates whether the reconciler is hung.
     pub heartbeat: Heartbeat,
     /// The channel on which the mandate is published.
     pub mandate: watch::Sender<Option<Mandate>>,
@@ -101,7 +101,7 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
             let age = candidate.heartbeat.age();
             error!(
                 ?age,
-                "the driver is hung; this process will not renew or acquire the Lease until it recovers"
+                "the reconciler is hung; this process will not renew or acquire the Lease until it recovers"
             );
         }
         was_responsive = is_responsive;

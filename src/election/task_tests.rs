@@ -120,7 +120,7 @@ struct RunningCandidate {
     leave: watch::Sender<bool>,
     needed: watch::Sender<u64>,
     task: JoinHandle<Loss>,
-    driver: JoinHandle<()>,
+    reconciler: JoinHandle<()>,
     _warm: watch::Sender<bool>,
 }
 
@@ -130,10 +130,10 @@ fn start(store: &MemoryStore, identity: &str) -> RunningCandidate {
     let (needed, floor) = watch::channel(0);
     let (warm, warmed) = watch::channel(true);
     let heartbeat = Heartbeat::begin();
-    let driver = heartbeat.clone();
-    let driver = tokio::spawn(async move {
+    let reconciler = heartbeat.clone();
+    let reconciler = tokio::spawn(async move {
         loop {
-            driver.beat();
+            reconciler.beat();
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
@@ -151,7 +151,7 @@ fn start(store: &MemoryStore, identity: &str) -> RunningCandidate {
         leave,
         needed,
         task: tokio::spawn(stand(store.clone(), candidate)),
-        driver,
+        reconciler,
         _warm: warm,
     }
 }
@@ -232,14 +232,14 @@ async fn disconnected_leader_stops_at_deadline_and_recovers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_with_hung_driver_is_replaced() {
+async fn leader_with_hung_reconciler_is_replaced() {
     let store = MemoryStore::default();
     let mut first = start(&store, "a");
     wait_until_leader(&mut first).await;
     let mut second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(7)).await;
     let before = Instant::now();
-    first.driver.abort();
+    first.reconciler.abort();
     assert_eq!(wait_until_leader(&mut second).await, 2);
     let bound = HUNG_AFTER + Timing::default().lease_duration + Duration::from_secs(1);
     assert!(before.elapsed() <= bound, "{:?}", before.elapsed());

@@ -1,6 +1,6 @@
 //! Gauges for each limit and lock, and for waiting requests by reason.
 //!
-//! Scrapes run on a different thread from the driver. The driver swaps in a complete
+//! Scrapes run on a different thread from the reconciler. The reconciler swaps in a complete
 //! [`GaugeSnapshot`] atomically, so a scrape never misses a series during an update. Tested by
 //! `tests/it/scenarios/observability.rs`.
 

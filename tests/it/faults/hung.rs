@@ -1,4 +1,4 @@
-//! Tests failover when the leader's driver hangs in a loop that blocks its thread while all other
+//! Tests failover when the leader's reconciler hangs in a loop that blocks its thread while all other
 //! tasks keep running: `/healthz` fails, Lease renewal stops, and another controller becomes the
 //! leader.
 
@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use crate::support::{Fault, Fixture, PodFacts as _};
 
-/// Deadline for another controller to grant, in seconds: ten until the driver counts as hung, three until the Lease
+/// Deadline for another controller to grant, in seconds: ten until the reconciler counts as hung, three until the Lease
 /// expires, and a margin of five.
 const FAILOVER_SECONDS: u64 = 10 + 3 + 5;
 
 #[tokio::test]
 #[ignore = "timing"]
-async fn leader_with_a_hung_driver_is_replaced() {
+async fn leader_with_a_hung_reconciler_is_replaced() {
     let fixture = Fixture::builder("hung")
         .leader_election()
         .controllers(0)
@@ -38,7 +38,7 @@ async fn leader_with_a_hung_driver_is_replaced() {
         )
         .await;
     eprintln!(
-        "takeover from a hung driver: {:.1} s",
+        "takeover from a hung reconciler: {:.1} s",
         hung.elapsed().as_secs_f64()
     );
     assert!(

@@ -22,7 +22,7 @@ pub(crate) enum Fault {
     LoseResponses(u32),
     /// Every n-th status write fails with a conflict instead of being sent.
     Conflicts(u32),
-    /// The driver blocks its thread indefinitely when a watch delivers a pod with this name.
+    /// The reconciler blocks its thread indefinitely when a watch delivers a pod with this name.
     HangAt(&'static str),
     /// The server's clock appears to be this many seconds ahead.
     ClockAheadSeconds(u32),

@@ -1,8 +1,22 @@
-//! The event loop that owns the ledger: feeds it messages, starts the resulting effects, and sleeps
-//! until the next deadline.
+//! The reconciler of `ConcurrencyLimit` and `Lock`: the event loop that owns the ledger.
+//!
+//! One pod takes this path, and a `Lock` is handled like a limit:
+//!
+//! 1. The pod is created with a scheduling gate. `watches` delivers it as a [`Command`], and the
+//!    ledger queues it (`crates/core/src/ledger/reconcile.rs`).
+//! 2. Once the pod fits, the ledger returns a status write for each of its limits. `execute` sends
+//!    them, which records the pod's **leases**.
+//! 3. The responses arrive as commands too. Once all leases are durable, the ledger returns the
+//!    patch that removes the **gate**, and the scheduler binds the pod.
+//! 4. When the watch reports that the pod has terminated, one write replaces its lease with the
+//!    next pod's.
+//!
+//! kube's `Controller` is not used, because it reconciles objects separately and from a cache. A pod
+//! needs all its limits or none, in an order that spans those limits, and each decision depends on
+//! the writes in flight. One task therefore owns all state, and makes decisions only in the ledger.
 //!
 //! Queued messages are handled as a batch before effects are polled, so a burst costs one pass and
-//! one status write. The driver makes no decisions about slots.
+//! one status write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +32,7 @@ use super::faults;
 use super::history::HistorySender;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
-use super::watches::DriverMessage;
+use super::watches::ReconcilerMessage;
 use crate::election::{Heartbeat, MandateSeen};
 use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
 
@@ -31,12 +45,12 @@ const AUDIT_INTERVAL_PASSES: u64 = 8;
 const AUDIT_REQUESTS_MAX: usize = 500;
 
 /// State of the event loop.
-pub(super) struct Driver {
+pub(super) struct Reconciler {
     pub(super) ledger: Ledger,
     pub(super) transport: SharedTransport,
     pub(super) executor: Executor,
     pub(super) metrics: Metrics,
-    pub(super) inbox: Receiver<DriverMessage>,
+    pub(super) inbox: Receiver<ReconcilerMessage>,
     /// Number of initial lists still outstanding. The ledger makes no decisions until all have
     /// arrived.
     pub(super) pending_lists: usize,
@@ -55,7 +69,7 @@ pub(super) struct Driver {
     pub(super) history: Option<HistorySender>,
 }
 
-impl Driver {
+impl Reconciler {
     /// Runs until shutdown is requested, then waits for in-flight requests.
     pub(super) async fn run(mut self) {
         let start = Instant::now();
@@ -132,14 +146,14 @@ impl Driver {
         mandate.is_none_or(|mandate| mandate.left().is_some())
     }
 
-    fn on_message(&mut self, now: Now, message: DriverMessage) {
+    fn on_message(&mut self, now: Now, message: ReconcilerMessage) {
         match message {
-            DriverMessage::Command(command) => {
+            ReconcilerMessage::Command(command) => {
                 trace!(tick = now.tick.0, ?command, "received command");
                 faults::hang_at(&command);
                 self.ledger.handle(now, command);
             }
-            DriverMessage::InitialListDone => {
+            ReconcilerMessage::InitialListDone => {
                 self.pending_lists = self.pending_lists.saturating_sub(1);
                 if self.pending_lists == 0 && !*self.ready.borrow() {
                     info!(
