@@ -105,7 +105,7 @@ impl Limit {
     }
 
     fn retained_of(&self, uid: &Uid, lease: &Lease) -> Option<Amount> {
-        let sent = self.in_flight.as_ref().and_then(|it| it.removes.get(uid));
+        let sent = self.write.in_flight().and_then(|it| it.removes.get(uid));
         match self.removes.get(uid).or(sent) {
             Some(release) => release.retained,
             None => Some(lease.amount),
@@ -120,7 +120,7 @@ impl Limit {
 
     /// Recomputes the totals from the durable, queued and in-flight leases.
     pub(super) fn recompute_usage(&mut self) {
-        let in_flight = self.in_flight.as_ref();
+        let in_flight = self.write.in_flight();
         let is_sent =
             |uid: &Uid| in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid));
         let durable = self.held.iter();
@@ -167,7 +167,7 @@ impl Limit {
 
     /// Cancels a queued lease. An in-flight lease may still become durable, but is not retried.
     pub(crate) fn cancel(&mut self, uid: &Uid) {
-        let in_flight = self.in_flight.as_mut();
+        let in_flight = self.write.in_flight_mut();
         if let Some(sent) = in_flight.and_then(|in_flight| in_flight.adds.get_mut(uid)) {
             sent.is_void |= sent.running_token.is_none();
         }
@@ -186,7 +186,10 @@ impl Limit {
 
     /// Voids the queued or in-flight lease of an aborted grant, so that it is not written again.
     pub(crate) fn void(&mut self, uid: &Uid) {
-        let sent = self.in_flight.as_mut().and_then(|it| it.adds.get_mut(uid));
+        let sent = self
+            .write
+            .in_flight_mut()
+            .and_then(|it| it.adds.get_mut(uid));
         for lease in sent.into_iter().chain(self.adds.get_mut(uid)) {
             lease.is_void |= lease.running_token.is_none();
         }
@@ -205,7 +208,7 @@ impl Limit {
         let Some(lease) = self.held.get(uid).cloned() else {
             return false;
         };
-        let in_flight = self.in_flight.as_ref();
+        let in_flight = self.write.in_flight();
         let is_sent = in_flight.is_some_and(|in_flight| in_flight.removes.contains_key(uid));
         let queued = self.removes.get(uid);
         if is_sent || queued.is_some_and(|it| it.retained.is_none()) {
@@ -245,7 +248,7 @@ impl Limit {
         let Some(lease) = lease.cloned() else {
             return false;
         };
-        let in_flight = self.in_flight.as_ref();
+        let in_flight = self.write.in_flight();
         let is_sent = in_flight.is_some_and(|it| it.removes.contains_key(uid));
         let is_less = self
             .retained_amount(uid)

@@ -45,7 +45,7 @@ impl Limit {
             }
             namespaces.insert(&lease.uid, (&lease.namespace, lease.amount.is_rate()));
         }
-        let in_flight = self.in_flight.as_ref();
+        let in_flight = self.write.in_flight();
         let sent = in_flight
             .into_iter()
             .flat_map(|in_flight| &in_flight.removes);
@@ -122,7 +122,7 @@ impl Limit {
 
     /// Checks that an in-flight write with grants stays within the capacity.
     fn audit_write(&self, violations: &mut Vec<Violation>) {
-        let (Some(cached), Some(in_flight)) = (&self.cached, &self.in_flight) else {
+        let (Some(cached), Some(in_flight)) = (&self.cached, self.write.in_flight()) else {
             return;
         };
         let grants = in_flight
@@ -165,7 +165,7 @@ impl Limit {
             return;
         };
         let is_released = |uid: &Uid| {
-            let sent = self.in_flight.as_ref().and_then(|it| it.removes.get(uid));
+            let sent = self.write.in_flight().and_then(|it| it.removes.get(uid));
             let release = self.removes.get(uid).or(sent);
             release.is_some_and(|release| release.retained.is_none())
         };
@@ -173,7 +173,11 @@ impl Limit {
         holders.retain(|lease| !is_released(&lease.uid));
         let listed: BTreeSet<&Uid> = holders.iter().map(|lease| &lease.uid).collect();
         let mut granting: BTreeMap<&Uid, u128> = BTreeMap::new();
-        let sent = self.in_flight.iter().flat_map(|in_flight| &in_flight.adds);
+        let sent = self
+            .write
+            .in_flight()
+            .into_iter()
+            .flat_map(|in_flight| &in_flight.adds);
         for (uid, new) in sent.chain(&self.adds) {
             if new.running_token.is_some() {
                 holders.push(&new.lease);
@@ -200,7 +204,7 @@ impl Limit {
     /// paused, and is in no other entry.
     fn audit_assigned_names(&self, violations: &mut Vec<Violation>) {
         let (Some(cached), Some(in_flight), Some(names)) =
-            (&self.cached, &self.in_flight, self.names())
+            (&self.cached, self.write.in_flight(), self.names())
         else {
             return;
         };

@@ -162,7 +162,10 @@ impl Limits {
         let max = self.family(family).map_or(0, |spec| spec.workers_max);
         let full = reserved.is_some_and(|all| !all.contains(worker) && all.len() >= max)
             && !self.get(family).is_some_and(Limit::can_replace_workers);
-        match self.get(key).and_then(|limit| limit.last_rejection.clone()) {
+        match self
+            .get(key)
+            .and_then(|limit| limit.write.last_rejection().cloned())
+        {
             _ if full => Cause::TooManyWorkers(family.clone()),
             Some(message) => Cause::ChildRefused(key.clone(), message),
             None => Cause::ChildPending(key.clone()),

@@ -138,11 +138,11 @@ impl Limit {
                 ReadResult::Inconclusive
             }
             Found::Unknown => {
-                if self.cached.is_some() || self.in_flight.is_some() {
+                if self.cached.is_some() || self.write.in_flight().is_some() {
                     self.mark_stale(StaleReason::ReadInconclusive);
                 }
                 self.read.wanted_by.extend(waiters);
-                self.back_off_after_timeout(now);
+                self.write.on_timeout(&self.key.name, now);
                 ReadResult::Inconclusive
             }
         }

@@ -11,6 +11,7 @@
 //! | `write.rs` | the contents of the next status |
 //! | `write_urgency.rs` | when a status is written |
 //! | `write_outcome.rs` | handling the outcome of a write |
+//! | `write_state.rs` | the write in flight, backoff and batch size |
 //! | `live_read.rs` | when a live read is needed |
 //! | `observe.rs` | applying a new version |
 //! | `rate.rs` | refilling the slots of a rate limit |
@@ -27,7 +28,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::data::bounds::{BATCH_CHANGES_MAX, LEASES_MAX};
+use crate::data::bounds::LEASES_MAX;
 use crate::data::{
     Batch, ExternalUsage, HolderKind, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode,
     Tick, Token, Uid, Units, Version,
@@ -52,6 +53,7 @@ mod values;
 mod worker;
 mod write;
 mod write_outcome;
+mod write_state;
 mod write_urgency;
 
 pub(crate) use audit::Violation;
@@ -68,6 +70,7 @@ use live_read::LiveRead;
 use rate::LeakyBucket;
 use worker::WorkerState;
 use write::InFlightWrite;
+use write_state::WriteState;
 
 /// A limit or lock and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,8 +85,7 @@ pub(crate) struct Limit {
     /// Leases queued for removal or shrinking. Each entry applies only to the exact lease it was
     /// created for.
     removes: BTreeMap<Uid, PendingRelease>,
-    /// The status write in flight.
-    in_flight: Option<InFlightWrite>,
+    write: WriteState,
     usage: Usage,
     /// The level of used slots, timed by this process's clock.
     bucket: LeakyBucket,
@@ -91,12 +93,6 @@ pub(crate) struct Limit {
     is_fill_pending: bool,
     /// The batch of the last status computed here, and the time to which its level refers.
     last_computed: Option<(Batch, Tick)>,
-    /// When the last write was applied.
-    written_at: Tick,
-    /// When the limit may make a cosmetic write, if one is scheduled.
-    paced_write_at: Option<Tick>,
-    /// Whether a reconcile was deferred until the in-flight write completes.
-    reconcile_deferred: bool,
     /// Whether a request is waiting for `open` to be written.
     open_wanted: bool,
     read: LiveRead,
@@ -105,20 +101,6 @@ pub(crate) struct Limit {
     unwatched_since: Option<Tick>,
     /// The final state of the previous incarnation, if the watch delivered its deletion.
     tombstone: Option<Tombstone>,
-    /// The earliest time for the next write.
-    no_write_before: Tick,
-    /// The number of consecutive rejected writes.
-    rejections: u32,
-    /// The last rejection message, reported in the condition.
-    last_rejection: Option<Arc<str>>,
-    /// The maximum number of changes in the next write. Halved whenever a write is rejected as
-    /// invalid.
-    batch_max: usize,
-    /// The generation and batch on which the last conflicting write was based.
-    conflict_base: Option<(i64, Option<Batch>)>,
-    /// The number of consecutive conflicts in which neither the spec nor the last controller batch
-    /// had changed.
-    spurious_conflicts: u32,
     /// Tokens up to this one may have been issued to a holder that is missing from the status.
     tokens_from: Token,
     /// Whether the status has an epoch that no leader can have reached.
@@ -130,10 +112,6 @@ pub(crate) struct Limit {
     last_conditions: Option<(Version, Arc<Conditions>)>,
     /// State used only by worker limits.
     worker: WorkerState,
-    /// The reason an operator gave for quarantining this limit's family.
-    family_quarantine: Option<Arc<str>>,
-    /// Whether this is a worker limit whose family has or had slot names.
-    family_has_names: bool,
     /// State used only by families.
     family: FamilyState,
     /// Requests to reconcile when this limit changes.
@@ -153,32 +131,21 @@ impl Limit {
             held: BTreeMap::new(),
             adds: BTreeMap::new(),
             removes: BTreeMap::new(),
-            in_flight: None,
+            write: WriteState::new(),
             usage: Usage::default(),
             bucket: LeakyBucket::EMPTY,
             is_fill_pending: false,
             last_computed: None,
-            written_at: Tick(0),
-            paced_write_at: None,
-            reconcile_deferred: false,
             open_wanted: false,
             read: LiveRead::default(),
             recount: RecountPhase::Needed,
             unwatched_since: None,
             tombstone: None,
-            no_write_before: Tick(0),
-            rejections: 0,
-            last_rejection: None,
-            batch_max: BATCH_CHANGES_MAX,
-            conflict_base: None,
-            spurious_conflicts: 0,
             tokens_from: Token::default(),
             epoch_implausible: false,
             suspended: false,
             last_conditions: None,
             worker: WorkerState::default(),
-            family_quarantine: None,
-            family_has_names: false,
             family: FamilyState::default(),
             named_by: BTreeSet::new(),
             settling: BTreeMap::new(),
@@ -332,7 +299,7 @@ impl Limit {
 
     /// Returns `true` if the in-flight write may still create a lease for this holder.
     pub(crate) fn may_write(&self, uid: &Uid) -> bool {
-        let in_flight = self.in_flight.as_ref();
+        let in_flight = self.write.in_flight();
         in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid))
     }
 
@@ -400,7 +367,7 @@ impl Limit {
         if too_many {
             let message =
                 format!("{running} holders are running, more than the maximum of {LEASES_MAX}");
-            self.last_rejection = Some(message.into());
+            self.write.report(&message);
         }
         too_many
     }

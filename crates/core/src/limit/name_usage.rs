@@ -113,7 +113,11 @@ impl Limit {
         for lease in self.held.keys().filter_map(durable) {
             usage.add(lease);
         }
-        let sent = self.in_flight.iter().flat_map(|in_flight| &in_flight.adds);
+        let sent = self
+            .write
+            .in_flight()
+            .into_iter()
+            .flat_map(|in_flight| &in_flight.adds);
         let sent = sent.map(|(uid, new)| (uid, new, false));
         let queued = self.adds.iter();
         let queued = queued.map(|(uid, new)| (uid, new, self.may_write(uid)));

@@ -65,13 +65,13 @@ impl Limit {
 
     /// Returns `true` if the limit must assign names, but its spec has none.
     pub(super) fn lacks_names(&self) -> bool {
-        self.has_lost_names() || self.family_has_names && !self.is_named()
+        self.has_lost_names() || self.worker.family_has_names && !self.is_named()
     }
 
     /// Sets whether this worker limit's family has or had names. Returns `true` if it changed.
     pub(crate) fn set_family_has_names(&mut self, has_names: bool) -> bool {
         let has_names = has_names && self.is_worker_limit();
-        std::mem::replace(&mut self.family_has_names, has_names) != has_names
+        std::mem::replace(&mut self.worker.family_has_names, has_names) != has_names
     }
 
     /// Returns `true` if this is a family whose worker limits may grant only with names.
@@ -141,8 +141,9 @@ impl Limit {
         let adds_names = has_names(object) && !self.is_named();
         if adds_names {
             let sent = self
-                .in_flight
-                .iter_mut()
+                .write
+                .in_flight_mut()
+                .into_iter()
                 .flat_map(|it| it.adds.values_mut());
             for new in sent.chain(self.adds.values_mut()) {
                 new.is_void |= new.running_token.is_none();

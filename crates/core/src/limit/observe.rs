@@ -50,7 +50,7 @@ impl Limit {
             self.unwatched_since = Some(now);
         }
         self.reindex(&object, &mut delta);
-        self.family_quarantine = family_quarantine;
+        self.worker.family_quarantine = family_quarantine;
         let cached = self.cached.as_ref();
         delta.manual_quarantine =
             cached.and_then(|cached| cached.set_aside.as_ref()) != object.set_aside.as_ref();
@@ -124,7 +124,7 @@ impl Limit {
         let Some(status) = object.status.read() else {
             return;
         };
-        if let Some(write) = &self.in_flight {
+        if let Some(write) = self.write.in_flight() {
             delta.adopted = self.new_adoptions(write, status);
         }
         if let Some(previous) = self.status() {
@@ -168,7 +168,7 @@ impl Limit {
     /// Drops all queued and in-flight changes after the object was replaced or deleted.
     fn reset_incarnation(&mut self, delta: &mut LimitDelta) {
         let queued = std::mem::take(&mut self.adds).into_keys();
-        let sent = self.in_flight.take().map(|flight| flight.adds);
+        let sent = self.write.reset().map(|flight| flight.adds);
         delta.changed.extend(queued);
         delta
             .changed
@@ -176,13 +176,10 @@ impl Limit {
         self.removes.clear();
         self.settling.clear();
         self.read.clear_waiters();
-        self.conflict_base = None;
         self.recount = RecountPhase::Needed;
         self.open_wanted = false;
         self.is_fill_pending = false;
-        self.family_has_names = false;
-        self.rejections = 0;
-        self.last_rejection = None;
+        self.worker.family_has_names = false;
         self.worker.idle_since = None;
         self.family = FamilyState::default();
     }

@@ -45,7 +45,7 @@ impl Limit {
             .cached
             .as_ref()
             .and_then(|cached| cached.set_aside.clone());
-        own.or_else(|| self.family_quarantine.clone())
+        own.or_else(|| self.worker.family_quarantine.clone())
     }
 
     /// Sets whether the loop guard has suspended this limit.
@@ -56,8 +56,8 @@ impl Limit {
     /// Sets the reason an operator gave for quarantining this limit's family. Returns `true` if it
     /// changed.
     pub(crate) fn set_family_quarantine(&mut self, reason: Option<Arc<str>>) -> bool {
-        let changed = self.family_quarantine != reason;
-        self.family_quarantine = reason;
+        let changed = self.worker.family_quarantine != reason;
+        self.worker.family_quarantine = reason;
         changed
     }
 

@@ -5,6 +5,8 @@
 //! every other respect a worker limit is an ordinary limit.
 
 use super::names::constrain_worker_spec;
+use std::sync::Arc;
+
 use super::{ChildAction, DesiredWorker, Limit, StaleReason};
 use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Owner, Span, Tick, Uid, Units, Version};
 
@@ -24,6 +26,10 @@ pub(super) struct WorkerState {
     pub(super) idle_since: Option<Tick>,
     /// Whether its waiting requests do not keep the worker active (`ledger/worker_demand.rs`).
     yields: bool,
+    /// The reason an operator gave for quarantining the family.
+    pub(super) family_quarantine: Option<Arc<str>>,
+    /// Whether the family has or had slot names.
+    pub(super) family_has_names: bool,
 }
 
 impl Limit {
@@ -83,7 +89,7 @@ impl Limit {
     /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
     pub(crate) fn evict(&mut self, now: Tick) -> ChildAction {
         // The deletion would conflict. The response enqueues the family again.
-        if self.in_flight.is_some() || self.read.is_in_flight() || self.read.is_needed() {
+        if self.write.in_flight().is_some() || self.read.is_in_flight() || self.read.is_needed() {
             return ChildAction::Nothing;
         }
         self.delete_if_idle(false, Span(0), now)
@@ -265,12 +271,12 @@ impl Limit {
             }
             ChildOutcome::Unknown => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
-                self.back_off_after_timeout(now);
+                self.write.on_timeout(&self.key.name, now);
                 false
             }
             ChildOutcome::Doubtful(message) => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
-                self.back_off_after_rejection(message, now);
+                self.write.on_rejected(&self.key.name, message, now);
                 false
             }
         }

@@ -15,10 +15,10 @@ use super::names::move_conflicts_to_adopted;
 use super::tokens::TokenAllocator;
 use super::write_urgency::WriteUrgency;
 use super::{Limit, NewLease, NextWrite, WriteContext, WritePurpose};
-use crate::data::bounds::{CONFLICTS_BEFORE_TESTED_WRITE, LEASES_MAX};
+use crate::data::bounds::LEASES_MAX;
 use crate::data::{
-    Batch, Guard, Lease, LimitState, Micros, Mode, NAMES_SCHEMA, ReusePurpose, StatusWrite, Tick,
-    Token, Uid, Units, Version, sum,
+    Batch, Lease, LimitState, Micros, Mode, NAMES_SCHEMA, ReusePurpose, StatusWrite, Tick, Token,
+    Uid, Units, Version, sum,
 };
 use crate::messages::{ConditionInputs, describe};
 
@@ -52,24 +52,24 @@ struct WriteDraft {
 impl Limit {
     /// Returns the time until which writes are delayed, if it is in the future.
     pub(crate) fn no_write_before(&self, now: Tick) -> Option<Tick> {
-        (self.no_write_before > now).then_some(self.no_write_before)
+        self.write.delayed_until(now)
     }
 
     /// Delays writes until at least `until`.
     pub(crate) fn delay_writes(&mut self, until: Tick) {
-        self.no_write_before = self.no_write_before.max(until);
+        self.write.delay(until);
     }
 
     /// Sets the time from which the limit may make a cosmetic write.
     pub(crate) fn set_paced_write(&mut self, at: Tick) {
-        self.paced_write_at = Some(at);
+        self.write.schedule_paced(at);
     }
 
     /// Returns `true` if the next write can start. If a write is in flight, defers a reconcile
     /// until it completes.
     pub(crate) fn is_free_to_write(&mut self) -> bool {
-        self.reconcile_deferred = self.in_flight.is_some();
-        !self.read.is_in_flight() && self.in_flight.is_none() && self.cached.is_some()
+        self.write.defer_reconcile_if_in_flight();
+        !self.read.is_in_flight() && self.write.in_flight().is_none() && self.cached.is_some()
     }
 
     /// Computes the next status and starts writing it if needed.
@@ -106,10 +106,10 @@ impl Limit {
             let urgency = self.urgency(&next, context, &mut result);
             if urgency != WriteUrgency::Now {
                 if urgency == WriteUrgency::Paced {
-                    result.needs_pacing = self.paced_write_at.is_none();
-                    result.wakes.extend(self.paced_write_at);
+                    result.needs_pacing = self.write.paced_at().is_none();
+                    result.wakes.extend(self.write.paced_at());
                 } else {
-                    self.paced_write_at = None;
+                    self.write.cancel_paced();
                 }
                 return result;
             }
@@ -120,9 +120,8 @@ impl Limit {
         next.leader = Some(context.process.clone());
         next.previous_batch = base_batch.clone();
         next.batch = Some(batch.clone());
-        let guard = self.next_guard(version, generation, base_batch);
+        let guard = self.write.next_guard(version, generation, base_batch);
         self.last_computed = Some((batch.clone(), context.now.tick));
-        self.paced_write_at = None;
         let write = StatusWrite {
             limit: self.key.clone(),
             uid,
@@ -131,7 +130,7 @@ impl Limit {
             status: Arc::new(next),
         };
         result.write = Some(Box::new(write.clone()));
-        self.in_flight = Some(InFlightWrite {
+        self.write.on_sent(InFlightWrite {
             write,
             base: version,
             adds: move_out(&mut self.adds, draft.adds),
@@ -143,20 +142,6 @@ impl Limit {
         result
     }
 
-    /// Returns the precondition for a write that is based on this version, generation and batch.
-    fn next_guard(&mut self, version: Version, generation: i64, batch: Option<Batch>) -> Guard {
-        if self.conflict_base.take() == Some((generation, batch.clone())) {
-            self.spurious_conflicts = self.spurious_conflicts.saturating_add(1);
-        } else {
-            self.spurious_conflicts = 0;
-        }
-        if self.spurious_conflicts >= CONFLICTS_BEFORE_TESTED_WRITE {
-            Guard::Tested { generation, batch }
-        } else {
-            Guard::Version(version)
-        }
-    }
-
     fn add_releases(
         &self,
         context: &WriteContext<'_>,
@@ -164,7 +149,7 @@ impl Limit {
         draft: &mut WriteDraft,
     ) {
         let mut drained: Units = 0;
-        for (uid, release) in self.removes.iter().take(self.batch_max) {
+        for (uid, release) in self.removes.iter().take(self.write.batch_max()) {
             draft.removes.insert(uid.clone());
             let amount = release.lease.amount;
             let refills = self.decay().is_some() || amount.is_rate();
@@ -280,13 +265,13 @@ impl Limit {
             .adds
             .values()
             .filter(|new| is_reused(new))
-            .take(self.batch_max);
+            .take(self.write.batch_max());
         let mut tokens = TokenAllocator::new(self.highest_issued(next), floor, reused.count());
         for (uid, new) in &self.adds {
             if new.running_token.is_some() {
                 continue;
             }
-            if draft.adds.len() >= self.batch_max {
+            if draft.adds.len() >= self.write.batch_max() {
                 break;
             }
             let after = used.saturating_add(new.lease.amount.units());
@@ -378,8 +363,8 @@ impl Limit {
             consumed: self.units_of(next.level),
             lacks_names: self.lacks_names(),
             quarantine: self.quarantine(),
-            rejection: self.last_rejection.as_ref(),
-            rejections: self.rejections,
+            rejection: self.write.last_rejection(),
+            rejections: self.write.rejections(),
             is_adopting: self.recount == super::RecountPhase::Adopting,
             waiting: context.waiting,
             guards_missing: context.guards_missing,

@@ -16,8 +16,7 @@
 use super::{
     Applied, InFlightWrite, Limit, NewLease, StaleReason, WriteFollowUp, WritePurpose, names,
 };
-use crate::data::backoff::{back_off, back_off_after_timeout};
-use crate::data::bounds::{BACKOFF_MIN, BATCH_CHANGES_MAX, UNKNOWN_RESENDS_MAX};
+use crate::data::bounds::UNKNOWN_RESENDS_MAX;
 use crate::data::{Batch, LimitObject, LimitState, Tick, Uid, WriteOutcome};
 
 impl Limit {
@@ -28,7 +27,7 @@ impl Limit {
         outcome: WriteOutcome,
         now: Tick,
     ) -> WriteFollowUp {
-        let in_flight = self.in_flight.as_ref();
+        let in_flight = self.write.in_flight();
         let Some(in_flight) = in_flight.filter(|it| it.write.batch == *batch) else {
             return WriteFollowUp::Ignore;
         };
@@ -39,11 +38,7 @@ impl Limit {
             WriteOutcome::Conflict if in_flight.resends > 0 => return self.mark_in_doubt(),
             WriteOutcome::Conflict => {
                 let base = in_flight.base;
-                // `next_write` compares this with the current object to detect whether the spec or
-                // the last batch has changed.
-                let status = &in_flight.write.status;
-                let conflict_base = (status.observed_generation, status.previous_batch.clone());
-                self.conflict_base = Some(conflict_base);
+                self.write.on_conflict();
                 let newer = |cached: &LimitObject| cached.version != base;
                 if !self.cached.as_ref().is_some_and(newer) {
                     self.mark_stale(StaleReason::Conflict);
@@ -51,30 +46,16 @@ impl Limit {
             }
             WriteOutcome::Invalid(message) => return self.on_invalid(&message, now),
             WriteOutcome::NotFound => self.mark_stale(StaleReason::NotFound),
-            WriteOutcome::Refused(message) => self.back_off_after_rejection(&message, now),
-            WriteOutcome::Busy => self.no_write_before = now.after(BACKOFF_MIN),
+            WriteOutcome::Refused(message) => self.write.on_rejected(&self.key.name, &message, now),
+            WriteOutcome::Busy => self.write.on_overloaded(now),
         }
         self.requeue();
         WriteFollowUp::Requeued
     }
 
-    /// Delays further writes, with a backoff that grows with each consecutive rejection.
-    pub(super) fn back_off_after_rejection(&mut self, message: &str, now: Tick) {
-        self.rejections = self.rejections.saturating_add(1);
-        self.last_rejection = Some(message.into());
-        self.no_write_before = now.after(back_off(self.rejections, self.key.name.as_str()));
-    }
-
-    /// Delays further writes briefly after a call got no response.
-    pub(super) fn back_off_after_timeout(&mut self, now: Tick) {
-        self.rejections = self.rejections.saturating_add(1);
-        let delay = back_off_after_timeout(self.rejections, self.key.name.as_str());
-        self.no_write_before = now.after(delay);
-    }
-
     /// Completes the in-flight write, which the server applied. `object` is the response.
     pub(crate) fn on_write_applied(&mut self, object: &LimitObject, now: Tick) -> Option<Applied> {
-        let in_flight = self.in_flight.take()?;
+        let in_flight = self.write.finish()?;
         let is_adopted = |uid: &Uid| {
             let new = in_flight.adds.get(uid);
             new.is_some_and(|new| new.running_token.is_some())
@@ -89,11 +70,7 @@ impl Limit {
             conflicts = names::conflicts(&in_flight.write.status, is_adopted);
         }
         let settled = !adopts_names && self.is_confirmed_by(&in_flight, object);
-        self.rejections = 0;
-        self.last_rejection = None;
-        self.spurious_conflicts = 0;
-        self.batch_max = BATCH_CHANGES_MAX;
-        self.written_at = now;
+        self.write.on_applied(now);
         self.open_wanted &= !in_flight.write.status.open;
         // The caller observes the object next. If it is already cached, only the usage has changed.
         if !self.is_newer(object) {
@@ -133,7 +110,7 @@ impl Limit {
     }
 
     fn resend(&mut self) -> WriteFollowUp {
-        match &mut self.in_flight {
+        match self.write.in_flight_mut() {
             Some(in_flight) if in_flight.resends < UNKNOWN_RESENDS_MAX => {
                 in_flight.resends = in_flight.resends.saturating_add(1);
                 WriteFollowUp::Resend(Box::new(in_flight.write.clone()))
@@ -143,7 +120,7 @@ impl Limit {
     }
 
     fn mark_in_doubt(&mut self) -> WriteFollowUp {
-        if let Some(in_flight) = &mut self.in_flight {
+        if let Some(in_flight) = self.write.in_flight_mut() {
             in_flight.in_doubt = true;
         }
         self.mark_stale(StaleReason::OutcomeUnknown);
@@ -156,46 +133,32 @@ impl Limit {
     /// The write was applied if the status carries its batch.
     pub(crate) fn was_applied(&self, object: &LimitObject) -> Option<bool> {
         let in_flight = self
-            .in_flight
-            .as_ref()
+            .write
+            .in_flight()
             .filter(|in_flight| in_flight.in_doubt)?;
         let batch = object.status.read().and_then(|it| it.batch.as_ref());
         Some(batch == Some(&in_flight.write.batch))
     }
 
     /// Handles a write that failed validation.
-    ///
-    /// A single rejection may be a race with a spec change. From the second rejection on, the batch
-    /// is halved until it contains only the offending change.
     fn on_invalid(&mut self, message: &str, now: Tick) -> WriteFollowUp {
-        self.rejections = self.rejections.saturating_add(1);
-        self.last_rejection = Some(message.into());
         self.mark_stale(StaleReason::Invalid);
-        let mut rejected = None;
-        if let Some(in_flight) = &mut self.in_flight
-            && self.rejections >= 2
-        {
-            let changes = in_flight.adds.len().max(in_flight.removes.len());
-            self.no_write_before = now.after(back_off(self.rejections, self.key.name.as_str()));
-            self.batch_max = (changes / 2).max(1);
-            if changes == 1
-                && let Some((uid, _)) = in_flight.adds.pop_first()
-            {
-                self.rejections = 0;
-                self.batch_max = BATCH_CHANGES_MAX;
-                rejected = Some(uid);
-            }
-        }
+        let rejected = self.write.on_invalid(&self.key.name, message, now);
         self.requeue();
-        rejected.map_or(WriteFollowUp::Requeued, |uid| {
-            WriteFollowUp::Rejected(uid, message.to_owned())
-        })
+        match rejected {
+            Some(uid) => WriteFollowUp::Rejected(uid, message.to_owned()),
+            None => WriteFollowUp::Requeued,
+        }
     }
 
     /// Returns the holders whose lease changed while its release was in flight. Unless the write
     /// was applied, those releases must be decided again.
     pub(crate) fn outdated_releases(&self) -> Vec<Uid> {
-        let sent = self.in_flight.iter().flat_map(|it| &it.removes);
+        let sent = self
+            .write
+            .in_flight()
+            .into_iter()
+            .flat_map(|it| &it.removes);
         let outdated = sent.filter(|(uid, release)| {
             let current = self.held.get(*uid);
             current.is_some_and(|lease| *lease != release.lease)
@@ -205,7 +168,7 @@ impl Limit {
 
     /// Requeues the changes of an in-flight write that is known not to have been applied.
     pub(crate) fn requeue(&mut self) {
-        if let Some(in_flight) = self.in_flight.take() {
+        if let Some(in_flight) = self.write.finish() {
             for (uid, lease) in in_flight.adds {
                 self.adds.entry(uid).or_insert(lease);
             }
@@ -224,8 +187,8 @@ impl Limit {
     fn is_confirmed_by(&self, in_flight: &InFlightWrite, object: &LimitObject) -> bool {
         let status = &in_flight.write.status;
         let sent = object.status.read() == Some(status);
-        let is_plain = !self.reconcile_deferred
-            && self.rejections == 0
+        let is_plain = !self.write.is_reconcile_deferred()
+            && self.write.rejections() == 0
             && in_flight.purpose == WritePurpose::Plain;
         let queued = !self.adds.is_empty() || !self.removes.is_empty();
         let level = self.decay().is_some() || status.level.is_some();

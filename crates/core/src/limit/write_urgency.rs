@@ -47,8 +47,8 @@ impl Limit {
             .batch
             .as_ref()
             .is_some_and(|batch| is_written_by(batch, context.process));
-        let due = self.written_at.after(WAITING_WRITE_AFTER);
-        let is_due = due <= now || self.written_at == Tick(0);
+        let due = self.write.applied_at().after(WAITING_WRITE_AFTER);
+        let is_due = due <= now || self.write.applied_at() == Tick(0);
         let write_cosmetic = match diff {
             StatusDiff::Holders => return WriteUrgency::Now,
             StatusDiff::Nothing => false,
@@ -78,7 +78,7 @@ impl Limit {
     }
 
     fn paced_urgency(&self, now: Tick) -> WriteUrgency {
-        match self.paced_write_at.is_some_and(|at| at <= now) {
+        match self.write.paced_at().is_some_and(|at| at <= now) {
             true => WriteUrgency::Now,
             false => WriteUrgency::Paced,
         }
