@@ -26,6 +26,23 @@ pub(super) enum Blockers {
     Others,
 }
 
+/// The overtakers that have been counted against a shortfall.
+struct Tally {
+    /// The part of the shortfall that they do not account for.
+    missing: Units,
+    /// The time until the first of them stops counting.
+    soonest: Span,
+}
+
+impl Tally {
+    /// Adds an overtaker. Returns whether the whole shortfall is accounted for.
+    fn add(&mut self, units: Units, counts_for: Span) -> bool {
+        self.missing = self.missing.saturating_sub(units);
+        self.soonest = self.soonest.min(counts_for);
+        self.missing == 0
+    }
+}
+
 impl Context {
     /// Classifies the holders that cause the shortfalls of a request.
     pub(super) fn blockers(
@@ -48,27 +65,39 @@ impl Context {
         {
             return Blockers::Others;
         }
-        let recheck_in = shortfalls.iter().try_fold(Span(u64::MAX), |soonest, it| {
-            Some(soonest.min(self.overtaken_for(shape, sort_key, it)?))
-        });
-        recheck_in.map_or(Blockers::Others, |recheck_in| Blockers::Overtakers {
-            recheck_in,
-        })
+
+        let mut recheck_in = Span(u64::MAX);
+        for shortfall in shortfalls {
+            match self.overtaken_for(shape, sort_key, shortfall) {
+                Some(left) => recheck_in = recheck_in.min(left),
+                None => return Blockers::Others,
+            }
+        }
+        Blockers::Overtakers { recheck_in }
     }
 
     /// Returns whether the pods of services leave too little of a limit or lock, or of the
     /// namespace's share, for a request of this shape.
     pub(crate) fn is_held_by_services(&self, shape: &Shape, key: &LimitKey) -> bool {
-        let holders = self.holder_index.of(key);
-        let (all, own) = holders.map_or((0, 0), |it| it.service_units(&shape.namespace));
-        let exceeds = |(limit, amount): (&Limit, &Amount)| {
-            let capacity = limit.capacity().saturating_sub(limit.blocked_by_names());
-            let share = limit.share().unwrap_or(Units::MAX);
-            amount.units() > capacity.saturating_sub(all)
-                || amount.held() > share.saturating_sub(own)
+        let Some(holders) = self.holder_index.of(key) else {
+            return false;
         };
-        let limit = || self.limits.get(key).filter(|it| !it.is_disabled());
-        all > 0 && limit().zip(shape.demand.get(key)).is_some_and(exceeds)
+        let held = holders.long_running_units();
+        if held == 0 {
+            return false;
+        }
+        let Some(limit) = self.limits.get(key).filter(|it| !it.is_disabled()) else {
+            return false;
+        };
+        let Some(amount) = shape.demand.get(key) else {
+            return false;
+        };
+
+        let capacity = limit.capacity().saturating_sub(limit.blocked_by_names());
+        let share = limit.share().unwrap_or(Units::MAX);
+        let held_in_namespace = holders.long_running_units_in(&shape.namespace);
+        amount.units() > capacity.saturating_sub(held)
+            || amount.held() > share.saturating_sub(held_in_namespace)
     }
 
     /// Returns for how much longer overtakers account for a shortfall, or `None` if they do not.
@@ -78,40 +107,59 @@ impl Context {
         sort_key: &SortKey,
         shortfall: &Shortfall,
     ) -> Option<Span> {
-        let (key, rank) = (&shortfall.limit, &sort_key.rank);
-        let (limit, index) = (self.limits.get(key)?, self.holder_index.of(key)?);
-        let needs_all = shape.demand.get(key) == Some(&Amount::Exclusive);
-        let groups = index.groups_up_to(rank);
-        let groups = groups.filter(|(it, _)| !shortfall.of_share || **it == shape.namespace);
-        let holders = groups.flat_map(|(namespace, group)| {
-            // A group is granted in about the order of its ranks. So the last holders count for
-            // longest, and the whole group counts if its first holder does.
-            let first = group.holders.first_key_value().filter(|_| needs_all);
-            let whole = first.map(|(holder, (_, at))| (holder, group.units, *at));
-            let each = group.holders.iter().rev().take_while(move |_| !needs_all);
-            let each = each.map(|(holder, (units, at))| (holder, *units, *at));
-            each.chain(whole).map_while(move |(holder, units, at)| {
-                let left = self.allowance_left(rank, holder, at)?;
+        let limit = self.limits.get(&shortfall.limit)?;
+        let index = self.holder_index.of(&shortfall.limit)?;
+        let rank = &sort_key.rank;
+        let mut tally = Tally {
+            missing: shortfall.missing,
+            soonest: Span(u64::MAX),
+        };
+
+        // Slots that await refill have no holder, so they are attributed to the latest grant.
+        let unrefilled = limit.unrefilled(self.now.tick);
+        if unrefilled > 0
+            && !shortfall.of_share
+            && let Some((holder, granted_at)) = index.latest()
+            && let Some(left) = self.allowance_left(rank, holder, *granted_at)
+            && tally.add(unrefilled, left)
+        {
+            return Some(tally.soonest);
+        }
+
+        let is_exclusive = shape.demand.get(&shortfall.limit) == Some(&Amount::Exclusive);
+        for (namespace, group) in index.groups_up_to(rank) {
+            if shortfall.of_share && *namespace != shape.namespace {
+                continue;
+            }
+            let counts_for = |holder: &Rank, units: Units, granted_at: Micros| {
+                let left = self.allowance_left(rank, holder, granted_at)?;
                 let is_entitled = holder.priority == rank.priority
                     && !sort_key.is_pinned()
                     && holds_fewer(limit, namespace, units, &shape.namespace);
-                (!is_entitled).then_some((units, left))
-            })
-        });
-        // Slots that await refill have no holder, so they are attributed to the latest grant.
-        let unrefilled = limit.unrefilled(self.now.tick);
-        let latest = index.latest();
-        let latest = latest.filter(|_| unrefilled > 0 && !shortfall.of_share);
-        let refills = latest.and_then(|(holder, at)| self.allowance_left(rank, holder, *at));
-        let refills = refills.map(|left| (unrefilled, left));
-        let (mut missing, mut soonest) = (shortfall.missing, Span(u64::MAX));
-        refills
-            .into_iter()
-            .chain(holders)
-            .find_map(|(units, left)| {
-                (missing, soonest) = (missing.saturating_sub(units), soonest.min(left));
-                (missing == 0).then_some(soonest)
-            })
+                (!is_entitled).then_some(left)
+            };
+
+            // A group is granted in about the order of its ranks. So the whole group counts if its
+            // first holder does, and its last holders count for longest.
+            if is_exclusive {
+                if let Some((first, (_, granted_at))) = group.holders.first_key_value()
+                    && let Some(left) = counts_for(first, group.units, *granted_at)
+                    && tally.add(group.units, left)
+                {
+                    return Some(tally.soonest);
+                }
+                continue;
+            }
+            for (holder, (units, granted_at)) in group.holders.iter().rev() {
+                let Some(left) = counts_for(holder, *units, *granted_at) else {
+                    break;
+                };
+                if tally.add(*units, left) {
+                    return Some(tally.soonest);
+                }
+            }
+        }
+        None
     }
 
     /// Returns for how much longer a holder counts as an overtaker of a request, if it does now.

@@ -88,10 +88,14 @@ impl LimitHolders {
             .map(|((_, namespace), group)| (namespace, group))
     }
 
-    /// Returns the units that all services hold, and those of one namespace's services.
-    pub(super) fn service_units(&self, namespace: &Name) -> (Units, Units) {
-        let own = self.services.get(namespace).copied().unwrap_or(0);
-        (self.service_units, own)
+    /// Returns the units that long-running workloads hold.
+    pub(super) fn long_running_units(&self) -> Units {
+        self.service_units
+    }
+
+    /// Returns the units that the long-running workloads of one namespace hold.
+    pub(super) fn long_running_units_in(&self, namespace: &Name) -> Units {
+        self.services.get(namespace).copied().unwrap_or(0)
     }
 
     /// Returns the rank and time of the latest grant.
