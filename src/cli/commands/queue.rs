@@ -36,7 +36,7 @@ Only the controller knows whose turn it is among namespaces that hold equally ma
 timed out on a startup limit. In those cases, POSITION is an estimate.
 POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.
 OVERTAKABLE appears if later requests can be granted before a request, and says which ones and until when. `while blocked`
-means that it is waiting for services, its namespace's share or another limit's earlier holders; `sluice why` reports which.")]
+means that it is waiting for long-running workloads, its namespace's share or another limit's earlier holders; `sluice why` reports which.")]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,

@@ -131,7 +131,7 @@ async fn why_and_queue_agree_on_overtaking() {
 
 #[tokio::test]
 #[ignore = "full"]
-async fn why_and_check_name_the_service_beside_which_a_request_cannot_fit() {
+async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
     // `check` reports the whole cluster, so other tests could displace this finding.
     let fixture = Fixture::builder("why-service").on_api_server().await;
     let fixture = fixture.start().await;

@@ -27,7 +27,7 @@ pub enum LedgerBug {
     OvertakersNeverExpire,
     /// Namespaces that hold equally many slots of a fair limit are served by age.
     NoTurns,
-    /// A request reserves slots although it cannot fit beside services.
+    /// A request reserves slots although it cannot fit beside long-running workloads.
     ServicesIgnored,
     /// A request keeps its worker active while it waits for another full family.
     WorkersNeverYield,

@@ -21,7 +21,7 @@ impl Ledger {
         }
         // Both can end a reservation although no slot was released.
         for holding in &holdings {
-            if holding.is_service || previous.is_some() {
+            if holding.is_long_running || previous.is_some() {
                 self.work_queue.pass(&holding.limit);
             }
         }
@@ -62,7 +62,7 @@ impl Ledger {
             Some(Holding {
                 limit: key.clone(),
                 units: amount.units(),
-                is_service: lasts && long_running_owner(view).is_some(),
+                is_long_running: lasts && long_running_owner(view).is_some(),
             })
         };
         planned

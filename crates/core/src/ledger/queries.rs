@@ -4,8 +4,8 @@
 //! same order and causes as the controller, without duplicating any rules. Tested through the CLI
 //! (`src/cli/query`).
 
+mod long_running;
 mod results;
-mod services;
 
 use std::collections::BTreeMap;
 
@@ -289,10 +289,10 @@ impl Ledger {
                 let mut message =
                     context.explain_among(state, namespace, &cause, &holders, knows_all, reserver);
                 let protection = context.protection(state).map(|it| it.to_string());
-                let services = self.blocking_services(uid);
-                let services =
-                    services.map(|it| format!("it cannot start while {it}: {}", it.remedy()));
-                for clause in services.into_iter().chain(protection) {
+                let workloads = self.blocking_services(uid);
+                let workloads =
+                    workloads.map(|it| format!("it cannot start while {it}: {}", it.remedy()));
+                for clause in workloads.into_iter().chain(protection) {
                     message.summary.get_or_insert_with(|| message.text.clone());
                     message.text.push_str(&format!("; {clause}"));
                 }
@@ -313,7 +313,7 @@ impl Ledger {
     }
 
     /// Returns which later requests can overtake a waiting request and until when, or `None` if none
-    /// can. Replacement pods of a service, which bypass every reservation, are not reported.
+    /// can. Replacement pods of a long-running workload, which bypass every reservation, are not reported.
     pub fn overtaking(&self, uid: &Uid) -> Option<Overtaking> {
         let request = self.requests.get(uid)?;
         self.context.protection(request.queue_state())?.overtaking()

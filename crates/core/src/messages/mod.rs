@@ -7,11 +7,11 @@ mod cause;
 mod conditions;
 mod events;
 mod holders;
+mod long_running;
 mod named_slots;
 mod overtaking;
 mod reason;
 mod request_status;
-mod services;
 mod stall;
 mod text;
 mod waiting;
@@ -22,6 +22,8 @@ pub(crate) use conditions::{
 };
 pub(crate) use events::EventMessage;
 pub(crate) use holders::{HolderDetails, HolderNotice, Holders, request_name};
+pub use long_running::BlockingServices;
+pub(crate) use long_running::LongRunningWorkload;
 pub(crate) use named_slots::{NameConflict, names_suffix};
 pub(crate) use overtaking::Protection;
 pub use overtaking::{Overtakers, Overtaking};
@@ -29,8 +31,6 @@ pub use reason::{Reason, RequestPhase};
 pub use request_status::{
     NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,
 };
-pub use services::BlockingServices;
-pub(crate) use services::Service;
 pub use stall::StallLocation;
 pub use waiting::ahead_in;
 pub(crate) use waiting::{

@@ -24,7 +24,7 @@ pub enum Overtakers {
     SamePriority,
     /// Requests from other namespaces, because the namespace's share blocks the request.
     OtherNamespaces,
-    /// Any request that fits, because another limit or the pods of services block the request.
+    /// Any request that fits, because another limit or the pods of long-running workloads block the request.
     AnyPriority,
 }
 
@@ -73,8 +73,8 @@ impl fmt::Display for Overtaking {
 pub(crate) enum Protection {
     /// It reserves later, or only against some requests.
     Partial(Overtaking),
-    /// It reserves nothing, because it cannot fit beside the pods of services.
-    BesideServices(Overtaking),
+    /// It reserves nothing, because it cannot fit beside the pods of long-running workloads.
+    BesideLongRunning(Overtaking),
     /// It reserves nothing in a limit until only overtakers block it.
     NotOvertaken(Overtaking),
     /// It reserves in all its limits, because only overtakers block it.
@@ -85,7 +85,7 @@ impl Protection {
     /// Returns which requests can overtake the waiting one, if any.
     pub(crate) fn overtaking(self) -> Option<Overtaking> {
         match self {
-            Self::Partial(it) | Self::BesideServices(it) | Self::NotOvertaken(it) => Some(it),
+            Self::Partial(it) | Self::BesideLongRunning(it) | Self::NotOvertaken(it) => Some(it),
             Self::AfterOvertaking => None,
         }
     }
@@ -95,7 +95,7 @@ impl fmt::Display for Protection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Partial(overtaking) => overtaking.fmt(formatter),
-            Self::BesideServices(_) => formatter
+            Self::BesideLongRunning(_) => formatter
                 .write_str("requests of any priority can overtake it while services hold the slots that it needs"),
             Self::NotOvertaken(Overtaking { limit, .. }) => write!(
                 formatter,

@@ -15,8 +15,8 @@ use crate::limit::Limit;
 /// The holders that a blocked request is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Blockers {
-    /// The request would not fit into a limit even if only the pods of services remained.
-    Services,
+    /// The request would not fit into a limit even if only the pods of long-running workloads remained.
+    LongRunning,
     /// The request would fit into all its limits without its overtakers.
     Overtakers {
         /// The time until the first of those overtakers stops counting.
@@ -51,12 +51,13 @@ impl Context {
         sort_key: &SortKey,
         shortfalls: &[Shortfall],
     ) -> Blockers {
-        // Later shared requests never overtake an exclusive one, not even behind a service.
+        // Later shared requests never overtake an exclusive one, not even behind a long-running workload.
         let mut limits = shortfalls.iter().map(|it| &it.limit);
-        if limits.any(|key| key.kind == LimitKind::Limit && self.is_held_by_services(shape, key))
+        if limits
+            .any(|key| key.kind == LimitKind::Limit && self.is_held_by_long_running(shape, key))
             && !self.has_bug(LedgerBug::ServicesIgnored)
         {
-            return Blockers::Services;
+            return Blockers::LongRunning;
         }
         // The reservation of a request for one limit does not depend on overtakers.
         if shape.demand.len() == 1
@@ -76,9 +77,9 @@ impl Context {
         Blockers::Overtakers { recheck_in }
     }
 
-    /// Returns whether the pods of services leave too little of a limit or lock, or of the
+    /// Returns whether the pods of long-running workloads leave too little of a limit or lock, or of the
     /// namespace's share, for a request of this shape.
-    pub(crate) fn is_held_by_services(&self, shape: &Shape, key: &LimitKey) -> bool {
+    pub(crate) fn is_held_by_long_running(&self, shape: &Shape, key: &LimitKey) -> bool {
         let Some(holders) = self.holder_index.of(key) else {
             return false;
         };

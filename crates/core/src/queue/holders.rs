@@ -21,12 +21,12 @@ pub(crate) struct HolderIndex {
 /// The holders of one limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct LimitHolders {
-    /// The holders other than services, by priority and namespace.
+    /// The holders other than long-running workloads, by priority and namespace.
     groups: BTreeMap<(Reverse<i32>, Name), Group>,
-    /// The units that the services of each namespace hold.
-    services: BTreeMap<Name, Units>,
+    /// The units that the long-running workloads of each namespace hold.
+    long_running: BTreeMap<Name, Units>,
     /// The sum of `services`.
-    service_units: Units,
+    long_running_units: Units,
     /// The rank and time of the latest grant, which may have been released since.
     latest: Option<(Rank, Micros)>,
 }
@@ -90,12 +90,12 @@ impl LimitHolders {
 
     /// Returns the units that long-running workloads hold.
     pub(super) fn long_running_units(&self) -> Units {
-        self.service_units
+        self.long_running_units
     }
 
     /// Returns the units that the long-running workloads of one namespace hold.
     pub(super) fn long_running_units_in(&self, namespace: &Name) -> Units {
-        self.services.get(namespace).copied().unwrap_or(0)
+        self.long_running.get(namespace).copied().unwrap_or(0)
     }
 
     /// Returns the rank and time of the latest grant.
@@ -108,9 +108,9 @@ impl LimitHolders {
         if self.latest.as_ref().is_none_or(|(_, at)| *at <= granted_at) {
             self.latest = Some((rank.clone(), granted_at));
         }
-        let units = if holding.is_service {
-            self.service_units = self.service_units.saturating_add(holding.units);
-            self.services.entry(namespace).or_default()
+        let units = if holding.is_long_running {
+            self.long_running_units = self.long_running_units.saturating_add(holding.units);
+            self.long_running.entry(namespace).or_default()
         } else {
             let group = self.groups.entry((rank.priority, namespace)).or_default();
             group.holders.insert(rank, (holding.units, granted_at));
@@ -121,11 +121,11 @@ impl LimitHolders {
 
     fn remove(&mut self, holder: &Holder, holding: &Holding) {
         let namespace = holder.namespace.clone();
-        if holding.is_service {
-            self.service_units = self.service_units.saturating_sub(holding.units);
-            let units = self.services.remove(&namespace).unwrap_or(0);
+        if holding.is_long_running {
+            self.long_running_units = self.long_running_units.saturating_sub(holding.units);
+            let units = self.long_running.remove(&namespace).unwrap_or(0);
             let left = units.saturating_sub(holding.units);
-            self.services
+            self.long_running
                 .extend((left > 0).then_some((namespace, left)));
         } else if let Entry::Occupied(mut entry) =
             self.groups.entry((holder.rank.priority, namespace))

@@ -37,7 +37,9 @@ impl Context {
             return is_overtaken.then_some(Protection::AfterOvertaking);
         };
         Some(match (widest.by, blockers) {
-            (Overtakers::AnyPriority, Blockers::Services) => Protection::BesideServices(widest),
+            (Overtakers::AnyPriority, Blockers::LongRunning) => {
+                Protection::BesideLongRunning(widest)
+            }
             (Overtakers::AnyPriority, Blockers::Others) => Protection::NotOvertaken(widest),
             (_, _) => Protection::Partial(widest),
         })

@@ -8,7 +8,7 @@
 //! workload holds no more slots than before. Job pods run to completion, and get no credit.
 //!
 //! Credit is not persisted. For a while after a leader change, any pod of such a workload that was
-//! already waiting counts as a replacement. Tested in `ledger/tests/services.rs`.
+//! already waiting counts as a replacement. Tested in `ledger/tests/long_running.rs`.
 
 use std::collections::BTreeMap;
 

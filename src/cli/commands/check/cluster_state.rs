@@ -93,7 +93,7 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     findings.extend(super::families::unmatched_settings(&found));
     findings.extend(super::holders::stuck(context, &found).await);
     findings.extend(super::holders::released(context, &found).await);
-    findings.extend(super::services::blocking(context, &found).await);
+    findings.extend(super::long_running::blocking(context, &found).await);
     findings.extend(pods(context, found, &holders).await);
     findings.extend(unguarded);
     findings

@@ -12,11 +12,11 @@ mod deployment;
 mod families;
 mod finding;
 mod holders;
+mod long_running;
 mod placement;
 mod pod_rules;
 mod preflight;
 mod rbac;
-mod services;
 
 use kube::Client;
 

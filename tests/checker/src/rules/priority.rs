@@ -10,7 +10,7 @@
 //! - **Bounded lag**, if a test declares it: both are older than the bound.
 //!
 //! The rule skips the documented exceptions (a waiting request that names several limits or cannot fit
-//! beside services, namespace shares, replacement pods of services) and the cases that object versions cannot decide: Jobs,
+//! beside long-running workloads, namespace shares, replacement pods of long-running workloads) and the cases that object versions cannot decide: Jobs,
 //! whose priority comes from a `PriorityClass`; rates; workers; requests that may be timing out;
 //! and grants that have already started in another limit.
 
@@ -31,7 +31,7 @@ use crate::waiters::only_amount;
 /// The label by which a controller watches pods.
 const MANAGED: &str = "sluice.dev/managed";
 /// Labels that mark the pods of a Deployment, StatefulSet or DaemonSet.
-const SERVICE_LABELS: [&str; 3] = [
+const LONG_RUNNING_LABELS: [&str; 3] = [
     "pod-template-hash",
     "controller-revision-hash",
     "statefulset.kubernetes.io/pod-name",
@@ -81,7 +81,7 @@ impl Rule for Priority {
                     reserves: !pod.has_timeout
                         && pod.labels.contains_key(MANAGED)
                         && pod.rates.as_ref().is_ok_and(Vec::is_empty),
-                    may_replace: is_service(pod),
+                    may_replace: is_long_running(pod),
                     ..Request::new(&change.object_ref, pod.priority, now)
                 });
                 self.record(change, request);
@@ -202,7 +202,7 @@ impl Priority {
                 && !held.contains_key(*uid)
                 && !cluster.exempt_holders.contains(*uid)
                 && only_amount(cluster, uid, object_ref)
-                    .is_some_and(|it| fits_beside_services(cluster, change, it))
+                    .is_some_and(|it| fits_beside_long_running(cluster, change, it))
         })?;
         (!has_lease_elsewhere(cluster, object_ref, &entry.uid)).then(|| {
             format!(
@@ -213,28 +213,30 @@ impl Priority {
     }
 }
 
-fn is_service(pod: &Pod) -> bool {
+fn is_long_running(pod: &Pod) -> bool {
     match pod.owner_kind.as_deref() {
         None | Some("Job") => false,
         Some("ReplicaSet" | "StatefulSet" | "DaemonSet") => true,
-        Some(_) => SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it)),
+        Some(_) => LONG_RUNNING_LABELS
+            .iter()
+            .any(|it| pod.labels.contains_key(*it)),
     }
 }
 
-/// Returns `false` if the pods of services leave less than `amount` of a limit, before or after a write.
-fn fits_beside_services(cluster: &ClusterState, change: &LimitChange, amount: Amount) -> bool {
+/// Returns `false` if the pods of long-running workloads leave less than `amount` of a limit, before or after a write.
+fn fits_beside_long_running(cluster: &ClusterState, change: &LimitChange, amount: Amount) -> bool {
     let Amount::Slots(requested) = amount else {
         return true;
     };
-    let of_service = |it: &&Entry| {
+    let of_long_running = |it: &&Entry| {
         cluster
             .pods
             .get(&it.uid)
-            .is_some_and(|it| is_service(&it.last))
+            .is_some_and(|it| is_long_running(&it.last))
     };
     change.old.iter().chain(&change.new).all(|limit| {
-        let services = limit.status.entries().filter(of_service);
-        let needed = services.fold(requested, |sum, it| sum.saturating_add(it.amount.slots()));
+        let workloads = limit.status.entries().filter(of_long_running);
+        let needed = workloads.fold(requested, |sum, it| sum.saturating_add(it.amount.slots()));
         needed <= limit.slots || limit.startup_seconds.is_some()
     })
 }

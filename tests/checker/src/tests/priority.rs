@@ -98,8 +98,8 @@ fn replacement_pod_and_grant_in_progress_may_overtake() {
 }
 
 #[test]
-fn request_that_cannot_fit_beside_a_service_may_be_overtaken() {
-    let beside_a_service = |high: &str| {
+fn request_that_cannot_fit_beside_a_deployment_may_be_overtaken() {
+    let beside_a_deployment = |high: &str| {
         let mut script = Script::from("at 1; limit gpu 2; holder a gpu");
         script.edit("a", |pod| {
             pod["metadata"]["ownerReferences"] =
@@ -108,6 +108,6 @@ fn request_that_cannot_fit_beside_a_service_may_be_overtaken() {
         script.play(&format!("{high}; {LOW}; write gpu +low"));
         script
     };
-    assert_valid(beside_a_service(HIGH));
-    assert_violation(beside_a_service("pod high gpu"), Priority, REASON);
+    assert_valid(beside_a_deployment(HIGH));
+    assert_violation(beside_a_deployment("pod high gpu"), Priority, REASON);
 }

@@ -73,8 +73,8 @@ impl Generator {
         self.finish()
     }
 
-    /// Requests for a whole limit, of which a service with rolling updates holds one slot.
-    pub(super) fn beside_a_service(&mut self) -> Workload {
+    /// Requests for a whole limit, of which a long-running workload with rolling updates holds one slot.
+    pub(super) fn beside_a_deployment(&mut self) -> Workload {
         let limit = self.limit("a", 6, Sharing::FirstCome);
         let longest = self.longest;
         for update in 0..self.horizon / longest {

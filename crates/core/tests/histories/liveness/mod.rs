@@ -118,9 +118,9 @@ fn endless_overtaker_idles_slots_only_for_as_long_as_the_request_had_waited() {
 }
 
 #[test]
-fn request_that_cannot_fit_beside_a_service_idles_nothing() {
+fn request_that_cannot_fit_beside_a_deployment_idles_nothing() {
     let property: Property = |generator, bug| {
-        let workload = generator.beside_a_service();
+        let workload = generator.beside_a_deployment();
         check_idle(&workload, &replay(&workload, bug), 0.0)
     };
     assert_holds_except_with(property, LedgerBug::ServicesIgnored);
@@ -155,7 +155,7 @@ fn ledger_returns_to_its_initial_size_after_a_month() {
     let subjects: [fn(&mut Generator) -> Workload; 4] = [
         |it| it.several_limits(Sharing::FirstCome),
         |it| it.several_limits(Sharing::Fair),
-        Generator::beside_a_service,
+        Generator::beside_a_deployment,
         Generator::endless_overtaker,
     ];
     for subject in subjects {

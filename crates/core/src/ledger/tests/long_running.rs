@@ -1,4 +1,4 @@
-//! Tests requests that cannot fit beside the pods of a service, and the replacement of those pods.
+//! Tests requests that cannot fit beside the pods of a long-running workload, and the replacement of those pods.
 
 use std::sync::Arc;
 
@@ -44,13 +44,13 @@ fn replacement_pod_bypasses_a_reservation() {
     let more = deployment_pod(&mut harness, "web-4");
     harness.settle(2);
     assert!(is_gate_open(&harness, &next));
-    // The service has regained its previous slots and gets no more.
+    // The long-running workload has regained its previous slots and gets no more.
     assert!(!is_gate_open(&harness, &more));
     terminate(&mut harness, &web[1]);
     harness.settle(2);
     assert!(is_gate_open(&harness, &more));
     assert!(!is_gate_open(&harness, &large));
-    // The service shuts down, so its pods are not replaced.
+    // The long-running workload shuts down, so its pods are not replaced.
     for uid in [&next, &more] {
         terminate(&mut harness, uid);
     }
@@ -96,7 +96,7 @@ fn reservation_event_names_the_reserving_request() {
 }
 
 #[test]
-fn request_that_cannot_fit_beside_a_service_reserves_once_the_service_is_gone() {
+fn request_that_cannot_fit_beside_a_deployment_reserves_once_the_deployment_is_gone() {
     for (slots, namespace_max) in [(2, None), (8, Some(2))] {
         let mut harness = harness(&[("gpu", slots)]);
         edit(&mut harness, "gpu", |it| it.namespace_max = namespace_max);
@@ -117,7 +117,7 @@ fn request_that_cannot_fit_beside_a_service_reserves_once_the_service_is_gone() 
 }
 
 #[test]
-fn exclusive_request_behind_a_service_names_it_and_blocks_later_readers() {
+fn exclusive_request_behind_a_deployment_names_it_and_blocks_later_readers() {
     let mut harness = harness(&[]);
     harness
         .server

@@ -1,4 +1,4 @@
-//! Names the services beside which a waiting request cannot fit.
+//! Names the long-running workloads beside which a waiting request cannot fit.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,12 +11,12 @@ use crate::data::{LimitKey, LimitKind, Name};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BlockingServices {
     pub(crate) limit: LimitKey,
-    pub(crate) services: BTreeSet<Service>,
+    pub(crate) workloads: BTreeSet<LongRunningWorkload>,
 }
 
 /// A Deployment, StatefulSet or DaemonSet.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Service {
+pub(crate) struct LongRunningWorkload {
     pub(crate) namespace: Name,
     pub(crate) name: Name,
     pub(crate) kind: Name,
@@ -43,9 +43,9 @@ impl BlockingServices {
 
 impl fmt::Display for BlockingServices {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let listed = self.services.iter().take(HOLDERS_LISTED_MAX);
+        let listed = self.workloads.iter().take(HOLDERS_LISTED_MAX);
         let listed = listed.map(|it| format!("{} {}/{}", it.kind, it.namespace, it.name));
-        let more = self.services.len().saturating_sub(HOLDERS_LISTED_MAX);
+        let more = self.workloads.len().saturating_sub(HOLDERS_LISTED_MAX);
         let more = (more > 0).then(|| format!("{more} more"));
         let names = listed.chain(more).collect::<Vec<_>>().join(", ");
         let limit = &self.limit;

@@ -1,4 +1,4 @@
-//! Reports waiting requests that cannot fit beside the pods of services. Tested in `tests/it/cli/why.rs`.
+//! Reports waiting requests that cannot fit beside the pods of long-running workloads. Tested in `tests/it/cli/why.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::ledger::{BlockingServices, LimitObject};
 
 const CHECK: &str = "services";
 
-/// Returns a warning for each limit or lock of which services leave too little for a waiting request.
+/// Returns a warning for each limit or lock of which long-running workloads leave too little for a waiting request.
 pub(super) async fn blocking(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
     let has_queue = |it: &&LimitObject| it.status.read().is_some_and(|it| it.waiting > 0);
     let limits = limits.iter().filter(has_queue);
@@ -33,9 +33,9 @@ pub(super) async fn blocking(context: &CheckContext, limits: &[LimitObject]) -> 
 fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut blocked: BTreeMap<BlockingServices, Vec<String>> = BTreeMap::new();
     for (view, _) in snapshot.ledger.waiting_requests() {
-        if let Some(services) = snapshot.ledger.blocking_services(&view.uid) {
+        if let Some(workloads) = snapshot.ledger.blocking_services(&view.uid) {
             let name = format!("{} {}/{}", view.kind().word(), view.namespace, view.name);
-            blocked.entry(services).or_default().push(name);
+            blocked.entry(workloads).or_default().push(name);
         }
     }
     let more = blocked.len().saturating_sub(DESCRIBED_MAX);
@@ -47,10 +47,10 @@ fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         )
     });
     let described = blocked.into_iter().take(DESCRIBED_MAX);
-    let described = described.map(|(services, mut names)| {
+    let described = described.map(|(workloads, mut names)| {
         names.sort_unstable();
-        let found = format!("{} cannot start while {services}", join_truncated(&names));
-        Finding::warning(CHECK, found, services.remedy())
+        let found = format!("{} cannot start while {workloads}", join_truncated(&names));
+        Finding::warning(CHECK, found, workloads.remedy())
     });
     described.chain(more).collect()
 }
