@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::data::{AcquireError, ClaimRef, IfUnavailable, OnLoss, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
 use crate::fail_open;
-use crate::hold::Hold;
+use crate::hold::HolderState;
 use crate::request::Request;
 use crate::reuse::{Checkout, ReuseCache};
 use crate::store::DECISION_TIMEOUT;
@@ -173,7 +173,7 @@ impl Client {
     /// ```
     pub async fn resume(&self, claim: ClaimRef) -> Result<Slots, AcquireError> {
         let pod = self.pod().cloned();
-        let hold = Hold::new(self.engine().clock(), claim.name.as_str().into());
+        let hold = HolderState::new(self.engine().clock(), claim.name.as_str().into());
         let pending = claim::launch(self.engine(), hold, |task_guard, hold, reply| {
             claim::resume(task_guard, hold, claim, pod, reply)
         })?;

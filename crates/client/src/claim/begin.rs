@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Slots, acquire, reap_after_restart, reap_dead_process, watch_dispatch};
 use crate::data::{AcquireError, Explanation, Plan, random};
 use crate::engine::{Engine, TaskCountGuard};
-use crate::hold::Hold;
+use crate::hold::HolderState;
 
 /// The parameters of an acquisition.
 pub(crate) struct AcquireRequest {
@@ -30,7 +30,7 @@ pub(crate) struct AcquireRequest {
 }
 
 /// A callback that receives a claim when the controller recalls some of its slots.
-pub(crate) type RecallCallback = Box<dyn Fn(&Arc<Hold>) + Send + Sync>;
+pub(crate) type RecallCallback = Box<dyn Fn(&Arc<HolderState>) + Send + Sync>;
 
 /// Sends the result of an acquisition to its caller.
 pub(crate) type Reply = oneshot::Sender<Result<(), AcquireError>>;
@@ -93,7 +93,7 @@ pub(crate) fn begin(
     engine: &Arc<Engine>,
     request: AcquireRequest,
 ) -> Result<PendingAcquire, AcquireError> {
-    let hold = Hold::named_later(engine.clock());
+    let hold = HolderState::named_later(engine.clock());
     let hold = match request.plan.spec.reusable {
         true => hold.pooled(),
         false => hold,
@@ -119,8 +119,8 @@ pub(crate) fn begin(
 /// Adds an acquisition to the engine's task count and spawns its task.
 pub(crate) fn launch<F>(
     engine: &Arc<Engine>,
-    hold: Hold,
-    work: impl FnOnce(TaskCountGuard, Arc<Hold>, Reply) -> F,
+    hold: HolderState,
+    work: impl FnOnce(TaskCountGuard, Arc<HolderState>, Reply) -> F,
 ) -> Result<PendingAcquire, AcquireError>
 where
     F: Future<Output = ()> + Send + 'static,
@@ -134,8 +134,8 @@ where
 pub(super) fn spawn_task<F>(
     engine: &Arc<Engine>,
     task_guard: TaskCountGuard,
-    hold: Arc<Hold>,
-    work: impl FnOnce(TaskCountGuard, Arc<Hold>, Reply) -> F,
+    hold: Arc<HolderState>,
+    work: impl FnOnce(TaskCountGuard, Arc<HolderState>, Reply) -> F,
 ) -> PendingAcquire
 where
     F: Future<Output = ()> + Send + 'static,

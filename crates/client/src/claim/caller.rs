@@ -15,7 +15,7 @@ use super::events::StoreResponse;
 use super::{AcquireRequest, RecallCallback, Reply};
 use crate::data::{AcquireError, Explanation, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
-use crate::hold::{EventKind, EventSink, Hold, Intent};
+use crate::hold::{EventKind, EventSink, HolderState, Intent};
 use crate::store::{DECISION_TIMEOUT, RESPONSE_TIMEOUT_MIN, explain};
 use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
@@ -42,7 +42,7 @@ pub(crate) enum GiveUpReason {
 /// The caller of an acquisition.
 pub(crate) struct Caller {
     engine: Arc<Engine>,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     plan: Arc<Plan>,
     /// `None` once the result has been sent.
     reply: Option<Reply>,
@@ -68,7 +68,7 @@ pub(crate) struct Caller {
 impl Caller {
     pub(crate) fn new(
         engine: &Arc<Engine>,
-        hold: &Arc<Hold>,
+        hold: &Arc<HolderState>,
         request: AcquireRequest,
         reply: Reply,
     ) -> Self {

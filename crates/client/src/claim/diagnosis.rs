@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, try_join3};
 
 use crate::data::{Obstacles, Plan};
 use crate::engine::{Diagnosis, Engine};
-use crate::hold::Hold;
+use crate::hold::HolderState;
 use crate::store::explain;
 
 /// The explanation given when too many different requests need one at the same time.
@@ -21,7 +21,7 @@ const SKIPPED: &str = "the cause was not queried, because many requests of this 
 /// Reads what blocks an acquisition. With `probe`, also checks that the API server responds.
 pub(super) fn diagnose(
     engine: &Engine,
-    hold: &Hold,
+    hold: &HolderState,
     plan: &Plan,
     waited: Duration,
     probe: bool,

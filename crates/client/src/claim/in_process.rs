@@ -9,7 +9,7 @@ use super::begin::{AcquireRequest, PendingAcquire, begin, spawn_task};
 use super::{Slots, wait_in_process};
 use crate::data::AcquireError;
 use crate::engine::{Engine, TaskCountGuard};
-use crate::hold::{BackingClaim, EventKind, Hold, InlineGuard, Intent};
+use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
 use crate::store::{AtOnce, Direct, Holder, NewClaim};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 
@@ -25,7 +25,7 @@ pub(crate) fn begin_in_process(
 ) -> Result<PendingAcquire, AcquireError> {
     let name = engine.in_process_name();
     let since = engine.now();
-    let hold = Arc::new(Hold::new(engine.clock(), Arc::clone(&name)));
+    let hold = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
     let task = engine.track_task(&hold)?;
     let is_take = request.plan.spec.kind == ClaimKind::RateLimit;
     let is_tolerant = request.plan.spec.if_missing == ClaimIfMissing::Ignore;

@@ -52,7 +52,7 @@ use futures::future::join_all;
 
 use crate::data::{AcquireError, ClaimRef, Plan, Pod, SeededBug, Stamp};
 use crate::engine::{Admitted, Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGuard};
-use crate::hold::{Hold, Origin};
+use crate::hold::{HolderState, Origin};
 use crate::store::DirectId;
 
 pub(crate) use begin::{AcquireRequest, PendingAcquire, RecallCallback, Reply, begin, launch};
@@ -75,7 +75,7 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs an acquisition to completion.
 async fn acquire(
     task_guard: TaskCountGuard,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     request: AcquireRequest,
     reply: Reply,
 ) {
@@ -110,7 +110,11 @@ fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
 
 /// Checks that the client is below its claim limit. For a pod-bound claim, also locks a name that
 /// no other process is using.
-fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<NameLock>, String> {
+fn reserve_name(
+    engine: &Engine,
+    hold: &HolderState,
+    plan: &Plan,
+) -> Result<Option<NameLock>, String> {
     if engine.claim_count() >= CLAIMS_MAX {
         return Err(format!("this client already has {CLAIMS_MAX} claims"));
     }
@@ -130,7 +134,7 @@ fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<Name
 /// Creates the claim for an admitted acquisition and runs its task to completion.
 async fn run_admitted(
     task_guard: TaskCountGuard,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     mut caller: Caller,
     permit: Option<Permit>,
 ) {
@@ -179,7 +183,7 @@ async fn run_admitted(
 /// Continues an acquisition that an in-process store did not grant immediately.
 async fn wait_in_process(
     task_guard: TaskCountGuard,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     request: AcquireRequest,
     reply: Reply,
     id: DirectId,
@@ -216,7 +220,7 @@ async fn wait_in_process(
 /// Resumes a detached claim. `pod` is the pod that this process runs in.
 pub(crate) async fn resume(
     task_guard: TaskCountGuard,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     claim: ClaimRef,
     pod: Option<Pod>,
     reply: Reply,
@@ -247,7 +251,7 @@ pub(crate) async fn resume(
 /// different request owns the name.
 async fn registered<T>(
     caller: &mut Caller,
-    hold: &Hold,
+    hold: &HolderState,
     ready: impl Future<Output = Result<T, String>>,
 ) -> Option<T> {
     let registered = tokio::select! {
@@ -267,13 +271,13 @@ async fn registered<T>(
     }
 }
 
-fn conflict(caller: &mut Caller, hold: &Hold, detail: String) {
+fn conflict(caller: &mut Caller, hold: &HolderState, detail: String) {
     let id = hold.name().to_owned();
     caller.fail(AcquireError::IdConflict { id, detail });
     hold.finish(Ok(()));
 }
 
-fn acquire_params(engine: &Engine, hold: &Hold, plan: &Arc<Plan>) -> AcquireParams {
+fn acquire_params(engine: &Engine, hold: &HolderState, plan: &Arc<Plan>) -> AcquireParams {
     AcquireParams {
         plan: Arc::clone(plan),
         name: hold.name().to_owned(),

@@ -9,7 +9,7 @@ use crate::data::{
     ClaimRef, LeaseState, Loss, NameError, NameQuery, OnDemandLock, ReleaseError, Token, Wanted,
 };
 use crate::engine::Engine;
-use crate::hold::{Hold, Intent};
+use crate::hold::{HolderState, Intent};
 use sluice_api::worker::with_segments;
 
 /// An RAII guard for acquired slots and locks.
@@ -44,7 +44,7 @@ pub struct Slots {
 }
 
 struct SlotsInner {
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     engine: Arc<Engine>,
     /// Whether other acquisitions may use the same claim.
     may_share: bool,
@@ -68,7 +68,7 @@ impl Slots {
     }
 
     /// Creates the guard for an acquisition, which may not have been granted yet.
-    pub(crate) fn new(hold: Arc<Hold>, engine: Arc<Engine>) -> Self {
+    pub(crate) fn new(hold: Arc<HolderState>, engine: Arc<Engine>) -> Self {
         Self {
             held: Some(SlotsInner {
                 hold,
@@ -369,7 +369,7 @@ impl Slots {
     }
 
     /// Returns the state that this guard shares with the I/O thread.
-    pub(crate) fn hold(&self) -> Option<&Arc<Hold>> {
+    pub(crate) fn hold(&self) -> Option<&Arc<HolderState>> {
         self.held.as_ref().map(|held| &held.hold)
     }
 }

@@ -17,7 +17,7 @@ use crate::data::{AcquireError, Loss, OnLoss, ReleaseError, SeededBug, Token, sl
 use crate::engine::{
     ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard, UnfinishedTakeover,
 };
-use crate::hold::{EventKind, Grant, Hold, Intent};
+use crate::hold::{EventKind, Grant, HolderState, Intent};
 use crate::store::{ClaimVersion, StoreError};
 
 /// A request in flight.
@@ -30,7 +30,7 @@ type InFlightCall = BoxFuture<'static, Result<StoreResponse, StoreError>>;
 pub(super) struct Task {
     lifecycle: ClaimLifecycle,
     caller: Caller,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     engine: Arc<Engine>,
     updates: watch::Receiver<Option<ClaimUpdate>>,
     /// Locks the claim name in the pod until the claim is released or this task finishes.
@@ -56,7 +56,7 @@ impl Task {
     pub(super) fn new(
         lifecycle: ClaimLifecycle,
         caller: Caller,
-        hold: Arc<Hold>,
+        hold: Arc<HolderState>,
         registration: Registration,
         task_guard: TaskCountGuard,
         name_lock: Option<NameLock>,
@@ -114,7 +114,8 @@ impl Task {
 
     /// Prepares a new claim for work that continues. Returns false if the work has ended.
     async fn requeue_work(&mut self, outcome: &TaskOutcome) -> bool {
-        let is_running = |hold: &Hold| hold.intent() == Intent::Keep && hold.loss().is_none();
+        let is_running =
+            |hold: &HolderState| hold.intent() == Intent::Keep && hold.loss().is_none();
         if !is_running(&self.hold) {
             return false;
         }

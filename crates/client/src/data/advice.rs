@@ -43,7 +43,7 @@ pub enum Advice {
     RequestAsLimit,
     /// Request a lock instead of slots, because the name belongs to a lock.
     RequestAsLock,
-    /// Hold the slots instead of taking them from a rate, because they do not refill.
+    /// HolderState the slots instead of taking them from a rate, because they do not refill.
     HoldSlots,
     /// Name a worker, because the limit has separate slots for each.
     NameWorker,

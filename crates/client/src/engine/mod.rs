@@ -48,7 +48,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
 use crate::data::{AcquireError, Clock, LimitStatus, Obstacles, SeededBug, Stamp, Wanted, locked};
-use crate::hold::{EventSink, Hold, Listener};
+use crate::hold::{EventSink, HolderState, Listener};
 use crate::store::{Retry, Store, with_timeout};
 
 use admission::Admission;
@@ -129,7 +129,7 @@ pub(crate) struct Engine {
 
 #[derive(Default)]
 struct EngineState {
-    tasks: BTreeMap<u64, Arc<Hold>>,
+    tasks: BTreeMap<u64, Arc<HolderState>>,
     names: HashMap<String, RegistryEntry>,
     orphans: HashSet<String>,
     /// UIDs of finished claims.
@@ -316,7 +316,7 @@ impl Engine {
     }
 
     /// Adds an acquisition to the task count and returns its ID.
-    pub(crate) fn track_task(&self, hold: &Arc<Hold>) -> Result<u64, AcquireError> {
+    pub(crate) fn track_task(&self, hold: &Arc<HolderState>) -> Result<u64, AcquireError> {
         let task = self.last_task.fetch_add(1, Ordering::Relaxed);
         let mut inner = self.inner();
         // Check under the lock, so that a concurrent drain cannot miss a new acquisition.

@@ -8,12 +8,12 @@ use tokio::sync::watch;
 use super::Engine;
 use super::claim_update::ClaimUpdate;
 use crate::data::{Plan, ReleaseError};
-use crate::hold::{Hold, Intent, Successor};
+use crate::hold::{HolderState, Intent, Successor};
 
 /// The task that owns a claim name.
 pub(super) struct RegistryEntry {
     pub(super) task: u64,
-    pub(super) hold: Arc<Hold>,
+    pub(super) hold: Arc<HolderState>,
     /// The task's request; `None` for a resumed claim.
     pub(super) plan: Option<Arc<Plan>>,
     pub(super) updates: Arc<watch::Sender<Option<ClaimUpdate>>>,
@@ -67,7 +67,7 @@ impl TaskCountGuard {
     pub(crate) async fn register(
         &self,
         name: &str,
-        hold: &Arc<Hold>,
+        hold: &Arc<HolderState>,
         plan: Option<&Arc<Plan>>,
     ) -> Result<(Registration, Option<String>), String> {
         let mut previous = None;
@@ -141,7 +141,7 @@ impl Engine {
     }
 
     /// Returns this client's claims on the limits and locks of `plan` that are being released.
-    pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<Hold>> {
+    pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<HolderState>> {
         let wanted = plan.wanted();
         let competes = |other: &Arc<Plan>| other.wanted().iter().any(|it| wanted.contains(it));
         let inner = self.inner();

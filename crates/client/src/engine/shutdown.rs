@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{Engine, name_lock};
 use crate::data::{LeaseState, Loss};
-use crate::hold::{Hold, Intent};
+use crate::hold::{HolderState, Intent};
 
 /// How long to wait for tasks that detach from their claims, which requires no request.
 const DETACH_TIMEOUT: Duration = Duration::from_millis(500);
@@ -80,7 +80,7 @@ impl Engine {
 
     /// Releases the slots of all live guards, which then report [`Loss::Closed`].
     pub(crate) fn release_all(&self) {
-        let holds: Vec<Arc<Hold>> = self.inner().tasks.values().cloned().collect();
+        let holds: Vec<Arc<HolderState>> = self.inner().tasks.values().cloned().collect();
         let guards = holds.iter().filter(|hold| !hold.is_pooled());
         for hold in guards.filter(|hold| hold.intent() == Intent::Keep) {
             hold.lose_and_release(Loss::Closed);
@@ -96,7 +96,7 @@ async fn drained(
     let deadline = Instant::now() + within;
     let mut changed = engine.changed.subscribe();
     // A pooled claim is not itself an acquisition.
-    let count = |tasks: &BTreeMap<u64, Arc<Hold>>| {
+    let count = |tasks: &BTreeMap<u64, Arc<HolderState>>| {
         let acquisitions = tasks.values().filter(|hold| !hold.is_pooled());
         acquisitions.count()
     };
@@ -129,7 +129,7 @@ async fn drained(
         ..DrainReport::default()
     };
     let mut left = Vec::new();
-    let mut leave = |task, hold: &Hold| left.push((task, hold.name().to_owned()));
+    let mut leave = |task, hold: &HolderState| left.push((task, hold.name().to_owned()));
     for (task, hold) in tasks {
         if hold.is_pooled() && hold.is_in_use() {
             // The claim's fate follows that of the guard using it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sluice_core::RevokeReason;
 
-use super::Hold;
+use super::HolderState;
 use crate::data::{LeaseState, Loss, Stamp};
 
 /// When the work started, and how long it may last.
@@ -26,7 +26,7 @@ impl Continuation {
     }
 }
 
-impl Hold {
+impl HolderState {
     /// Records that the work has started, and continues if its lease expires.
     pub(crate) fn continue_on_loss(&self, max_hold: Option<Duration>) {
         let started = self.now();

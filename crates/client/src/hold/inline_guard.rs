@@ -8,7 +8,7 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use super::{EventKind, EventSink, Hold, Intent};
+use super::{EventKind, EventSink, HolderState, Intent};
 use crate::data::{GrantedNames, Loss, ReleaseError, Stamp, Token};
 use crate::store::{DirectId, Holder, Store};
 
@@ -32,7 +32,7 @@ pub(crate) enum BackingClaim {
     Store(DirectId, Arc<dyn Store>),
     /// A pooled claim.
     Claim {
-        hold: Arc<Hold>,
+        hold: Arc<HolderState>,
         /// Index of the copy that the guard uses.
         index: usize,
         /// The number of uses left after this one. The claim stores the tokens for its last use, so
@@ -43,7 +43,7 @@ pub(crate) enum BackingClaim {
 
 impl InlineGuard {
     /// Returns the backing pooled claim, if any.
-    pub(super) fn claim(&self) -> Option<&Arc<Hold>> {
+    pub(super) fn claim(&self) -> Option<&Arc<HolderState>> {
         match &self.backing {
             BackingClaim::Store(..) => None,
             BackingClaim::Claim { hold, .. } => Some(hold),
@@ -96,7 +96,7 @@ impl fmt::Debug for InlineGuard {
     }
 }
 
-impl Hold {
+impl HolderState {
     /// Marks the slots as held through an inline guard. `on_release` is called with the final
     /// intent when the guard is gone.
     pub(crate) fn begin_inline(
@@ -180,7 +180,7 @@ impl fmt::Debug for OnRelease {
     }
 }
 
-impl Holder for Hold {
+impl Holder for HolderState {
     fn lost(&self, loss: Loss) {
         let inline = self.state().inline.clone();
         if !self.notify_lost(loss.clone()) {

@@ -103,7 +103,7 @@ pub(crate) struct Grant {
     pub(crate) transit: Duration,
 }
 
-/// The mutable state of a [`Hold`].
+/// The mutable state of a [`HolderState`].
 #[derive(Debug, Default)]
 struct HoldState {
     uid: String,
@@ -117,7 +117,7 @@ struct HoldState {
     /// The release callback of an inline guard, until it is called.
     on_release: Option<OnRelease>,
     /// For a pooled claim, the acquisitions using it, indexed by copy.
-    users: Vec<Weak<Hold>>,
+    users: Vec<Weak<HolderState>>,
     intent: LazyWatch<Intent>,
     /// Whether the application has given up the guard, or never received it.
     given_up: LazyWatch<bool>,
@@ -131,7 +131,7 @@ struct HoldState {
 
 /// The shared state of one acquisition.
 #[derive(Debug)]
-pub(crate) struct Hold {
+pub(crate) struct HolderState {
     clock: Arc<dyn Clock>,
     /// The claim name, once it is known.
     name: OnceLock<Arc<str>>,
@@ -144,7 +144,7 @@ pub(crate) struct Hold {
     on_finish: Notify,
 }
 
-impl Hold {
+impl HolderState {
     pub(crate) fn new(clock: Arc<dyn Clock>, name: Arc<str>) -> Self {
         Self {
             name: name.into(),
@@ -153,7 +153,7 @@ impl Hold {
     }
 
     /// Creates the state for an acquisition with a dedicated claim, to be named later by
-    /// [`Hold::set_name`].
+    /// [`HolderState::set_name`].
     pub(crate) fn named_later(clock: Arc<dyn Clock>) -> Self {
         Self {
             is_dedicated: true,

@@ -3,16 +3,16 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use super::{Hold, Intent};
+use super::{HolderState, Intent};
 use crate::data::{Loss, locked};
 
 /// The acquisitions of a scope. Finished ones are pruned before the vector grows.
 #[derive(Debug, Default)]
-pub(crate) struct ScopeTracker(Mutex<Vec<Weak<Hold>>>);
+pub(crate) struct ScopeTracker(Mutex<Vec<Weak<HolderState>>>);
 
 impl ScopeTracker {
     /// Adds an acquisition.
-    pub(crate) fn add(&self, hold: &Arc<Hold>) {
+    pub(crate) fn add(&self, hold: &Arc<HolderState>) {
         let mut holds = locked(&self.0);
         if holds.len() == holds.capacity() {
             holds.retain(|hold| hold.strong_count() > 0);
@@ -20,14 +20,14 @@ impl ScopeTracker {
         holds.push(Arc::downgrade(hold));
     }
 
-    fn take(&self) -> Vec<Arc<Hold>> {
+    fn take(&self) -> Vec<Arc<HolderState>> {
         let mut holds = locked(&self.0);
         let taken = std::mem::take(&mut *holds);
         taken.iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Releases all remaining acquisitions. Guards that are still alive report a loss.
-    pub(crate) fn release_all(&self) -> Vec<Arc<Hold>> {
+    pub(crate) fn release_all(&self) -> Vec<Arc<HolderState>> {
         let remaining = self.take();
         for hold in &remaining {
             if hold.intent() == Intent::Keep {

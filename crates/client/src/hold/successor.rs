@@ -7,18 +7,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Hold, Intent};
+use super::{HolderState, Intent};
 use crate::data::Loss;
 
 /// A pending takeover. If it is dropped before the previous acquisition finishes, that acquisition
 /// releases its claim as usual.
 pub(crate) struct Successor {
-    previous: Arc<Hold>,
+    previous: Arc<HolderState>,
 }
 
 impl Successor {
     /// Starts a takeover, and notifies the previous guard that its slots are lost.
-    pub(crate) fn new(previous: &Arc<Hold>) -> Self {
+    pub(crate) fn new(previous: &Arc<HolderState>) -> Self {
         {
             let successors = &mut previous.state().successors;
             *successors = successors.saturating_add(1);

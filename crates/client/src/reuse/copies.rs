@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::claim::Slots;
 use crate::data::LeaseState;
-use crate::hold::Hold;
+use crate::hold::HolderState;
 
 /// One copy of a pooled claim.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct ReusedClaim {
 /// The state shared by all copies of a claim.
 #[derive(Debug)]
 struct SharedClaim {
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     uid: String,
     /// The claim's guard. Dropping it releases the claim.
     slots: Slots,
@@ -39,7 +39,7 @@ impl ReusedClaim {
     /// Splits a granted claim into its copies.
     pub(super) fn split(
         pool: &Arc<str>,
-        hold: Arc<Hold>,
+        hold: Arc<HolderState>,
         slots: Slots,
         ignores_recalls: bool,
     ) -> Vec<Self> {
@@ -66,7 +66,7 @@ impl ReusedClaim {
     }
 
     /// Returns the state of the claim's own guard.
-    pub(super) fn hold(&self) -> &Arc<Hold> {
+    pub(super) fn hold(&self) -> &Arc<HolderState> {
         &self.claim.hold
     }
 

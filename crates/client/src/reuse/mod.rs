@@ -44,7 +44,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::claim::{AcquireRequest, PendingAcquire, RecallCallback, Slots, begin};
 use crate::data::{AcquireError, Plan, SeededBug, locked};
 use crate::engine::{DrainReport, Engine, is_io_thread};
-use crate::hold::{BackingClaim, EventKind, Hold, InlineGuard, Intent};
+use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
 
 pub(crate) use back_offs::{BackOffs, Extended};
 use claim_pool::{Checkin, PendingClaim, PoolScope};
@@ -143,7 +143,7 @@ impl ReuseCache {
         copy: ReusedClaim,
         description: String,
     ) -> Result<PendingAcquire, AcquireError> {
-        let hold = Arc::new(Hold::unnamed(self.engine.clock()));
+        let hold = Arc::new(HolderState::unnamed(self.engine.clock()));
         match self.engine.track_task(&hold) {
             Ok(task) => self.attach(&hold, task, copy, description, Duration::ZERO),
             Err(error) => {
@@ -158,7 +158,7 @@ impl ReuseCache {
     /// Attaches a pooled claim to an acquisition, which then holds its slots.
     fn attach(
         self: &Arc<Self>,
-        hold: &Arc<Hold>,
+        hold: &Arc<HolderState>,
         task: u64,
         copy: ReusedClaim,
         description: String,
@@ -305,7 +305,7 @@ impl ReuseCache {
     }
 
     /// Handles a recall by immediately releasing the claim's surplus idle copies.
-    fn recall(&self, hold: &Arc<Hold>) {
+    fn recall(&self, hold: &Arc<HolderState>) {
         let mut surplus = None;
         let recalled = self.pools().take_idle(|copy| {
             if !Arc::ptr_eq(copy.hold(), hold) {
@@ -323,7 +323,7 @@ impl ReuseCache {
     }
 
     /// Releases all idle claims.
-    fn release_idle(&self) -> Vec<Arc<Hold>> {
+    fn release_idle(&self) -> Vec<Arc<HolderState>> {
         let idle = self.pools().take_idle(|_| true);
         let idle = idle.iter().map(|copy| Arc::clone(copy.hold()));
         idle.chain(self.release_allotments()).collect()

@@ -18,7 +18,7 @@ use super::bucket::{Bucket, allotment_size};
 use super::take_queue::{TakeQueue, Ticket};
 use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch};
 use crate::data::{AcquireError, Found, LeaseState, Plan, SeededBug, Stamp, locked};
-use crate::hold::{EventKind, Grant, Hold};
+use crate::hold::{EventKind, Grant, HolderState};
 
 /// Another allotment is requested for a take that has to wait longer than this in total.
 const ORDER_AFTER: Duration = Duration::from_millis(2);
@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The claim of an allotment. Dropping it releases the claim.
 #[derive(Debug)]
 pub(crate) struct AllotmentClaim {
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     _slots: Slots,
 }
 
@@ -145,7 +145,7 @@ impl ReuseCache {
         request: AcquireRequest,
         take: Take,
     ) -> Result<PendingAcquire, AcquireError> {
-        let hold = Hold::unnamed(self.engine.clock());
+        let hold = HolderState::unnamed(self.engine.clock());
         launch(&self.engine, hold, |task_guard, hold, reply| {
             let cache = Arc::clone(self);
             let mut caller = Caller::new(&self.engine, &hold, request, reply);
@@ -352,7 +352,7 @@ impl ReuseCache {
     }
 
     /// Releases all allotments.
-    pub(super) fn release_allotments(&self) -> Vec<Arc<Hold>> {
+    pub(super) fn release_allotments(&self) -> Vec<Arc<HolderState>> {
         let allotments = self.rate_state().allotments.remove_all();
         allotments.iter().map(|it| Arc::clone(&it.hold)).collect()
     }

@@ -11,7 +11,7 @@ use super::{ReuseCache, ReusedClaim};
 use crate::claim::{AcquireRequest, Caller, PendingAcquire, REPORT_TIMEOUT, launch};
 use crate::data::AcquireError;
 use crate::engine::TaskCountGuard;
-use crate::hold::{Hold, Intent};
+use crate::hold::{HolderState, Intent};
 
 /// How long an acquisition waits before a claim is ordered. A borrowed claim may be returned in
 /// that time, and acquisitions that start together can share one order.
@@ -20,7 +20,7 @@ const ORDER_AFTER: Duration = Duration::from_millis(2);
 struct Waiting {
     cache: Arc<ReuseCache>,
     task_guard: TaskCountGuard,
-    hold: Arc<Hold>,
+    hold: Arc<HolderState>,
     pool: Arc<str>,
     /// The acquisition's ticket in its pool's queue.
     ticket: u64,
@@ -33,7 +33,7 @@ impl ReuseCache {
         self: &Arc<Self>,
         request: AcquireRequest,
     ) -> Result<PendingAcquire, AcquireError> {
-        let hold = Hold::unnamed(self.engine.clock());
+        let hold = HolderState::unnamed(self.engine.clock());
         launch(&self.engine, hold, |task_guard, hold, reply| {
             let (sender, served) = oneshot::channel();
             let pool: Arc<str> = request.plan.pool.as_deref().unwrap_or_default().into();
