@@ -24,10 +24,10 @@ impl Ledger {
         };
     }
 
-    /// Handles a list of the pods of a Job that may be stuck.
-    pub(super) fn on_job_diagnosed(&mut self, job: &Uid, stall: Option<(Stall, Micros)>) {
+    /// Records why the pod of a Job or claim is stalled, if it is.
+    pub(super) fn record_pod_stall(&mut self, job: &Uid, stall: Option<(Stall, Micros)>) {
         if let Some(request) = self.requests.get_mut(job) {
-            request.on_job_diagnosed(stall);
+            request.record_pod_stall(stall);
             self.work_queue.request(job);
         }
     }

@@ -31,7 +31,7 @@ impl Request {
     }
 
     /// Handles a list of a Job's pods, or a read of a claim's.
-    pub(crate) fn on_job_diagnosed(&mut self, stall: Option<(Stall, Micros)>) {
+    pub(crate) fn record_pod_stall(&mut self, stall: Option<(Stall, Micros)>) {
         self.stall.of_pods = stall;
     }
 
