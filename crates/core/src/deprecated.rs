@@ -79,10 +79,10 @@ impl RequestStatus {
     }
 }
 
-/// The ledger's size limits, timeouts and intervals.
-pub mod bounds {
+/// Previous names in [`crate::bounds`].
+pub(crate) mod bound_aliases {
     use crate::Span;
-    pub use crate::data::bounds::*;
+    use crate::data::bounds::*;
 
     /// The previous name of [`RECALL_TIMEOUT`].
     #[deprecated(note = "renamed to `RECALL_TIMEOUT`")]

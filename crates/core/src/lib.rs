@@ -120,3 +120,9 @@ pub use messages::{
     ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
 };
 pub use request::Uncounted;
+
+/// The ledger's size limits, timeouts and intervals.
+pub mod bounds {
+    pub use crate::data::bounds::*;
+    pub use crate::deprecated::bound_aliases::*;
+}
