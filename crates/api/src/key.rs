@@ -253,6 +253,15 @@ pub(crate) fn is_segment(text: &str) -> bool {
     text.len() <= MAX_NAME_LENGTH && check_segment(text).is_ok()
 }
 
+/// Returns whether `text` has the syntax of a DNS subdomain, as object names do. Ignores its length.
+#[doc(hidden)]
+pub fn is_subdomain(text: &str) -> bool {
+    let is_valid = |character| matches!(character, 'a'..='z' | '0'..='9' | '-');
+    text.split('.').all(|label| {
+        !label.is_empty() && label.trim_matches('-') == label && label.chars().all(is_valid)
+    })
+}
+
 /// Checks that `segment` matches [`SEGMENT_PATTERN`].
 fn check_segment(segment: &str) -> Result<(), BadKey> {
     if segment.is_empty() {

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use crate::key::{is_segment, quoted};
+use crate::key::{is_segment, is_subdomain, quoted};
 
 /// The maximum length of a label value, and of a label key without its prefix.
 pub const MAX_LABEL_LENGTH: usize = 63;
@@ -142,11 +142,7 @@ fn is_label_key(text: &str) -> bool {
     let Some((prefix, name)) = text.split_once('/') else {
         return is_label_value(text);
     };
-    let is_dns_label = |part: &str| {
-        let is_valid = |it| matches!(it, 'a'..='z' | '0'..='9' | '-');
-        !part.is_empty() && part.trim_matches('-') == part && part.chars().all(is_valid)
-    };
-    prefix.len() <= MAX_PREFIX_LENGTH && prefix.split('.').all(is_dns_label) && is_label_value(name)
+    prefix.len() <= MAX_PREFIX_LENGTH && is_subdomain(prefix) && is_label_value(name)
 }
 
 fn code_of(punctuation: char) -> Option<[bool; 2]> {

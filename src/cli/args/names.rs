@@ -9,6 +9,7 @@ use std::str::FromStr;
 use k8s_openapi::api::core::v1::Namespace as NamespaceObject;
 use kube::{Api, Client};
 
+use crate::api::key::is_subdomain;
 use crate::cli::api_error::is_forbidden;
 use crate::cli::error::{CliError, failed};
 
@@ -130,10 +131,6 @@ fn check(
         _ if !is_valid(text) => Err(InvalidName::Characters(hint)),
         _ => Ok(()),
     }
-}
-
-fn is_subdomain(text: &str) -> bool {
-    text.split('.').all(is_subdomain_part)
 }
 
 fn is_subdomain_part(text: &str) -> bool {

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Once;
 use std::time::Duration;
 
-use sluice_api::key::{BadKey, Key, MAX_NAME_LENGTH, quoted};
+use sluice_api::key::{BadKey, Key, MAX_NAME_LENGTH, is_subdomain, quoted};
 use sluice_api::names;
 use sluice_api::request::Problem;
 
@@ -98,7 +98,7 @@ pub(super) fn warn_if_rounded(what: &str, time: Option<Duration>) {
 
 /// Checks that an id is a valid object name.
 pub(super) fn check_id(id: &str) -> Result<(), AcquireError> {
-    if id.len() <= MAX_NAME_LENGTH && dns_name(id) {
+    if id.len() <= MAX_NAME_LENGTH && is_subdomain(id) {
         Ok(())
     } else {
         Err(invalid(format!(
@@ -107,18 +107,6 @@ pub(super) fn check_id(id: &str) -> Result<(), AcquireError> {
             quoted(id)
         )))
     }
-}
-
-/// Returns whether `text` is an RFC 1123 subdomain.
-fn dns_name(text: &str) -> bool {
-    let label = |label: &str| {
-        let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-        let bytes = label.as_bytes();
-        bytes.first().copied().is_some_and(legal)
-            && bytes.last().copied().is_some_and(legal)
-            && bytes.iter().all(|&byte| legal(byte) || byte == b'-')
-    };
-    text.split('.').all(label)
 }
 
 pub(super) fn invalid(why: String) -> AcquireError {
