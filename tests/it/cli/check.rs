@@ -1,6 +1,6 @@
 //! Tests `sluice check` with only the CRDs installed.
 //!
-//! `chart/served.rs` covers a full release, and `policies/older.rs` a release whose webhook is
+//! `chart/end_to_end.rs` covers a full release, and `policies/older.rs` a release whose webhook is
 //! down.
 
 use serde_json::{Value, json};

@@ -141,8 +141,8 @@ mod tests {
     fn system_clock_advances() {
         let clock = SystemClock::default();
         let first = clock.now();
-        while clock.now().at_most_since(first) == Duration::ZERO {
-            std::hint::spin_loop();
-        }
+        std::thread::sleep(Duration::from_millis(50));
+        let elapsed = clock.now().monotonic - first.monotonic;
+        assert!(elapsed >= Duration::from_millis(40), "{elapsed:?}");
     }
 }
