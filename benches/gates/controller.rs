@@ -141,9 +141,10 @@ impl Controller {
     /// Sends SIGTERM and waits for the controller to exit.
     pub(super) async fn stop(self) -> Result<()> {
         let status = self.0.stop(TIMEOUT).await?;
-        match status.success() {
-            true => Ok(()),
-            false => Err(format!("the controller failed after SIGTERM: {status}").into()),
+        if status.success() {
+            Ok(())
+        } else {
+            Err(format!("the controller failed after SIGTERM: {status}").into())
         }
     }
 

@@ -92,9 +92,10 @@ fn shared_lock(rows: &[Row]) -> Scenario {
         .workload
         .add_limit(lock("a"), limit_spec(LOCK_UNITS));
     for row in rows {
-        match rng.one_in(25) {
-            true => scenario.add(row, &[(0, Amount::Exclusive)], true),
-            false => scenario.add(row, &[(0, Amount::Shared)], false),
+        if rng.one_in(25) {
+            scenario.add(row, &[(0, Amount::Exclusive)], true)
+        } else {
+            scenario.add(row, &[(0, Amount::Shared)], false)
         };
     }
     // A lock has no capacity, so its load is that of a limit with four slots.

@@ -191,9 +191,10 @@ impl Client {
     fn _look(&self, py: Python<'_>, keys: Vec<String>, locks: bool) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;
         let found = async move {
-            match locks {
-                true => client.look_lock_keys(keys).await,
-                false => client.look(keys).await,
+            if locks {
+                client.look_lock_keys(keys).await
+            } else {
+                client.look(keys).await
             }
         };
         Ok(pending(found, |py, found| {

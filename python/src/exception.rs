@@ -31,8 +31,9 @@ pub(crate) fn invalid(why: impl ToString) -> PyErr {
 
 /// Adds the name of the option to a `TypeError` from converting its value.
 pub(crate) fn of_option(py: Python<'_>, name: &str, error: PyErr) -> PyErr {
-    match error.is_instance_of::<PyTypeError>(py) {
-        true => PyTypeError::new_err(format!("invalid {name}: {}", error.value(py))),
-        false => error,
+    if error.is_instance_of::<PyTypeError>(py) {
+        PyTypeError::new_err(format!("invalid {name}: {}", error.value(py)))
+    } else {
+        error
     }
 }

@@ -131,12 +131,14 @@ impl Exit {
             Some(entry) => end(Some(entry))?,
             None => with_blocks::release_any(&owner, end)?,
         }
-        Ok(match self.is_async {
-            false => py.None(),
-            true if self.kind == OwnerKind::Request => done(py)?.into_any(),
-            // As with `asyncio.Lock`, the result can be passed to `create_task`.
-            true => resolved(py, py.None())?.unbind(),
-        })
+        if !self.is_async {
+            return Ok(py.None());
+        }
+        if self.kind == OwnerKind::Request {
+            return Ok(done(py)?.into_any());
+        }
+        // As with `asyncio.Lock`, the result can be passed to `create_task`.
+        Ok(resolved(py, py.None())?.unbind())
     }
 }
 
@@ -237,9 +239,10 @@ impl Entering {
         let (py, held) = (slots.py(), slots.get().held());
         let is_private = self.is_reserved && self.frame.is_some();
         let caller = (!is_private).then(|| with_blocks::caller(py)).transpose()?;
-        let watch = match self.is_async {
-            true => cancel_on_loss::register(py, held)?,
-            false => None,
+        let watch = if self.is_async {
+            cancel_on_loss::register(py, held)?
+        } else {
+            None
         };
         let entry = Entry {
             slots: slots.clone().unbind(),

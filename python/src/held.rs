@@ -23,9 +23,10 @@ pub(crate) struct Held {
 
 /// Formats a grant, as in `gpu=2` or `lock deploy`.
 pub(crate) fn describe(token: &Token) -> String {
-    match token.lock {
-        true => format!("lock {}", token.key),
-        false => format!("{}={}", token.key, token.slots),
+    if token.lock {
+        format!("lock {}", token.key)
+    } else {
+        format!("{}={}", token.key, token.slots)
     }
 }
 

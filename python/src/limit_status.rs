@@ -21,9 +21,10 @@ pub(crate) async fn find(client: &Client, key: &str) -> LimitStatus {
         return limit;
     }
     let lock = lock(key).await;
-    match limit.missing || lock.found.is_some() {
-        true => lock,
-        false => limit,
+    if limit.missing || lock.found.is_some() {
+        lock
+    } else {
+        limit
     }
 }
 

@@ -220,9 +220,10 @@ struct ToPython;
 
 impl Subscriber for ToPython {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        match !metadata.is_span() && metadata.target().starts_with("sluice") {
-            true => Interest::sometimes(),
-            false => Interest::never(),
+        if !metadata.is_span() && metadata.target().starts_with("sluice") {
+            Interest::sometimes()
+        } else {
+            Interest::never()
         }
     }
 

@@ -171,11 +171,11 @@ impl Request {
             let pending = this.pending(acquiring, explanation, move |slots| {
                 entering.register(slots)
             });
-            return match overlaps.is_empty() {
-                true => settled(py, pending),
-                false => py
-                    .import("sluice._deadlock")?
-                    .call_method1("awarn_and_wait", (slf, overlaps, pending)),
+            return if overlaps.is_empty() {
+                settled(py, pending)
+            } else {
+                py.import("sluice._deadlock")?
+                    .call_method1("awarn_and_wait", (slf, overlaps, pending))
             };
         };
         let slots = held(

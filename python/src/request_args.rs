@@ -158,12 +158,13 @@ impl RequestOptions {
     pub(crate) fn locks(&self) -> Vec<(String, LockMode)> {
         let exclusive = self.lock.iter().map(|it| (it, LockMode::Exclusive));
         let written = exclusive.chain(self.shared.iter().map(|it| (it, LockMode::Shared)));
-        let entries = |(text, mode): (&String, LockMode)| match self.create_lock {
-            true => {
+        let entries = |(text, mode): (&String, LockMode)| {
+            if self.create_lock {
                 let key = OnDemandLock::new(text).key();
                 vec![(key.unwrap_or_else(|_| text.clone()), mode)]
+            } else {
+                lock_entries(text.clone(), mode)
             }
-            false => lock_entries(text.clone(), mode),
         };
         written.flat_map(entries).collect()
     }
@@ -329,15 +330,17 @@ impl RequestArgs {
             request = request.slots(key.as_str(), *slots);
         }
         for lock in &options.lock {
-            request = match options.create_lock {
-                true => request.lock_on_demand(lock.as_str()),
-                false => request.lock(lock.as_str()),
+            request = if options.create_lock {
+                request.lock_on_demand(lock.as_str())
+            } else {
+                request.lock(lock.as_str())
             };
         }
         for lock in &options.shared {
-            request = match options.create_lock {
-                true => request.lock_on_demand(OnDemandLock::new(lock).shared()),
-                false => request.lock_shared(lock.as_str()),
+            request = if options.create_lock {
+                request.lock_on_demand(OnDemandLock::new(lock).shared())
+            } else {
+                request.lock_shared(lock.as_str())
             };
         }
         request = with(request, options.if_missing, Request::if_missing);
@@ -363,11 +366,12 @@ impl RequestArgs {
         if options.own_claim {
             request = request.own_claim();
         }
-        Ok(match options.tries_once {
-            false => Acquiring::Waits(request.acquire()),
-            true => Acquiring::Other(Box::pin(
+        Ok(if options.tries_once {
+            Acquiring::Other(Box::pin(
                 async move { Ok(Some(request.try_acquire().await?)) },
-            )),
+            ))
+        } else {
+            Acquiring::Waits(request.acquire())
         })
     }
 
@@ -402,9 +406,10 @@ impl RequestArgs {
         request = with(request, explanation, RateLimit::explain);
         let tries_once = options.tries_once;
         Ok(Acquiring::Other(Box::pin(async move {
-            match tries_once {
-                true => request.try_acquire().await?,
-                false => request.acquire().await?,
+            if tries_once {
+                request.try_acquire().await?
+            } else {
+                request.acquire().await?
             }
             Ok(None)
         })))

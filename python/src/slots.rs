@@ -95,11 +95,10 @@ impl Slots {
 
     /// Returns the error for slots that this object no longer holds.
     fn not_held(&self, py: Python<'_>) -> PyErr {
-        let message = match self.held.is_released() {
-            false => {
-                "these slots are held by the parent process; acquire them again in the forked child"
-            }
-            true => "these slots have been released",
+        let message = if self.held.is_released() {
+            "these slots have been released"
+        } else {
+            "these slots are held by the parent process; acquire them again in the forked child"
         };
         exception(py, "SlotsLost", message)
     }

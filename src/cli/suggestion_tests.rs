@@ -11,9 +11,12 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(directory)
         .unwrap()
         .map(|it| it.unwrap().path());
-    let nested = paths.flat_map(|path| match path.is_dir() {
-        true => sources(&path),
-        false => vec![path],
+    let nested = paths.flat_map(|path| {
+        if path.is_dir() {
+            sources(&path)
+        } else {
+            vec![path]
+        }
     });
     nested
         .filter(|it| it.extension().is_some_and(|it| it == "rs"))

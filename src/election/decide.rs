@@ -384,17 +384,19 @@ fn follow(now: Instants, state: &State) -> Step {
         return Step::StandDown(Loss::Left);
     }
     if state.must_read {
-        return match mono < state.next_attempt {
-            true => Step::Wait(Some(state.next_attempt)),
-            false => Step::Read,
+        return if mono < state.next_attempt {
+            Step::Wait(Some(state.next_attempt))
+        } else {
+            Step::Read
         };
     }
     if !state.warm {
         return Step::Wait(None);
     }
     let at = state.reserved_until.max(state.next_attempt);
-    match mono < at {
-        true => Step::Wait(Some(at)),
-        false => state.take_over(now),
+    if mono < at {
+        Step::Wait(Some(at))
+    } else {
+        state.take_over(now)
     }
 }

@@ -91,9 +91,10 @@ enum Action {
 /// deletion cannot detect it.
 fn any_action(deletions: bool) -> impl Strategy<Value = Action> {
     let index = 0..2_usize;
-    let rare = match deletions {
-        true => (1, Just(Action::Delete).boxed()),
-        false => (3, index.clone().prop_map(Action::Restart).boxed()),
+    let rare = if deletions {
+        (1, Just(Action::Delete).boxed())
+    } else {
+        (3, index.clone().prop_map(Action::Restart).boxed())
     };
     let send = (index.clone(), 0..9_000_u64, 0..3_000_u64);
     let sleep = (index.clone(), 0..40_000_u64);

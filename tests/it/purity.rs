@@ -98,9 +98,10 @@ fn module(folder: &Path, name: &str) -> Vec<(String, String)> {
             continue;
         };
         for path in entries.map(|it| it.unwrap().path()) {
-            match path.is_dir() {
-                true => folders.push(path),
-                false => found.push(path),
+            if path.is_dir() {
+                folders.push(path)
+            } else {
+                found.push(path)
             }
         }
     }

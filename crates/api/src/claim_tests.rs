@@ -57,9 +57,10 @@ fn accepted_objects(schema: &Value) -> BoxedStrategy<Value> {
     let fields: Vec<_> = fields
         .map(|(name, schema)| {
             let value = accepted_values(schema);
-            let value = match required.contains(&json!(name)) {
-                true => value.prop_map(Some).boxed(),
-                false => prop::option::of(value).boxed(),
+            let value = if required.contains(&json!(name)) {
+                value.prop_map(Some).boxed()
+            } else {
+                prop::option::of(value).boxed()
             };
             (Just(name.clone()), value)
         })

@@ -235,9 +235,10 @@ pub fn quoted(text: &str) -> String {
 
 /// Returns advice if the part before `/` is a domain, as in the extended resource `nvidia.com/gpu`.
 fn resource_hint(namespace: &str) -> &'static str {
-    match namespace.contains('.') {
-        true => "; to request a resource of a node, use resources.limits in the container",
-        false => "",
+    if namespace.contains('.') {
+        "; to request a resource of a node, use resources.limits in the container"
+    } else {
+        ""
     }
 }
 
@@ -279,9 +280,10 @@ fn check_segment(segment: &str) -> Result<(), BadKey> {
             _ => return Err(BadKey::Character { character }),
         }
     }
-    match after_punctuation {
-        true => Err(punctuation()),
-        false => Ok(()),
+    if after_punctuation {
+        Err(punctuation())
+    } else {
+        Ok(())
     }
 }
 

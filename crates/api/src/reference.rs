@@ -277,9 +277,10 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
             (None, None) => type_of(property),
         };
         // Users do not write status fields, so omit their bounds and defaults.
-        let mut value = match path.starts_with("status.") {
-            true => vec![type_],
-            false => vec![type_, bounds(property), default],
+        let mut value = if path.starts_with("status.") {
+            vec![type_]
+        } else {
+            vec![type_, bounds(property), default]
         };
         value.retain(|it| !it.is_empty());
         out.push(Field {

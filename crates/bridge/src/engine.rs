@@ -104,9 +104,10 @@ impl Engine {
         let mut state = lock(&self.state);
         // Work that is still draining may need timers.
         let closed = if timer { state.ended } else { state.closed };
-        let (held, bound) = match timer {
-            true => (&mut state.timers, IO_TIMERS),
-            false => (&mut state.jobs, IO_JOBS),
+        let (held, bound) = if timer {
+            (&mut state.timers, IO_TIMERS)
+        } else {
+            (&mut state.jobs, IO_JOBS)
         };
         Closed::check(&self.name, closed, *held, bound)?;
         *held += 1;

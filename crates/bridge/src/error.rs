@@ -88,14 +88,16 @@ impl Closed {
         bound: usize,
     ) -> Result<(), Closed> {
         let portal = || portal.to_owned();
-        match closed {
-            true => Err(Closed::Ended { portal: portal() }),
-            false if held >= bound => Err(Closed::Full {
+        if closed {
+            return Err(Closed::Ended { portal: portal() });
+        }
+        if held >= bound {
+            return Err(Closed::Full {
                 portal: portal(),
                 bound,
-            }),
-            false => Ok(()),
+            });
         }
+        Ok(())
     }
 
     pub(super) fn own_thread() -> Closed {

@@ -232,9 +232,10 @@ enum Attempt {
 }
 
 async fn wait(request: Request) -> Result<Slots, AcquireError> {
-    match request.on_demand.is_empty() {
-        true => wait_for_existing(request).await,
-        false => Box::pin(on_demand::wait(request)).await,
+    if request.on_demand.is_empty() {
+        wait_for_existing(request).await
+    } else {
+        Box::pin(on_demand::wait(request)).await
     }
 }
 
@@ -305,10 +306,7 @@ fn begin(mut request: Request, attempt: Attempt) -> Result<PendingAcquire, Acqui
     if let (Some(tracker), Some(hold)) = (&request.tracker, pending.slots.hold()) {
         tracker.add(hold);
     }
-    Ok(match may_share {
-        true => pending.shared(),
-        false => pending,
-    })
+    Ok(if may_share { pending.shared() } else { pending })
 }
 
 /// Routes an acquisition to an in-process store, a rate allotment, a pooled claim or a dedicated

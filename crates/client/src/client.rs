@@ -242,9 +242,10 @@ impl Client {
 
     /// Returns the namespace that resolved keys omit.
     fn key_namespace(&self) -> &str {
-        match self.engine().has_bug(SeededBug::KeysNotResolved) {
-            false => self.namespace(),
-            true => "",
+        if self.engine().has_bug(SeededBug::KeysNotResolved) {
+            ""
+        } else {
+            self.namespace()
         }
     }
 

@@ -98,9 +98,10 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
             slots: 1,
             per_seconds: i32::MAX,
         };
-        let decay = match engine.has_bug(SeededBug::CreditNeverExpires) {
-            true => Some(never_refills),
-            false => found.decay,
+        let decay = if engine.has_bug(SeededBug::CreditNeverExpires) {
+            Some(never_refills)
+        } else {
+            found.decay
         };
         Some(KnownLimit {
             slots: client.pace(limit).map_or(slots, |pace| pace.most),
@@ -350,14 +351,16 @@ impl RateCharge {
             biased;
             () = cancelled => Err(AcquireError::Cancelled { request: self.describe() }),
             () = closed => Err(AcquireError::Closed),
-            () = engine.sleep(time) => match times_out {
-                false => Ok(()),
-                true => Err(AcquireError::Timeout {
+            () = engine.sleep(time) => {
+                if !times_out {
+                    return Ok(());
+                }
+                Err(AcquireError::Timeout {
                     request: self.describe(),
                     waited: self.waited(),
                     detail: cause.to_owned(),
-                }),
-            },
+                })
+            }
         }
     }
 

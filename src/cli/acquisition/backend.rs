@@ -329,9 +329,12 @@ impl Backend {
             (Detail::Full, [only]) => without_subject(&reason, only),
             _ => &reason,
         };
-        let name = |text: String, (key, name): (&Key, &String)| match key.as_str() == name {
-            true => text,
-            false => text.replace(&format!("lock {key}"), &format!("lock {}", quoted(name))),
+        let name = |text: String, (key, name): (&Key, &String)| {
+            if key.as_str() == name {
+                text
+            } else {
+                text.replace(&format!("lock {key}"), &format!("lock {}", quoted(name)))
+            }
         };
         let reason = request.on_demand.iter().fold(reason.to_owned(), name);
         // Holder descriptions come from other users and must be escaped.

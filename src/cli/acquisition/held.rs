@@ -98,9 +98,10 @@ impl Held {
 
 /// Returns the key of a token, qualified if it is outside the `own` namespace.
 pub(in crate::cli) fn display_key(token: &Token, own: &str) -> String {
-    match token.namespace == own {
-        true => token.key.clone(),
-        false => format!("{}/{}", token.namespace, token.key),
+    if token.namespace == own {
+        token.key.clone()
+    } else {
+        format!("{}/{}", token.namespace, token.key)
     }
 }
 

@@ -80,11 +80,12 @@ fn read(file: &Path) -> io::Result<String> {
     let mut text = String::new();
     let file = std::fs::File::open(file)?;
     file.take(SIZE_MAX + 1).read_to_string(&mut text)?;
-    match text.len() as u64 > SIZE_MAX {
-        true => Err(io::Error::other(format!(
+    if text.len() as u64 > SIZE_MAX {
+        Err(io::Error::other(format!(
             "the file is larger than {SIZE_MAX} bytes"
-        ))),
-        false => Ok(text),
+        )))
+    } else {
+        Ok(text)
     }
 }
 
@@ -103,10 +104,10 @@ fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
             "Allowlist" => {
                 let mut allowed = preference.credential_plugin_allowlist.iter();
                 let wanted = resolve(plugin, path);
-                match allowed.any(|it| matches_entry(&it.command, plugin, wanted.as_deref(), path))
-                {
-                    true => Ok(()),
-                    false => Err("it is not in credentialPluginAllowlist".to_owned()),
+                if allowed.any(|it| matches_entry(&it.command, plugin, wanted.as_deref(), path)) {
+                    Ok(())
+                } else {
+                    Err("it is not in credentialPluginAllowlist".to_owned())
                 }
             }
             other => Err(format!("unknown credentialPluginPolicy {other}")),

@@ -159,9 +159,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let refill = arguments.decay.as_ref();
         let refill = refill.map(|rate| format!(" and a refill rate of {}", rate.trim()));
         let (names, refill) = (names.unwrap_or_default(), refill.unwrap_or_default());
-        let startup = match arguments.until_ready {
-            true => " for starting pods",
-            false => "",
+        let startup = if arguments.until_ready {
+            " for starting pods"
+        } else {
+            ""
         };
         format!("{target} created{with}{names}{refill}{startup}\n")
     };

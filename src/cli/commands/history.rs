@@ -202,15 +202,14 @@ async fn read(
         files => files,
     };
     for file in files {
-        let (name, result) = match file == "-" {
-            true => ("standard input".into(), read_all(std::io::stdin(), reader)),
-            false => {
-                let opened = File::open(file).map_err(InputError::Io);
-                (
-                    file.to_string_lossy(),
-                    opened.and_then(|it| read_all(it, reader)),
-                )
-            }
+        let (name, result) = if file == "-" {
+            ("standard input".into(), read_all(std::io::stdin(), reader))
+        } else {
+            let opened = File::open(file).map_err(InputError::Io);
+            (
+                file.to_string_lossy(),
+                opened.and_then(|it| read_all(it, reader)),
+            )
         };
         result.map_err(|error| CliError::Unfinished(format!("failed to read {name}: {error}")))?;
     }

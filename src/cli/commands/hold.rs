@@ -183,12 +183,13 @@ impl Arguments {
         let now = Timestamp::now();
         let at = until.resolve(&moment::local_zone()?, now, Occurrence::Next)?;
         let seconds = timestamp(at).duration_since(now).as_secs();
-        match (1..=i64::from(MAX_HOLD_SECONDS)).contains(&seconds) {
-            true => Ok(EndTime::At(at)),
-            false => Err(CliError::Usage(format!(
+        if (1..=i64::from(MAX_HOLD_SECONDS)).contains(&seconds) {
+            Ok(EndTime::At(at))
+        } else {
+            Err(CliError::Usage(format!(
                 "--until: expected a time within the next {}h",
                 MAX_HOLD_SECONDS / 3_600
-            ))),
+            )))
         }
     }
 

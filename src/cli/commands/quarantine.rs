@@ -89,11 +89,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
     }
     let changed = counted(changed, "object");
-    output::print_line(&match arguments.end {
-        true => format!("{changed} released from quarantine, {unchanged} not quarantined"),
-        false => format!(
+    output::print_line(&if arguments.end {
+        format!("{changed} released from quarantine, {unchanged} not quarantined")
+    } else {
+        format!(
             "{changed} quarantined, {unchanged} already quarantined; nothing is granted until you run the same command with --end"
-        ),
+        )
     })?;
     if failed > 0 {
         return Err(CliError::Unfinished(format!(

@@ -215,9 +215,10 @@ fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) ->
         "POSITION NAMESPACE NAME KEY WANTS PRIORITY WAITING OVERTAKABLE USER HOLDER BLOCKED-BY",
     );
     for (item, waiter) in items.iter().zip(waiters) {
-        let tone = match item.needs_attention {
-            true => Tone::Bad,
-            false => Tone::Plain,
+        let tone = if item.needs_attention {
+            Tone::Bad
+        } else {
+            Tone::Plain
         };
         let position = item.position.map(|it| it.to_string());
         table.row([

@@ -52,10 +52,12 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    let unusable = match output::can_redraw() {
-        _ if !io::stdout().is_terminal() => Some("standard output is not a terminal"),
-        false => Some("TERM indicates that this terminal does not support escape sequences"),
-        true => None,
+    let unusable = if !io::stdout().is_terminal() {
+        Some("standard output is not a terminal")
+    } else if !output::can_redraw() {
+        Some("TERM indicates that this terminal does not support escape sequences")
+    } else {
+        None
     };
     if let Some(reason) = unusable {
         return Err(CliError::Terminal(io::Error::other(reason)));

@@ -93,9 +93,10 @@ fn sample(limit: &LimitObject, now: Micros) -> Sample {
     Sample {
         at: now.0 / 1_000_000,
         in_use: unavailable(limit),
-        slots: match is_family(limit) {
-            true => 0,
-            false => row.slots.unwrap_or(1),
+        slots: if is_family(limit) {
+            0
+        } else {
+            row.slots.unwrap_or(1)
         },
         waiting: u64::try_from(row.waiting).unwrap_or(0),
     }

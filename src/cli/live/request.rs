@@ -84,9 +84,10 @@ fn shortfall(
     let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
     let name = snapshot.cluster.lock_names.get(&key);
     let name = name.map_or_else(|| worker::with_names(&key.text()), |it| quoted(&it));
-    let name = match key.namespace == read.view.namespace {
-        true => name,
-        false => format!("{}/{name}", key.namespace),
+    let name = if key.namespace == read.view.namespace {
+        name
+    } else {
+        format!("{}/{name}", key.namespace)
     };
     let mut brief = vec![match (key.kind, amount.units()) {
         (LimitKind::Lock, _) => format!("waiting for lock {name}"),

@@ -222,9 +222,10 @@ pub(super) fn found(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestRow {
         request_status(&snapshot.cluster, &read.view.uid).unwrap_or_else(RequestStatus::unevaluated)
     };
     RequestRow {
-        state: Some(match read.view.is_gate_open() {
-            true => read.phase.clone(),
-            false => waits().brief,
+        state: Some(if read.view.is_gate_open() {
+            read.phase.clone()
+        } else {
+            waits().brief
         }),
         ..RequestRow::of(read, snapshot.cluster.now)
     }

@@ -194,9 +194,10 @@ impl Live {
                 "you have permission to list {} only in namespace {own}; those in other namespaces are not shown or counted",
                 only_own.join(", ")
             );
-            let hidden = match requests.contains(&Some(ListScope::Namespace)) {
-                true => HiddenRequests::OtherNamespaces,
-                false => HiddenRequests::Nothing,
+            let hidden = if requests.contains(&Some(ListScope::Namespace)) {
+                HiddenRequests::OtherNamespaces
+            } else {
+                HiddenRequests::Nothing
             };
             self.visibility.mark_hidden(hidden, note);
         }

@@ -17,13 +17,15 @@ pub(in crate::cli) fn format(at: Micros, now: Micros) -> String {
 
 fn format_in(zone: &TimeZone, at: Micros, now: Micros) -> String {
     let local = zoned(zone, at);
-    let date = match local.date() == zoned(zone, now).date() {
-        true => "",
-        false => "%Y-%m-%d ",
+    let date = if local.date() == zoned(zone, now).date() {
+        ""
+    } else {
+        "%Y-%m-%d "
     };
-    let seconds = match at.since(now).max(now.since(at)) < SECONDS_WITHIN {
-        true => ":%S",
-        false => "",
+    let seconds = if at.since(now).max(now.since(at)) < SECONDS_WITHIN {
+        ":%S"
+    } else {
+        ""
     };
     let pattern = format!("{date}%H:%M{seconds} %Z");
     local.strftime(&pattern).to_string()

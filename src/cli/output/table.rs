@@ -78,9 +78,10 @@ pub(in crate::cli) fn truncate(text: &str, columns: usize) -> String {
 pub(in crate::cli) fn printable(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
     for character in text.chars() {
-        match is_control(character) || is_invisible(character) {
-            true => output.extend(character.escape_default()),
-            false => output.push(character),
+        if is_control(character) || is_invisible(character) {
+            output.extend(character.escape_default())
+        } else {
+            output.push(character)
         }
     }
     output
@@ -91,10 +92,11 @@ pub(in crate::cli) fn printable(text: &str) -> String {
 pub(super) fn printable_json(json: &str) -> String {
     let mut output = String::with_capacity(json.len());
     for character in json.chars() {
-        match character != '\n' && is_control(character) {
+        if character != '\n' && is_control(character) {
             // Writing to a String cannot fail.
-            true => _ = write!(output, "\\u{:04x}", u32::from(character)),
-            false => output.push(character),
+            _ = write!(output, "\\u{:04x}", u32::from(character));
+        } else {
+            output.push(character)
         }
     }
     output

@@ -34,9 +34,10 @@ trait ProcessTable: Sync {
 }
 
 fn table() -> &'static dyn ProcessTable {
-    match platform::is_linux() {
-        true => &procfs::Procfs,
-        false => &ps::Ps,
+    if platform::is_linux() {
+        &procfs::Procfs
+    } else {
+        &ps::Ps
     }
 }
 

@@ -258,9 +258,10 @@ pub(in crate::cli) fn reraise(signal: i32) {
 /// Returns the mask of signals that this process ignores, or 0 if it cannot be read.
 fn ignored() -> u64 {
     static PROBED: OnceLock<u64> = OnceLock::new();
-    match platform::is_linux() {
-        true => mask("self", "SigIgn:").unwrap_or(0),
-        false => *PROBED.get_or_init(|| probe_ignored(&[])),
+    if platform::is_linux() {
+        mask("self", "SigIgn:").unwrap_or(0)
+    } else {
+        *PROBED.get_or_init(|| probe_ignored(&[]))
     }
 }
 

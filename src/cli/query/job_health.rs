@@ -60,9 +60,12 @@ async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> O
     listed.await.ok()?;
     let (stall, from) = Stall::of_pods(all.iter().map(|it| &it.view))?;
     // Until the Job is stuck, describe the pod that has the most time left.
-    let pod = all.iter().find(|it| match from <= now {
-        true => it.view.stall(now) == Some(stall),
-        false => it.view.progress.stall_from == from,
+    let pod = all.iter().find(|it| {
+        if from <= now {
+            it.view.stall(now) == Some(stall)
+        } else {
+            it.view.progress.stall_from == from
+        }
     })?;
     let problem = health::diagnose(Some(pod), None, Micros(0), now)?;
     Some(Problem {

@@ -147,13 +147,14 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             return no_namespace(&server.namespace);
         }
         let typed = format!("{namespace}/{name}");
-        match request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
-            true => format!(
+        if request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
+            format!(
                 "this command takes a limit or lock; run `sluice why {typed}` to see what {typed} holds or is waiting for"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
-            ),
+            )
         }
     } else if let Some(hint) = meant_as_slot_name(server, target).await {
         hint

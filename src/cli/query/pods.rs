@@ -39,9 +39,10 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
     let has_request = names::ASKING_ANNOTATIONS
         .iter()
         .any(|name| meta.annotations.contains_key(*name));
-    let requested = match meta.annotations.contains_key(names::PRIORITY) {
-        true => api::request::parse(&meta.annotations).ok().flatten(),
-        false => None,
+    let requested = if meta.annotations.contains_key(names::PRIORITY) {
+        api::request::parse(&meta.annotations).ok().flatten()
+    } else {
+        None
     };
     let unknown_annotation =
         api::request::unknown_annotation(&meta.annotations).map(|it| it.to_string());

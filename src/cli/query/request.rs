@@ -78,9 +78,10 @@ pub(in crate::cli) enum ReadFailure {
 
 impl From<kube::Error> for ReadFailure {
     fn from(error: kube::Error) -> Self {
-        match api_error::is_forbidden(&error) {
-            true => Self::Forbidden,
-            false => Self::Server(api_error::describe(&error)),
+        if api_error::is_forbidden(&error) {
+            Self::Forbidden
+        } else {
+            Self::Server(api_error::describe(&error))
         }
     }
 }

@@ -409,9 +409,10 @@ pub(in crate::cli) fn holder_table(
             format::age(now, lease.granted_at).into(),
             row.token.to_string().into(),
             row.attempt.as_str().into(),
-            match row.adopted {
-                true => Cell::toned("yes", Tone::Bad),
-                false => "no".into(),
+            if row.adopted {
+                Cell::toned("yes", Tone::Bad)
+            } else {
+                "no".into()
             },
             match row.phase.as_deref() {
                 Some("Gone") => Cell::toned("Gone", Tone::Notable),

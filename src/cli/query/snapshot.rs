@@ -81,9 +81,10 @@ impl Snapshot {
         let mut visibility = Visibility::default();
         let mut lock_names = LockNames::default();
         let found = read_limits(server, namespaces, &mut visibility, &mut lock_names).await?;
-        let labels = match found.iter().any(limits::has_namespace_selector) {
-            true => read_labels(server, namespaces, &mut visibility).await?,
-            false => Labels::new(),
+        let labels = if found.iter().any(limits::has_namespace_selector) {
+            read_labels(server, namespaces, &mut visibility).await?
+        } else {
+            Labels::new()
         };
         let reader = Reader {
             server,

@@ -32,9 +32,10 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
         }
         Reason::LimitNotFound => {
             let demand = snapshot.ledger.demand(uid);
-            let decay = match demand.iter().any(|it| it.0 == *key && it.1.is_rate()) {
-                true => " --decay SLOTS/PERIOD",
-                false => "",
+            let decay = if demand.iter().any(|it| it.0 == *key && it.1.is_rate()) {
+                " --decay SLOTS/PERIOD"
+            } else {
+                ""
             };
             Some(format!(
                 "sluice create {} --slots N{decay} -n {}",

@@ -133,12 +133,13 @@ mod tests {
     /// Returns an empty mock server that responds with 404 for one kind.
     fn server(unknown: &'static str) -> Server {
         let service = tower::service_fn(move |request: Request<Body>| {
-            let (code, response) = match request.uri().path().ends_with(unknown) {
-                true => (
+            let (code, response) = if request.uri().path().ends_with(unknown) {
+                (
                     404,
                     json!({"kind": "Status", "code": 404, "message": "not found"}),
-                ),
-                false => (200, json!({"metadata": {}, "items": []})),
+                )
+            } else {
+                (200, json!({"metadata": {}, "items": []}))
             };
             let response = Response::builder()
                 .status(code)

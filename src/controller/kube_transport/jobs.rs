@@ -167,9 +167,10 @@ impl Priorities {
     fn start_refresh(&self, class: &str) -> bool {
         let mut classes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = class.is_empty() || classes.values.contains_key(class);
-        let ttl = match is_known && !classes.failed {
-            true => CACHE_TTL,
-            false => MISS_TTL,
+        let ttl = if is_known && !classes.failed {
+            CACHE_TTL
+        } else {
+            MISS_TTL
         };
         let is_fresh = classes.read_at.is_some_and(|it| it.elapsed() < ttl);
         if !is_fresh {

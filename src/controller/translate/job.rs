@@ -219,22 +219,21 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
     } else {
         view.ask
     };
-    let progress = match wire.is_finished() {
-        true => Progress {
+    let progress = if wire.is_finished() {
+        Progress {
             phase: PodPhase::Terminal,
             containers: Containers::AllTerminated,
             ..Progress::default()
-        },
-        false => {
-            let started = wire.status.start_time.as_deref().and_then(parse_time);
-            Progress {
-                stall: started.filter(|_| !has_pods).map(|_| Stall::NoPods),
-                stall_from: match (wire.status.succeeded, wire.status.failed) {
-                    (0, 0) => started.unwrap_or_default().after(PODS_CREATED_WITHIN),
-                    _ => Micros::NEVER,
-                },
-                ..Progress::default()
-            }
+        }
+    } else {
+        let started = wire.status.start_time.as_deref().and_then(parse_time);
+        Progress {
+            stall: started.filter(|_| !has_pods).map(|_| Stall::NoPods),
+            stall_from: match (wire.status.succeeded, wire.status.failed) {
+                (0, 0) => started.unwrap_or_default().after(PODS_CREATED_WITHIN),
+                _ => Micros::NEVER,
+            },
+            ..Progress::default()
         }
     };
     RequestView {

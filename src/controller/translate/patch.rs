@@ -93,9 +93,10 @@ pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
     let annotations = annotations.map(|(key, value)| (annotation_path(key), value));
     let labels = opening.labels.iter().flat_map(|(key, value)| {
         let own = metadata_path("labels", key.as_str());
-        match opening.inherited_labels.contains(key) {
-            true => vec![(format!("/spec/template{own}"), value), (own, &None)],
-            false => vec![(own, value)],
+        if opening.inherited_labels.contains(key) {
+            vec![(format!("/spec/template{own}"), value), (own, &None)]
+        } else {
+            vec![(own, value)]
         }
     });
     let all = annotations.into_iter().chain(labels);

@@ -190,9 +190,12 @@ mod tests {
     }
 
     fn with_exited(exited: &str) -> Value {
-        let statuses = ["helper", "main", "mesh-proxy"].map(|name| match name == exited {
-            true => json!({"name": name, "state": {"terminated": {"finishedAt": NOON}}}),
-            false => json!({"name": name, "state": {"running": {}}}),
+        let statuses = ["helper", "main", "mesh-proxy"].map(|name| {
+            if name == exited {
+                json!({"name": name, "state": {"terminated": {"finishedAt": NOON}}})
+            } else {
+                json!({"name": name, "state": {"running": {}}})
+            }
         });
         json!({"phase": "Running", "containerStatuses": statuses})
     }

@@ -42,9 +42,10 @@ pub(super) fn as_pod(job: &Value) -> Value {
     let timed_out = annotations["sluice.dev/attempt"] == "timed-out" && spec["parallelism"] == 0;
     let is_suspended = spec["suspend"] == true || timed_out;
     let waits = is_suspended && annotations["sluice.dev/granted"].is_null();
-    let gates = match is_whole && waits {
-        true => json!([{"name": "sluice.dev/slots"}]),
-        false => json!([]),
+    let gates = if is_whole && waits {
+        json!([{"name": "sluice.dev/slots"}])
+    } else {
+        json!([])
     };
     // A Job that has started has pods on some node.
     let node = if waits { "" } else { "any" };

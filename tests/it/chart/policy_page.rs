@@ -40,9 +40,10 @@ fn row(policy: &Value, objects: &[Value]) -> String {
     {
         matches.push_str(" (labelled)");
     }
-    let fails = match spec["failurePolicy"] == "Ignore" {
-        true => "open",
-        false => "closed",
+    let fails = if spec["failurePolicy"] == "Ignore" {
+        "open"
+    } else {
+        "closed"
     };
     format!("| `{name}` | {effect} | {matches} | {fails} |\n")
 }

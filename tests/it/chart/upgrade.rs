@@ -145,9 +145,10 @@ impl Fleet {
         fixture.kubectl(&format!("delete crd {}", CRDS.join(" ")));
         let chart = folder.join("chart").display().to_string();
         let values = std::fs::read_to_string(folder.join("chart/values.yaml")).unwrap();
-        let image = match values.contains("\n  registry:") {
-            true => "image.registry=registry.invalid",
-            false => "image.repository=registry.invalid/sluice",
+        let image = if values.contains("\n  registry:") {
+            "image.registry=registry.invalid"
+        } else {
+            "image.repository=registry.invalid/sluice"
         };
         let install = ["install", RELEASE, &chart, "--create-namespace"];
         let flags = ["--namespace", NAMESPACE, "--set", image];

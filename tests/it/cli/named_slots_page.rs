@@ -24,9 +24,10 @@ fn manifests() -> [String; 3] {
 /// has no admission policies.
 pub(super) async fn apply_gated(fixture: &Fixture, manifest: &str) {
     let mut object: Value = serde_yaml::from_str(manifest).unwrap();
-    let pod = match object["kind"] == "Pod" {
-        true => &mut object,
-        false => &mut object["spec"]["template"],
+    let pod = if object["kind"] == "Pod" {
+        &mut object
+    } else {
+        &mut object["spec"]["template"]
     };
     pod["metadata"]["labels"][names::MANAGED] = names::MANAGED_VALUE.into();
     pod["spec"]["schedulingGates"] = json!([{"name": names::GATE}]);

@@ -34,15 +34,16 @@ async fn unstoppable_command_is_not_reported_as_stopped() {
     let fixture = Fixture::with_limit("cli-run-sudo", "gpu", 1).await;
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let directory = tempfile::tempdir().unwrap();
-    let (limited, sudo) = match is_root {
-        true => (
+    let (limited, sudo) = if is_root {
+        (
             "setpriv --inh-caps=-kill --bounding-set=-kill".to_owned(),
             "setpriv --reuid=65534 --regid=65534 --clear-groups",
-        ),
-        false => (
+        )
+    } else {
+        (
             preload_prefix(directory.path()),
             "env SLUICE_TEST_OTHER_USER=1",
-        ),
+        )
     };
     let sluice = under(&limited, &fixture.sluice_here("run --slots gpu"));
     let script =

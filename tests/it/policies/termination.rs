@@ -77,12 +77,13 @@ async fn kubelet_confirms_pod_termination() {
     let succeeded = status("Succeeded", &terminated());
     // The API server loads the policy shortly after its install.
     eventually("termination to be confirmed", async || {
-        match cluster
+        if cluster
             .has_finalizer_after_report("succeeded", &succeeded)
             .await
         {
-            true => Err("the finalizer is still present".to_owned()),
-            false => Ok(()),
+            Err("the finalizer is still present".to_owned())
+        } else {
+            Ok(())
         }
     })
     .await;
@@ -127,9 +128,10 @@ async fn policy_accepts_only_proofs_from_kubelet_recordings() {
         patch_at(&kubelet, &path, status, true).await.unwrap()
     };
     eventually("the policy to be active", async || {
-        match has_finalizer(&dry_run("live", &status("Failed", &terminated())).await) {
-            true => Err("the finalizer is still present".to_owned()),
-            false => Ok(()),
+        if has_finalizer(&dry_run("live", &status("Failed", &terminated())).await) {
+            Err("the finalizer is still present".to_owned())
+        } else {
+            Ok(())
         }
     })
     .await;

@@ -135,9 +135,10 @@ impl FixtureBuilder {
         };
         let mut namespaces = Vec::new();
         for _ in 0..self.namespaces {
-            let created = match self.has_suffix {
-                true => cluster.plane().namespace(&self.prefix).await,
-                false => cluster.plane().namespace_named(&self.prefix).await,
+            let created = if self.has_suffix {
+                cluster.plane().namespace(&self.prefix).await
+            } else {
+                cluster.plane().namespace_named(&self.prefix).await
             };
             namespaces.push(created.unwrap());
         }

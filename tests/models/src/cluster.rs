@@ -189,9 +189,10 @@ impl ClusterState {
     pub(crate) fn new(scope: &Scope) -> ClusterState {
         let pod = |wants: Set| Pod {
             attempt: 0,
-            phase: match wants.is_empty() {
-                true => Phase::Ended,
-                false => Phase::Gated,
+            phase: if wants.is_empty() {
+                Phase::Ended
+            } else {
+                Phase::Gated
             },
         };
         let status = Status {

@@ -87,9 +87,10 @@ impl Copies {
 
     /// The size to which a controller reduces the lease.
     fn wanted(&self, state: &State, controller: usize) -> u8 {
-        match self.is(Bug::FreesOnRecall) {
-            true => state.observed[controller].min(state.allowed),
-            false => state.observed[controller],
+        if self.is(Bug::FreesOnRecall) {
+            state.observed[controller].min(state.allowed)
+        } else {
+            state.observed[controller]
         }
     }
 

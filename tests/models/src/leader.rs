@@ -41,9 +41,10 @@ impl ClusterState {
     fn may_plan(&self, scope: &Scope, rules: Rules, request: Request) -> Option<Set> {
         let wants = scope.wants[request];
         let durable = self.current_leases(request);
-        let known = match rules.completes {
-            true => true,
-            false => durable.is_empty() || durable == wants,
+        let known = if rules.completes {
+            true
+        } else {
+            durable.is_empty() || durable == wants
         };
         let fits = wants.iter().all(|limit| {
             let leases = self.without_garbage(scope, rules, limit);

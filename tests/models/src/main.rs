@@ -30,9 +30,12 @@ impl Arguments {
     fn choose<'a>(&self, all: &'a [Configuration]) -> Vec<&'a Configuration> {
         let is_one = |name: &String| all.iter().any(|it| it.name == *name);
         let matches = |configuration: &Configuration| {
-            self.names.iter().any(|name| match is_one(name) {
-                true => configuration.name == *name,
-                false => configuration.name.starts_with(name.as_str()),
+            self.names.iter().any(|name| {
+                if is_one(name) {
+                    configuration.name == *name
+                } else {
+                    configuration.name.starts_with(name.as_str())
+                }
             })
         };
         let every = self.all || self.list && self.names.is_empty();

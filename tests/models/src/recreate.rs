@@ -118,9 +118,10 @@ impl Recreate {
                 listed[request] = Some(attempt);
             }
         }
-        let holders = match self.is(RecountBug::HoldersAsListed) {
-            true => state.cluster.running(&self.scope, RECREATED).collect(),
-            false => Leases::default(),
+        let holders = if self.is(RecountBug::HoldersAsListed) {
+            state.cluster.running(&self.scope, RECREATED).collect()
+        } else {
+            Leases::default()
         };
         Recount { listed, holders }
     }
@@ -211,9 +212,10 @@ impl Recreate {
             }
             Action::Adopt(at) => {
                 let recount = state.recounts[at]?;
-                let leases = match self.is(RecountBug::HoldersAsListed) {
-                    true => recount.holders,
-                    false => state.cluster.running(&self.scope, RECREATED).collect(),
+                let leases = if self.is(RecountBug::HoldersAsListed) {
+                    recount.holders
+                } else {
+                    state.cluster.running(&self.scope, RECREATED).collect()
                 };
                 state.cluster.send(Write::Status {
                     limit: RECREATED,

@@ -193,9 +193,10 @@ impl Layout {
 
     /// Returns the scheduler's configuration, with a short backoff for pods that did not fit.
     pub(crate) fn scheduler_configuration(&self) -> String {
-        let rates = match self.default_client_rates {
-            true => String::new(),
-            false => format!("  qps: {RAISED_CLIENT_RATE}\n  burst: {RAISED_CLIENT_RATE}\n"),
+        let rates = if self.default_client_rates {
+            String::new()
+        } else {
+            format!("  qps: {RAISED_CLIENT_RATE}\n  burst: {RAISED_CLIENT_RATE}\n")
         };
         format!(
             "apiVersion: kubescheduler.config.k8s.io/v1\n\

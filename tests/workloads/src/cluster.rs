@@ -151,12 +151,12 @@ impl Cluster {
     /// Returns the extra delay of a client's request.
     pub(crate) fn reordering(&self) -> Duration {
         let rng = &mut self.state().rng;
-        match !self.0.reordering.is_zero() && rng.one_in(4) {
-            true => self
-                .0
+        if !self.0.reordering.is_zero() && rng.one_in(4) {
+            self.0
                 .reordering
-                .mul_f64(rng.between(0, 100) as f64 / 100.0),
-            false => Duration::ZERO,
+                .mul_f64(rng.between(0, 100) as f64 / 100.0)
+        } else {
+            Duration::ZERO
         }
     }
 

@@ -74,9 +74,10 @@ fn slot_name(number: u32) -> Name {
 fn set_paused(spec: &mut LimitSpec, name: u32, is_paused: bool) {
     let Some(names) = &mut spec.names else { return };
     let mut paused = names.paused().clone();
-    match is_paused {
-        true => paused.insert(slot_name(name), "maintenance".into()),
-        false => paused.remove(&slot_name(name)),
+    if is_paused {
+        paused.insert(slot_name(name), "maintenance".into())
+    } else {
+        paused.remove(&slot_name(name))
     };
     *names = Arc::new(NamedSlots::clone(names).with_paused(paused));
 }

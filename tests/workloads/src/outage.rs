@@ -217,9 +217,10 @@ impl Outage {
                 is_bypassed.map_err(|error| format!("the call at {started:?} failed: {error}"))?;
             let (now, waited) = (cluster.elapsed(), cluster.elapsed().saturating_sub(started));
             slow_calls += u32::from(is_bypassed && !waited.is_zero());
-            let allowed = match is_bypassed {
-                true => self.kind.proceeds_within(),
-                false => RESUMES_WITHIN + self.kind.proceeds_within().saturating_sub(2 * SECOND),
+            let allowed = if is_bypassed {
+                self.kind.proceeds_within()
+            } else {
+                RESUMES_WITHIN + self.kind.proceeds_within().saturating_sub(2 * SECOND)
             };
             if waited > allowed || slow_calls > 1 {
                 return Err(format!("the call at {started:?} waited {waited:?}"));

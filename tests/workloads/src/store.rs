@@ -220,9 +220,12 @@ impl Connection {
             resolve(kind, key, self.namespace)?,
             spec.map_err(StoreError::Invalid)?,
         );
-        self.send(true, move |server| match server.create_limit(&key, spec) {
-            true => Ok(()),
-            false => Err(StoreError::Exists(key.to_string())),
+        self.send(true, move |server| {
+            if server.create_limit(&key, spec) {
+                Ok(())
+            } else {
+                Err(StoreError::Exists(key.to_string()))
+            }
         })
         .await
     }
@@ -485,9 +488,10 @@ fn status(
     namespace: &str,
     reads_limits: bool,
 ) -> Result<LimitStatus, StoreError> {
-    let (kind, what) = match wanted.lock {
-        true => (LimitKind::Lock, "lock"),
-        false => (LimitKind::Limit, "limit"),
+    let (kind, what) = if wanted.lock {
+        (LimitKind::Lock, "lock")
+    } else {
+        (LimitKind::Limit, "limit")
     };
     let key = resolve(kind, &wanted.key, namespace)?;
     let is_readable = reads_limits || key.namespace.as_str() == namespace;

@@ -94,9 +94,10 @@ pub(crate) fn begin(
     request: AcquireRequest,
 ) -> Result<PendingAcquire, AcquireError> {
     let hold = HolderState::named_later(engine.clock());
-    let hold = match request.plan.spec.reusable {
-        true => hold.pooled(),
-        false => hold,
+    let hold = if request.plan.spec.reusable {
+        hold.pooled()
+    } else {
+        hold
     };
     match (&request.plan.id, &request.plan.pod) {
         (Some(id), _) => hold.set_name(id),

@@ -201,9 +201,10 @@ impl Claiming {
             (StoreCall::Create(_), Err(StoreError::Exists(_))) => self.send_next(StoreCall::Read),
             (StoreCall::Read, Ok(StoreResponse::Found { claim, settled })) => {
                 self.failing_since = None;
-                match self.params.detached.is_some() {
-                    true => self.found_detached(&claim, cx),
-                    false => self.found(&claim, settled, cx),
+                if self.params.detached.is_some() {
+                    self.found_detached(&claim, cx)
+                } else {
+                    self.found(&claim, settled, cx)
                 }
             }
             (StoreCall::Read, Ok(_)) if self.params.detached.is_some() => {

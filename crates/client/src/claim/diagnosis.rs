@@ -29,25 +29,28 @@ pub(super) fn diagnose(
     let (wanted, has_id) = (plan.wanted(), plan.id.is_some());
     let (store, name) = (Arc::clone(engine.store()), hold.name().to_owned());
     let has_claim = !hold.uid().is_empty();
-    let claim = match has_claim {
-        true => Some(name.clone()),
-        false => engine.claim_for(&wanted),
+    let claim = if has_claim {
+        Some(name.clone())
+    } else {
+        engine.claim_for(&wanted)
     };
     let waited = engine.waited_for_controller(waited);
     let key = (wanted.clone(), waited.as_secs(), probe);
     let read = async move {
         let store = store.as_ref();
         let responds = async {
-            match probe {
-                true => explain::check_responds(store, &name, has_claim).await,
-                false => Ok(()),
+            if probe {
+                explain::check_responds(store, &name, has_claim).await
+            } else {
+                Ok(())
             }
         };
         let cause = explain::explain(store, &wanted, waited, claim.as_deref()).map(Ok);
         let occupant = async {
-            match has_id {
-                true => Ok(explain::occupant(store, &name).await),
-                false => Ok(None),
+            if has_id {
+                Ok(explain::occupant(store, &name).await)
+            } else {
+                Ok(None)
             }
         };
         let ((cause, obstacles), occupant, ()) = try_join3(cause, occupant, responds).await?;

@@ -29,9 +29,10 @@ pub(super) fn due(
     };
     // A pod-bound claim needs no renewal; a read is enough to detect a revocation.
     let read_only = claim.spec.pod_ref.is_some() && !lease.has_pending_reduction();
-    Some(match read_only {
-        true => StoreCall::Confirm(renewal),
-        false => StoreCall::Renew(claim.at(), renewal),
+    Some(if read_only {
+        StoreCall::Confirm(renewal)
+    } else {
+        StoreCall::Renew(claim.at(), renewal)
     })
 }
 

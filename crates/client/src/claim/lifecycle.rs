@@ -221,9 +221,10 @@ impl ClaimLifecycle {
                 } else {
                     TICK
                 };
-                match lease.is_overdue() {
-                    true => TICK.min(due),
-                    false => TICK.min(lease.changes_in(cx.now)).min(due),
+                if lease.is_overdue() {
+                    TICK.min(due)
+                } else {
+                    TICK.min(lease.changes_in(cx.now)).min(due)
                 }
             }
             (LifecycleState::Releasing { releasing, .. }, _) if is_idle => {
@@ -490,9 +491,10 @@ impl ClaimLifecycle {
         }
         let continues = self.params.plan.on_loss == OnLoss::Continue;
         let state = lease.state(cx.now);
-        let may_requeue = match handed_over {
-            true => continues,
-            false => self.may_requeue_unused() && !lease.was_valid(),
+        let may_requeue = if handed_over {
+            continues
+        } else {
+            self.may_requeue_unused() && !lease.was_valid()
         };
         match state {
             Some(LeaseState::Lost) if may_requeue && lease.is_lost_by_expiry() => {
@@ -633,9 +635,10 @@ impl ClaimLifecycle {
             return self.finish(TaskOutcome::Finished);
         }
         let (claim, sequence) = (self.claim.at(), self.sequence(lease));
-        let releasing = match *loss == Loss::Expired && self.is_pod_bound() {
-            true => Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now),
-            false => Releasing::once(claim, sequence, cx.now),
+        let releasing = if *loss == Loss::Expired && self.is_pod_bound() {
+            Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now)
+        } else {
+            Releasing::once(claim, sequence, cx.now)
         };
         LifecycleState::Releasing {
             releasing: Box::new(releasing),
@@ -667,12 +670,13 @@ impl ClaimLifecycle {
     /// waiting caller gets `message`.
     fn fail(&mut self, loss: Loss, message: &str) -> LifecycleState {
         let plan = &self.params.plan;
-        self.actions.push(match plan.is_requeued {
-            true => Action::Lost(loss),
-            false => Action::Fail(AcquireError::Unavailable(format!(
+        self.actions.push(if plan.is_requeued {
+            Action::Lost(loss)
+        } else {
+            Action::Fail(AcquireError::Unavailable(format!(
                 "{}: {message}",
                 plan.summary
-            ))),
+            )))
         });
         self.finish(TaskOutcome::Finished)
     }
@@ -695,9 +699,10 @@ fn no_claim(claiming: &Claiming, error: Option<AcquireError>) -> TaskOutcome {
 
 /// Returns the poll interval for a pending claim, with up to 20% jitter.
 fn poll_interval(jitter: f64, cx: &EventContext) -> Duration {
-    let interval = match cx.watch_healthy {
-        true => POLL_INTERVAL,
-        false => UNWATCHED_POLL_INTERVAL,
+    let interval = if cx.watch_healthy {
+        POLL_INTERVAL
+    } else {
+        UNWATCHED_POLL_INTERVAL
     };
     interval.mul_f64(0.8 + 0.4 * jitter)
 }

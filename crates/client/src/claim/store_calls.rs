@@ -88,12 +88,13 @@ async fn call_store(
                 name: name.into(),
                 spec: Box::new(spec),
             };
-            match plan.extension.is_empty() {
-                true => store.create(&claim).await.map(written),
-                false => store
+            if plan.extension.is_empty() {
+                store.create(&claim).await.map(written)
+            } else {
+                store
                     .create_extended(&claim, &plan.extension)
                     .await
-                    .map(written),
+                    .map(written)
             }
         }
         StoreCall::Read | StoreCall::Confirm(_) => {

@@ -77,9 +77,10 @@ fn list_contexts(known: &[String]) -> String {
         .take(LISTED_NAMES_MAX)
         .map(String::as_str)
         .collect();
-    match names.is_empty() {
-        true => "; no contexts are defined".to_owned(),
-        false => format!("; available contexts: {}{more}", names.join(", ")),
+    if names.is_empty() {
+        "; no contexts are defined".to_owned()
+    } else {
+        format!("; available contexts: {}{more}", names.join(", "))
     }
 }
 

@@ -110,8 +110,9 @@ pub(super) fn denied(message: &str) -> String {
 
 /// Appends the fix to the API server's message of a 404 response to a create.
 pub(crate) fn not_found(message: &str) -> String {
-    match message.starts_with("namespaces ") {
-        true => format!("{message}; create the namespace, or use an existing one"),
-        false => format!("{message}; check that Sluice is installed on this cluster"),
+    if message.starts_with("namespaces ") {
+        format!("{message}; create the namespace, or use an existing one")
+    } else {
+        format!("{message}; check that Sluice is installed on this cluster")
     }
 }

@@ -47,9 +47,10 @@ impl Denial {
         let has = |fragment| message.contains(fragment);
         // Policies come first, because their messages can quote any other.
         if has("ValidatingAdmissionPolicy") || has("admission webhook") {
-            return match has("spec.podRef: pod ") {
-                true => Self::PodBinding,
-                false => Self::Policy,
+            return if has("spec.podRef: pod ") {
+                Self::PodBinding
+            } else {
+                Self::Policy
             };
         }
         if has("exceeded quota: ") {

@@ -119,9 +119,10 @@ pub(crate) fn with_idle_default(mut spec: LockSpec) -> LockSpec {
 
 /// Returns the lock key for a name of any length, in which a `/` does not select a namespace.
 pub(crate) fn lock_named(name: &str) -> String {
-    match name.contains('/') {
-        true => hashed(name),
-        false => lock_of(name),
+    if name.contains('/') {
+        hashed(name)
+    } else {
+        lock_of(name)
     }
 }
 

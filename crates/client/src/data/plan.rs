@@ -151,9 +151,10 @@ impl Draft {
             let keys = slots.iter().map(|entry| entry.limit.clone()).collect();
             (keys, template)
         });
-        let extension = match self.is_back_off {
-            true => ClaimSpecExtension::back_off(),
-            false => min_slots(&slots, &self.min_slots),
+        let extension = if self.is_back_off {
+            ClaimSpecExtension::back_off()
+        } else {
+            min_slots(&slots, &self.min_slots)
         };
         let pod = self.pod.as_ref();
         let pod = pod.filter(|_| self.kind == ClaimKind::Concurrency);

@@ -106,9 +106,10 @@ impl GrantedNames {
     /// any, or else those of all limits below the key.
     pub(crate) fn find(&self, query: &NameQuery<'_>) -> Option<Vec<String>> {
         let exact = self.grouped(&|it| query.is_exact(&it.namespace, &it.key));
-        let groups = match exact.is_empty() {
-            true => self.grouped(&|it| query.covers(&it.namespace, &it.key)),
-            false => exact,
+        let groups = if exact.is_empty() {
+            self.grouped(&|it| query.covers(&it.namespace, &it.key))
+        } else {
+            exact
         };
         // All keys that a query selects have the same first segment.
         groups.into_values().next()

@@ -13,9 +13,10 @@ const HOLDERS_MAX: usize = 100;
 
 /// Returns the state of one limit or lock.
 pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> (LimitStatus, NameStatus) {
-    let kind = match wanted.lock {
-        true => LimitKind::Lock,
-        false => LimitKind::Limit,
+    let kind = if wanted.lock {
+        LimitKind::Lock
+    } else {
+        LimitKind::Limit
     };
     let (mut status, mut names) = (LimitStatus::of(wanted), NameStatus::default());
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {

@@ -279,9 +279,10 @@ fn named_spec(
     names: impl IntoIterator<Item = impl Into<String>>,
 ) -> Result<ConcurrencyLimitSpec, BadSlotNames> {
     let spec = ConcurrencyLimitSpec::with_names(names);
-    match spec.slot_names.is_empty() {
-        true => Err(BadSlotNames::Empty),
-        false => Ok(spec),
+    if spec.slot_names.is_empty() {
+        Err(BadSlotNames::Empty)
+    } else {
+        Ok(spec)
     }
 }
 

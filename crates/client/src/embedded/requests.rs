@@ -141,9 +141,10 @@ fn check_renewal(stored: &StoredClaim, seq: i64) -> Result<(), StoreError> {
 
 /// Checks that no other lock manager of the same holder has renewed the claim since `last`.
 fn check_last_renewal(stored: &StoredClaim, last: i64) -> Result<(), StoreError> {
-    match stored.spec.renew.seq == last {
-        true => Ok(()),
-        false => Err(StoreError::Refused("the claim has been renewed".to_owned())),
+    if stored.spec.renew.seq == last {
+        Ok(())
+    } else {
+        Err(StoreError::Refused("the claim has been renewed".to_owned()))
     }
 }
 
@@ -272,11 +273,12 @@ impl Store for Embedded {
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError> {
         let check = |stored: &StoredClaim| {
             check_renewal(stored, swap.new_seq)?;
-            match stored.read().version == swap.version {
-                true => Ok(()),
-                false => Err(StoreError::Refused(
+            if stored.read().version == swap.version {
+                Ok(())
+            } else {
+                Err(StoreError::Refused(
                     "the claim has been modified".to_owned(),
-                )),
+                ))
             }
         };
         self.update(&swap.at, check, |stored| {

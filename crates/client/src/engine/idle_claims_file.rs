@@ -280,9 +280,10 @@ fn is_own(path: &Path) -> bool {
 /// file system may only apply to one host.
 fn directory() -> PathBuf {
     let memory = Path::new("/dev/shm");
-    match memory.is_dir() {
-        true => memory.to_owned(),
-        false => std::env::temp_dir(),
+    if memory.is_dir() {
+        memory.to_owned()
+    } else {
+        std::env::temp_dir()
     }
 }
 

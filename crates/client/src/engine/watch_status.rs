@@ -70,9 +70,10 @@ impl WatchStatus {
         loop {
             self.written.notified().await;
             let expected = self.expected.load(Relaxed);
-            let timeout = match self.is_suspect.load(Relaxed) {
-                true => EVENT_TIMEOUT_AFTER_FAILURE,
-                false => EVENT_TIMEOUT,
+            let timeout = if self.is_suspect.load(Relaxed) {
+                EVENT_TIMEOUT_AFTER_FAILURE
+            } else {
+                EVENT_TIMEOUT
             };
             tokio::time::sleep(timeout).await;
             if self.events.load(Relaxed) < expected && self.is_healthy.swap(false, Relaxed) {

@@ -270,9 +270,10 @@ struct ReferenceModel {
 impl ReferenceModel {
     /// Returns whether the lease has expired.
     fn is_expired(&self) -> bool {
-        let deadline = match self.unconfirmed {
-            true => GRANT_OBSERVED_AT + LEASE,
-            false => self.sent[self.acknowledged] + LEASE - 2,
+        let deadline = if self.unconfirmed {
+            GRANT_OBSERVED_AT + LEASE
+        } else {
+            self.sent[self.acknowledged] + LEASE - 2
         };
         self.now >= deadline
     }

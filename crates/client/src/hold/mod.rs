@@ -270,9 +270,10 @@ impl HolderState {
         if first {
             state.lost.set(Some(loss.clone()));
         }
-        let users = match first {
-            true => state.users.clone(),
-            false => Vec::new(),
+        let users = if first {
+            state.users.clone()
+        } else {
+            Vec::new()
         };
         drop(state);
         for user in users.iter().filter_map(Weak::upgrade) {

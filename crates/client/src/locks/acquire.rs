@@ -149,9 +149,10 @@ impl Locks {
         let named = OnDemandLock::new(key_holder.key).template(template.clone());
         let create = |store: Arc<dyn Store>| async move {
             // A reference has no name to record, and neither has a key that exceeds a name's bounds.
-            match named.hashed_key().is_some_and(|it| it == lock) {
-                true => named.create_with(store.as_ref(), retry).await,
-                false => create_lock(store.as_ref(), &lock, &template, retry).await,
+            if named.hashed_key().is_some_and(|it| it == lock) {
+                named.create_with(store.as_ref(), retry).await
+            } else {
+                create_lock(store.as_ref(), &lock, &template, retry).await
             }
         };
         let created = self.client.engine().call_store(create).await;

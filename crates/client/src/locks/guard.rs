@@ -56,9 +56,10 @@ impl Guard {
             Tenure::Shared(lease) => lease.remaining(self.claim.clock.now()),
             Tenure::Over => return Err(Loss::Gone),
         };
-        match remaining.is_zero() {
-            true => Err(Loss::Expired),
-            false => Ok(()),
+        if remaining.is_zero() {
+            Err(Loss::Expired)
+        } else {
+            Ok(())
         }
     }
 

@@ -177,17 +177,21 @@ impl Locks {
     /// free.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
         let held_by = self.held_by(key, Retry::DEFAULT).await?;
-        Ok(held_by.map(|it| match it.holder.is_empty() {
-            true => it.who,
-            false => it.holder,
+        Ok(held_by.map(|it| {
+            if it.holder.is_empty() {
+                it.who
+            } else {
+                it.holder
+            }
         }))
     }
 
     /// Returns the key of the lock that a caller's key identifies.
     fn lock_of(&self, key: &str) -> String {
-        match self.keys_are_names {
-            true => lock_named(key),
-            false => lock_of(key),
+        if self.keys_are_names {
+            lock_named(key)
+        } else {
+            lock_of(key)
         }
     }
 

@@ -200,9 +200,10 @@ impl<U> Allotments<U> {
     pub(super) fn set_waiting(&mut self, take: &Take, is_waiting: bool) {
         for (limit, _) in &take.slots {
             if let Some(pool) = self.pools.get_mut(limit) {
-                pool.waiting = match is_waiting {
-                    true => pool.waiting.saturating_add(1),
-                    false => pool.waiting.saturating_sub(1),
+                pool.waiting = if is_waiting {
+                    pool.waiting.saturating_add(1)
+                } else {
+                    pool.waiting.saturating_sub(1)
                 };
             }
         }

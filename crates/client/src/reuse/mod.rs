@@ -248,9 +248,10 @@ impl ReuseCache {
         let pool = Arc::clone(copy.pool());
         loop {
             let is_closing = self.engine.is_closed() || self.is_disabled.load(Ordering::Acquire);
-            let is_usable = match is_new {
-                true => copy.is_usable_once(),
-                false => copy.is_usable(),
+            let is_usable = if is_new {
+                copy.is_usable_once()
+            } else {
+                copy.is_usable()
             };
             let reusable = is_usable && !is_closing;
             let hold = Arc::clone(copy.hold());

@@ -279,9 +279,10 @@ impl ReuseCache {
         state.allotments.ordered(limit, take.priority, allotment);
         let is_served = state.is_served;
         drop(state);
-        match is_served {
-            true => self.rates.changed.notify_one(),
-            false => self.release_unwanted_allotments(),
+        if is_served {
+            self.rates.changed.notify_one()
+        } else {
+            self.release_unwanted_allotments()
         }
         self.spawn_idle_reaper();
     }

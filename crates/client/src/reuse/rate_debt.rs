@@ -95,13 +95,15 @@ impl RateDebt {
         let Some(account) = self.open(limit, now) else {
             return Spend::TooManyLimits;
         };
-        match slots > 0 {
-            true => account.overuse(slots.unsigned_abs(), now),
-            false => account.refund(slots.unsigned_abs(), now),
+        if slots > 0 {
+            account.overuse(slots.unsigned_abs(), now)
+        } else {
+            account.refund(slots.unsigned_abs(), now)
         }
-        match is_new {
-            true => Spend::NewLimit,
-            false => Spend::Recorded,
+        if is_new {
+            Spend::NewLimit
+        } else {
+            Spend::Recorded
         }
     }
 

@@ -195,9 +195,10 @@ pub(crate) async fn check_responds(
     claim: &str,
     has_responded: bool,
 ) -> Result<(), String> {
-    let timeout = match has_responded {
-        true => READ_TIMEOUT,
-        false => FIRST_READ_TIMEOUT,
+    let timeout = if has_responded {
+        READ_TIMEOUT
+    } else {
+        FIRST_READ_TIMEOUT
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
     match tokio::time::timeout(timeout, Retry::IMMEDIATE.run(|| store.get(claim))).await {

@@ -29,11 +29,12 @@ pub(crate) async fn find_lock(store: &dyn Store, text: &str) -> LimitStatus {
         (None, Some(_)) => true,
         (None, None) => by_key.missing || QualifiedKey::check(text).is_err(),
     };
-    match is_named {
-        true => LimitStatus {
+    if is_named {
+        LimitStatus {
             what: by_key.what,
             ..by_name
-        },
-        false => by_key,
+        }
+    } else {
+        by_key
     }
 }

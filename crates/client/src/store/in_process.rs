@@ -101,9 +101,10 @@ pub trait Direct: Debug + Send + Sync {
         extension: &ClaimSpecExtension,
         holder: Arc<dyn Holder>,
     ) -> Result<AtOnce, StoreError> {
-        match extension.is_back_off {
-            true => Err(super::unsupported_back_off()),
-            false => self.claim(claim, holder),
+        if extension.is_back_off {
+            Err(super::unsupported_back_off())
+        } else {
+            self.claim(claim, holder)
         }
     }
 

@@ -162,9 +162,10 @@ pub trait Store: Debug + Send + Sync + 'static {
         claim: &NewClaim,
         extension: &ClaimSpecExtension,
     ) -> Result<ClaimVersion, StoreError> {
-        match extension.is_back_off {
-            true => Err(unsupported_back_off()),
-            false => self.create(claim).await,
+        if extension.is_back_off {
+            Err(unsupported_back_off())
+        } else {
+            self.create(claim).await
         }
     }
 

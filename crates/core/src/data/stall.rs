@@ -99,9 +99,10 @@ impl RequestView {
         }
         let (stall, from) = (self.progress.stall?, self.progress.stall_from);
         // `PodScheduled` is already false while a pod is gated.
-        Some(match stall == Stall::Unschedulable {
-            true => (stall, from.max(granted_at.after(PROGRESS_WITHIN))),
-            false => (stall, from),
+        Some(if stall == Stall::Unschedulable {
+            (stall, from.max(granted_at.after(PROGRESS_WITHIN)))
+        } else {
+            (stall, from)
         })
     }
 }

@@ -166,9 +166,10 @@ impl Ledger {
         }
         let now = self.context.now.tick;
         for ((key, within), due) in earliest {
-            let next = match due <= now {
-                true => self.recall_all(key, within.as_ref()),
-                false => Some(due),
+            let next = if due <= now {
+                self.recall_all(key, within.as_ref())
+            } else {
+                Some(due)
             };
             if let Some(at) = next {
                 self.work_queue.wake(at, Timer::Level(key.clone()));

@@ -125,9 +125,10 @@ fn remaining_rate<'a>(decay: Decay, holders: impl Iterator<Item = &'a Lease>) ->
     parts.fold(decay, |remaining_rate, part| Decay {
         // An allotment with a different period predates a change of the decay. It is being
         // recalled, and the limit itself does not refill until it is released.
-        slots: match part.period == remaining_rate.period {
-            true => remaining_rate.slots.saturating_sub(part.slots),
-            false => 0,
+        slots: if part.period == remaining_rate.period {
+            remaining_rate.slots.saturating_sub(part.slots)
+        } else {
+            0
         },
         ..remaining_rate
     })

@@ -38,10 +38,12 @@ impl TokenAllocator {
 
     /// Allocates the tokens for one lease. Returns the last token and the number of tokens.
     pub(super) fn allocate(&mut self, is_reused: bool) -> (Token, u32) {
-        let (from, uses) = match is_reused {
-            true if self.uses >= USES_MIN => (&mut self.issued, self.uses),
-            true => (&mut self.clock, USES_MIN),
-            false => (&mut self.clock, 1),
+        let (from, uses) = if !is_reused {
+            (&mut self.clock, 1)
+        } else if self.uses >= USES_MIN {
+            (&mut self.issued, self.uses)
+        } else {
+            (&mut self.clock, USES_MIN)
         };
         *from = Token(from.0.saturating_add(u64::from(uses)));
         let token = *from;

@@ -202,9 +202,10 @@ impl Limit {
             family,
             spec,
         });
-        Some(match is_edited {
-            true => ChildAction::Revert(write),
-            false => ChildAction::Write(write),
+        Some(if is_edited {
+            ChildAction::Revert(write)
+        } else {
+            ChildAction::Write(write)
         })
     }
 

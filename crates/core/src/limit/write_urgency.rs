@@ -78,9 +78,10 @@ impl Limit {
     }
 
     fn paced_urgency(&self, now: Tick) -> WriteUrgency {
-        match self.write.paced_at().is_some_and(|at| at <= now) {
-            true => WriteUrgency::Now,
-            false => WriteUrgency::Paced,
+        if self.write.paced_at().is_some_and(|at| at <= now) {
+            WriteUrgency::Now
+        } else {
+            WriteUrgency::Paced
         }
     }
 }

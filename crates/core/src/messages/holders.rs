@@ -126,9 +126,10 @@ fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
         HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
     });
     let remarks: Vec<String> = amount.into_iter().chain(notice).collect();
-    match remarks.is_empty() {
-        true => name,
-        false => format!("{name} ({})", remarks.join(", ")),
+    if remarks.is_empty() {
+        name
+    } else {
+        format!("{name} ({})", remarks.join(", "))
     }
 }
 

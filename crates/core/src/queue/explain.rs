@@ -311,9 +311,10 @@ impl Context {
             && let Some(back_off) = self.back_off_of(key, namespace)
         {
             // The names of another namespace's claims are not disclosed.
-            let claim = match back_off.namespace == *namespace {
-                true => format!("claim {}", back_off.name),
-                false => "a claim in another namespace".to_owned(),
+            let claim = if back_off.namespace == *namespace {
+                format!("claim {}", back_off.name)
+            } else {
+                "a claim in another namespace".to_owned()
             };
             return format!("{} ({claim})", cause.sentence()).into();
         }

@@ -119,9 +119,10 @@ impl PooledClaims {
         let claims = self.claims(key).filter(|claim| requester.can_use(claim));
         sum(claims.map(|claim| {
             let is_late = now >= claim.recalled_at.after(RECALL_TIMEOUT);
-            match is_late && !claim.is_releasing {
-                true => 0,
-                false => claim.units(claim.copies.saturating_sub(claim.usable())),
+            if is_late && !claim.is_releasing {
+                0
+            } else {
+                claim.units(claim.copies.saturating_sub(claim.usable()))
             }
         }))
     }

@@ -93,9 +93,10 @@ impl Context {
         };
         let allotted = self.pooled.allotted(key, &shape.namespace);
         let exceeds_even = allotted > 0 && allotted.saturating_add(amount.units()) > shares.even;
-        match shape.is_allotment && exceeds_even {
-            true => limit.capacity().saturating_add(allotted),
-            false => shares.leads.get(&shape.namespace).copied().unwrap_or(0),
+        if shape.is_allotment && exceeds_even {
+            limit.capacity().saturating_add(allotted)
+        } else {
+            shares.leads.get(&shape.namespace).copied().unwrap_or(0)
         }
     }
 }

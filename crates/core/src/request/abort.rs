@@ -133,9 +133,10 @@ impl Request {
                 ..PatchRetry::new(now)
             },
             needs_read: !is_proven,
-            unconfirmed: match is_proven {
-                true => BTreeSet::new(),
-                false => self.limits_to_confirm(context),
+            unconfirmed: if is_proven {
+                BTreeSet::new()
+            } else {
+                self.limits_to_confirm(context)
             },
         });
         self.live_read.schedule(now);

@@ -164,11 +164,12 @@ impl Request {
         }
         let expiry = self.terms().expiry();
         // An `only_latest` request cannot be queued again if its client is alive after all.
-        let lapse =
-            match context.sessions.has_expired(self.uid()) && self.only_latest_key().is_none() {
-                true => EXPIRED_SESSION_LAPSE_AFTER,
-                false => CLAIM_LAPSE_AFTER,
-            };
+        let lapse = if context.sessions.has_expired(self.uid()) && self.only_latest_key().is_none()
+        {
+            EXPIRED_SESSION_LAPSE_AFTER
+        } else {
+            CLAIM_LAPSE_AFTER
+        };
         let lapses = self.claim.lapse_seq == Some(seq) && lapse < expiry;
         let timeout = if lapses { lapse } else { expiry };
         let earliest = context.term_start.after(timeout.min(CLAIM_RENEWAL_GRACE));

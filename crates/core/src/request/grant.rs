@@ -257,9 +257,10 @@ impl Request {
         let Phase::OpeningGate(_, retry) = &mut self.phase else {
             return;
         };
-        let timeout = match retry.rejected {
-            true => OPEN_GATE_REFUSED_FOR,
-            false => OPEN_GATE_UNANSWERED_FOR,
+        let timeout = if retry.rejected {
+            OPEN_GATE_REFUSED_FOR
+        } else {
+            OPEN_GATE_UNANSWERED_FOR
         };
         let deadline = retry.failing_since.map(|it| it.after(timeout));
         if deadline.is_some_and(|at| at <= now) && retry.state != PatchState::InFlight {

@@ -34,9 +34,10 @@ impl Request {
 
     /// Returns why a request reached the final attempt.
     pub(super) fn final_cause(&self, context: &Context) -> Cause {
-        match self.is_superseded(context) {
-            true => Cause::Superseded,
-            false => Cause::TimedOut,
+        if self.is_superseded(context) {
+            Cause::Superseded
+        } else {
+            Cause::TimedOut
         }
     }
 

@@ -53,9 +53,10 @@ impl PatchRetry {
     /// Schedules a retry with exponential backoff, after a live read found that the patch was not
     /// applied.
     pub(super) fn schedule_retry(&mut self, uid: &Uid, now: Tick) {
-        let delay = match self.rejected {
-            true => back_off(self.failures, uid.as_str()),
-            false => back_off_after_timeout(self.failures, uid.as_str()),
+        let delay = if self.rejected {
+            back_off(self.failures, uid.as_str())
+        } else {
+            back_off_after_timeout(self.failures, uid.as_str())
         };
         self.state = PatchState::Due(now.after(delay));
         self.failures = self.failures.saturating_add(1);

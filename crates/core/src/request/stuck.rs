@@ -119,12 +119,13 @@ impl Request {
         let list_at = self.stall.list_at.get_or_insert(next);
         if *list_at <= now {
             *list_at = next;
-            match self.held.iter().any(|key| context.queues.waiting(key) > 0) {
-                true => actions.push(Action::Effect(Effect::DiagnoseJob {
+            if self.held.iter().any(|key| context.queues.waiting(key) > 0) {
+                actions.push(Action::Effect(Effect::DiagnoseJob {
                     job: self.view.uid.clone(),
                     namespace: self.view.namespace.clone(),
-                })),
-                false => self.stall.of_pods = None,
+                }))
+            } else {
+                self.stall.of_pods = None;
             }
         }
         actions.push(Action::WakeAt(*list_at));

@@ -175,12 +175,11 @@ impl Request {
 
     pub(super) fn explain_timeout(&self, context: &Context) -> WaitMessage {
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
-        let (detail, ahead) = match is_final_attempt {
-            true => (self.wait_report.timeout_cause.clone(), None),
-            false => {
-                let detail = self.explain_wait(context);
-                detail.map_or((None, None), |it| (Some(it.text), it.ahead))
-            }
+        let (detail, ahead) = if is_final_attempt {
+            (self.wait_report.timeout_cause.clone(), None)
+        } else {
+            let detail = self.explain_wait(context);
+            detail.map_or((None, None), |it| (Some(it.text), it.ahead))
         };
         let timeout = self.parsed().and_then(|parsed| parsed.timeout);
         WaitMessage {

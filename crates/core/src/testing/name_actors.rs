@@ -30,9 +30,10 @@ pub(super) fn create_named_limits(harness: &mut Harness) {
 pub(super) fn act_on_names(harness: &mut Harness, requests: &mut u64) {
     if !harness.server.limits.contains_key(&limit("env")) {
         // An unnamed limit gets its names later, possibly while it has holders.
-        let spec = match harness.rng.one_in(3) {
-            true => limit_spec(3),
-            false => named_spec(ENVIRONMENTS),
+        let spec = if harness.rng.one_in(3) {
+            limit_spec(3)
+        } else {
+            named_spec(ENVIRONMENTS)
         };
         harness.server.create_limit(limit("env"), spec);
         return;

@@ -126,11 +126,10 @@ fn limits(limits: &[LimitObject]) -> Finding {
             join_truncated(&quarantined)
         ),
         // `--end` has no effect on a quarantine that the controller imposed.
-        match limits.iter().any(|it| it.set_aside.is_some()) {
-            true => {
-                "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine"
-            }
-            false => "run `sluice get KEY -n NAMESPACE` to see why",
+        if limits.iter().any(|it| it.set_aside.is_some()) {
+            "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine"
+        } else {
+            "run `sluice get KEY -n NAMESPACE` to see why"
         },
     )
 }

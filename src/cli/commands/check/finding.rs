@@ -69,9 +69,10 @@ impl Finding {
     /// `Failed`.
     pub(super) fn from_error(check: &'static str, error: &kube::Error) -> Self {
         let message = api_error::describe(error);
-        let result = match api_error::is_forbidden(error) {
-            true => CheckStatus::Unknown,
-            false => CheckStatus::Failed,
+        let result = if api_error::is_forbidden(error) {
+            CheckStatus::Unknown
+        } else {
+            CheckStatus::Failed
         };
         Self {
             result,

@@ -99,10 +99,12 @@ mod tests {
         let pod = |node| json!({"spec": {"containers": [], "nodeName": node}});
         let pods: Vec<Value> = replicas.iter().map(pod).collect();
         let service = tower::service_fn(move |request: Request<Body>| {
-            let (code, body) = match request.uri().path().ends_with("/pods") {
-                true => (200, json!({"metadata": {}, "items": pods})),
-                false if others.is_null() => (403, json!({"kind": "Status", "code": 403})),
-                false => (200, json!({"metadata": {}, "items": others})),
+            let (code, body) = if request.uri().path().ends_with("/pods") {
+                (200, json!({"metadata": {}, "items": pods}))
+            } else if others.is_null() {
+                (403, json!({"kind": "Status", "code": 403}))
+            } else {
+                (200, json!({"metadata": {}, "items": others}))
             };
             let body = Body::from(body.to_string().into_bytes());
             std::future::ready(Response::builder().status(code).body(body))

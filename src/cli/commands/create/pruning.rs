@@ -98,13 +98,14 @@ mod tests {
                 &plain
             };
             log.push(
-                match request
+                if request
                     .uri()
                     .query()
                     .is_some_and(|it| it.contains("dryRun"))
                 {
-                    true => "dry run".to_owned(),
-                    false => request.method().to_string(),
+                    "dry run".to_owned()
+                } else {
+                    request.method().to_string()
                 },
             );
             let body = Body::from(serde_json::to_vec(object).unwrap());

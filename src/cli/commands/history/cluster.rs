@@ -70,12 +70,13 @@ pub(super) async fn read(
             notes.push(note);
         }
     }
-    match read_any {
-        true => Ok(notes),
-        false => Err(CliError::Unfinished(format!(
+    if read_any {
+        Ok(notes)
+    } else {
+        Err(CliError::Unfinished(format!(
             "{}; {ALTERNATIVE}",
             notes.join("\n")
-        ))),
+        )))
     }
 }
 
@@ -96,11 +97,12 @@ async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliEr
         let mut arguments = containers.filter_map(|it| it.args.as_ref()?.first());
         arguments.any(|it| it == CONTAINER)
     });
-    match found.is_empty() {
-        true => Err(CliError::Missing(format!(
+    if found.is_empty() {
+        Err(CliError::Missing(format!(
             "no controller pod found in namespace {namespace}; check --context and --controller-namespace, or {ALTERNATIVE}"
-        ))),
-        false => Ok(found),
+        )))
+    } else {
+        Ok(found)
     }
 }
 

@@ -108,9 +108,10 @@ pub(super) fn formatted(log: impl Fn()) -> [String; 3] {
         let writer = buffer.clone();
         let format = tracing_subscriber::fmt().with_ansi(is_coloured);
         let format = format.with_writer(move || writer.clone());
-        match is_json {
-            true => tracing::subscriber::with_default(format.json().finish(), &log),
-            false => tracing::subscriber::with_default(format.finish(), &log),
+        if is_json {
+            tracing::subscriber::with_default(format.json().finish(), &log)
+        } else {
+            tracing::subscriber::with_default(format.finish(), &log)
         }
         let bytes = buffer.0.lock().unwrap().clone();
         String::from_utf8(bytes).unwrap().trim_end().to_owned()

@@ -72,9 +72,10 @@ pub(super) fn parse(line: &str, records: &mut Vec<Record>) {
 
 fn parse_line(line: &str, depth: usize, records: &mut Vec<Record>) {
     // Both formats escape control characters in values, so these are the formatter's colours.
-    let line: Cow<'_, str> = match line.contains('\u{1b}') {
-        true => anstream::adapter::strip_str(line).to_string().into(),
-        false => line.into(),
+    let line: Cow<'_, str> = if line.contains('\u{1b}') {
+        anstream::adapter::strip_str(line).to_string().into()
+    } else {
+        line.into()
     };
     let mut rest = line.trim_start_matches('\u{feff}').trim();
     for _ in 0..=PREFIX_WORDS_MAX {
@@ -181,9 +182,10 @@ fn unquote(mut text: &str) -> Option<(Cow<'_, str>, &str)> {
     loop {
         let (plain, rest) = text.split_at(text.find(['"', '\\'])?);
         if let Some(rest) = rest.strip_prefix('"') {
-            return Some(match value.is_empty() {
-                true => (plain.into(), rest),
-                false => ((value + plain).into(), rest),
+            return Some(if value.is_empty() {
+                (plain.into(), rest)
+            } else {
+                ((value + plain).into(), rest)
             });
         }
         value.push_str(plain);

@@ -102,9 +102,10 @@ impl Reader {
                 self.line.truncate(ENTRY_BYTES_MAX + 1);
             }
         }
-        match self.counts.records > RECORDS_MAX {
-            true => Err(InputError::TooMany),
-            false => Ok(()),
+        if self.counts.records > RECORDS_MAX {
+            Err(InputError::TooMany)
+        } else {
+            Ok(())
         }
     }
 

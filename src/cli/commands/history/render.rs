@@ -44,9 +44,12 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
     let day = local(view.at.unwrap_or(view.coverage.until)).date();
     let has_dates =
         any(&|row| local(row.from).date() != day || local(row.held_until).date() != day);
-    let time = |time: Time| match has_dates {
-        true => format!("{} {:.0}", local(time).date(), local(time).time()),
-        false => format!("{:.0}", local(time).time()),
+    let time = |time: Time| {
+        if has_dates {
+            format!("{} {:.0}", local(time).date(), local(time).time())
+        } else {
+            format!("{:.0}", local(time).time())
+        }
     };
     // Most histories need few of the optional columns, and can have many rows.
     let columns: [Column<'_>; 11] = [

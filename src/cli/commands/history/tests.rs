@@ -301,9 +301,10 @@ fn lossy_log_never_yields_false_statements() {
         random.shuffle(&mut lines);
         let history = read(&lines);
         for at in (1..130).step_by(2) {
-            match check(&history, &leases, at, seed) {
-                true => known += 1,
-                false => unknown += 1,
+            if check(&history, &leases, at, seed) {
+                known += 1;
+            } else {
+                unknown += 1;
             }
         }
     }

@@ -522,9 +522,10 @@ async fn not_created(claims: &Claims, error: StoreError) -> CliError {
             error,
         );
     }
-    let message = match limits::namespace_is_missing(&claims.server, namespace).await {
-        true => limits::no_namespace(namespace).to_string(),
-        false => "failed to create a claim: Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster".to_owned(),
+    let message = if limits::namespace_is_missing(&claims.server, namespace).await {
+        limits::no_namespace(namespace).to_string()
+    } else {
+        "failed to create a claim: Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster".to_owned()
     };
     with_exit_code(exit::REFUSED, message)
 }

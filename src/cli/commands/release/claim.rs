@@ -123,12 +123,13 @@ fn denied(error: CliError, claim: &RequestInfo, label: &str) -> CliError {
         )
     });
     let commands: Vec<String> = commands.collect();
-    match commands.is_empty() {
-        true => error,
-        false => CliError::Unfinished(format!(
+    if commands.is_empty() {
+        error
+    } else {
+        CliError::Unfinished(format!(
             "{error}\nWith the sluice-admin role, you can free the slots of {label} without its owner: run {}",
             commands.join(" and ")
-        )),
+        ))
     }
 }
 

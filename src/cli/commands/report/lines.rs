@@ -112,9 +112,10 @@ fn parse_line(line: &str) -> Result<(&str, Units), Problem> {
         None if port.is_some_and(|it| it < CLIENT_PORT_MIN) => return Err(Problem::PortOrCount),
         None => 1,
     };
-    match count <= COUNT_MAX {
-        true => Ok((host, count)),
-        false => Err(Problem::TooLarge),
+    if count <= COUNT_MAX {
+        Ok((host, count))
+    } else {
+        Err(Problem::TooLarge)
     }
 }
 

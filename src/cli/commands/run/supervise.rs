@@ -249,9 +249,10 @@ impl Supervisor {
         processes::terminate(&self.remaining());
         loop {
             let remaining = self.remaining();
-            let denied = match clock::now() >= kill_at {
-                true => processes::force_kill(&remaining),
-                false => Vec::new(),
+            let denied = if clock::now() >= kill_at {
+                processes::force_kill(&remaining)
+            } else {
+                Vec::new()
             };
             // Without the guardian, the exit of a command that cannot be killed is unobservable.
             if denied == remaining {

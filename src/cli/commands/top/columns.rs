@@ -73,9 +73,12 @@ pub(super) fn widths<'a>(
 /// middle, because they often differ only in their suffix.
 pub(super) fn truncate(row: &[String], widths: &[u16]) -> Vec<String> {
     let cells = row.iter().zip(widths).zip(1..);
-    let cells = cells.map(|((text, width), number)| match number == row.len() {
-        true => table::truncate(text, usize::from(*width)),
-        false => truncate_middle(text, usize::from(*width)),
+    let cells = cells.map(|((text, width), number)| {
+        if number == row.len() {
+            table::truncate(text, usize::from(*width))
+        } else {
+            truncate_middle(text, usize::from(*width))
+        }
     });
     cells.collect()
 }

@@ -67,9 +67,10 @@ pub(super) fn authorize(
     let presented = text(AUTHORIZATION)
         .strip_prefix("Bearer ")
         .unwrap_or_default();
-    match constant_time_eq(presented, token) {
-        true => Ok(None),
-        false => Err(StatusCode::UNAUTHORIZED),
+    if constant_time_eq(presented, token) {
+        Ok(None)
+    } else {
+        Err(StatusCode::UNAUTHORIZED)
     }
 }
 

@@ -70,10 +70,12 @@ pub(super) async fn run(
         namespace: row.namespace,
         name: row.name,
         lock_name: names.get(key),
-        reason: match report.unhealthy.iter().any(|it| it.needs_proof) {
-            true => Reason::AwaitingProof.to_string(),
-            false if row.reason.is_empty() => Reason::NoController.to_string(),
-            false => row.reason,
+        reason: if report.unhealthy.iter().any(|it| it.needs_proof) {
+            Reason::AwaitingProof.to_string()
+        } else if row.reason.is_empty() {
+            Reason::NoController.to_string()
+        } else {
+            row.reason
         },
         message: lines.join("; "),
         holds: holds::among(claims.values().flatten(), now),

@@ -178,13 +178,10 @@ fn unserved(snapshot: &Snapshot, namespace: &str) -> Option<String> {
 
 /// Describes a pod that is running without a grant, including whether it will ever be counted.
 fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
-    let bypassed = match pod.is_annotated_later {
-        true => {
-            "it did not wait for its slots, because its annotation was written after it was created. Only new pods wait, so annotate the pod template or manifest and recreate the pod"
-        }
-        false => {
-            "it did not wait for its slots, because its annotation was added after it was created, it was created while the admission policies were missing, or its gate was removed manually"
-        }
+    let bypassed = if pod.is_annotated_later {
+        "it did not wait for its slots, because its annotation was written after it was created. Only new pods wait, so annotate the pod template or manifest and recreate the pod"
+    } else {
+        "it did not wait for its slots, because its annotation was added after it was created, it was created while the admission policies were missing, or its gate was removed manually"
     };
     let uid = &pod.view.uid;
     if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {

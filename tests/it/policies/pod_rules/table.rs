@@ -93,9 +93,10 @@ fn object(case: &Value) -> Value {
 }
 
 async fn run_case(plane: &ControlPlane, case: &Value) -> Result<(), String> {
-    let client = match case["node"] == true {
-        true => plane.client_as("system:node:node-1", &["system:nodes"]),
-        false => plane.client_as("dev", &[]),
+    let client = if case["node"] == true {
+        plane.client_as("system:node:node-1", &["system:nodes"])
+    } else {
+        plane.client_as("dev", &[])
     };
     let namespace = case["namespace"].as_str().unwrap_or("tenant");
     let result = create_dry(&client.unwrap(), namespace, &object(case)).await;
@@ -110,13 +111,12 @@ async fn run_case(plane: &ControlPlane, case: &Value) -> Result<(), String> {
     });
     let stored: Map<String, Value> = ours.collect();
     let spec = &created.data["spec"];
-    let is_scheduled_as_expected = match stored.is_empty() {
-        true => {
-            !created.labels().contains_key("sluice.dev/managed")
-                && spec["schedulingGates"].is_null()
-                && spec["nodeName"] == case["spec"]["nodeName"]
-        }
-        false => is_gated(&created) && spec["nodeName"].is_null(),
+    let is_scheduled_as_expected = if stored.is_empty() {
+        !created.labels().contains_key("sluice.dev/managed")
+            && spec["schedulingGates"].is_null()
+            && spec["nodeName"] == case["spec"]["nodeName"]
+    } else {
+        is_gated(&created) && spec["nodeName"].is_null()
     };
     let is_expected = is_scheduled_as_expected && case["stored"].as_object() == Some(&stored);
     is_expected
@@ -153,13 +153,14 @@ async fn request_is_immutable(plane: &ControlPlane) {
         );
         // An operator can only remove the record, which is a deliberate step.
         let annotations = denied["metadata"]["annotations"].as_object().unwrap();
-        match annotations.keys().eq(["sluice.dev/rules"]) {
-            true => drop(edit("operator", &denied).await.unwrap()),
-            false => assert_denied(
+        if annotations.keys().eq(["sluice.dev/rules"]) {
+            drop(edit("operator", &denied).await.unwrap())
+        } else {
+            assert_denied(
                 "guard",
                 edit("operator", &denied).await,
                 "because pod rules apply",
-            ),
+            )
         }
     }
     for allowed in [

@@ -163,13 +163,15 @@ impl Election {
                 let mine = state
                     .lease
                     .is_some_and(|lease| lease.leader == leadership.term);
-                match mine {
-                    true if self.is(Bug::EpochOfLeaseAlone) => Candidate::Stuck,
-                    false if !self.is(Bug::RaiseThoughDeposed) => Candidate::Following,
-                    true | false => Candidate::HasRead {
+                if mine && self.is(Bug::EpochOfLeaseAlone) {
+                    Candidate::Stuck
+                } else if !mine && !self.is(Bug::RaiseThoughDeposed) {
+                    Candidate::Following
+                } else {
+                    Candidate::HasRead {
                         lease_epoch,
                         leadership: Some(leadership),
-                    },
+                    }
                 }
             }
             _ => return None,
@@ -185,9 +187,10 @@ impl Election {
         else {
             return None;
         };
-        let seen = match self.is(Bug::EpochOfLeaseAlone) {
-            true => 0,
-            false => state.limits.iter().map(|status| status.epoch).max()?,
+        let seen = if self.is(Bug::EpochOfLeaseAlone) {
+            0
+        } else {
+            state.limits.iter().map(|status| status.epoch).max()?
         };
         let clock = if self.clock_floor { state.highest } else { 0 };
         let epoch = lease_epoch.max(seen).max(clock) + 1;
@@ -259,9 +262,10 @@ impl Election {
             return None;
         };
         let status = &mut state.limits[limit];
-        let (epoch, leader) = match self.is(Bug::EpochNotWritten) {
-            true => (status.epoch, status.leader),
-            false => (leadership.epoch, leadership.term),
+        let (epoch, leader) = if self.is(Bug::EpochNotWritten) {
+            (status.epoch, status.leader)
+        } else {
+            (leadership.epoch, leadership.term)
         };
         let same = epoch == status.epoch && leader != status.leader;
         let back = epoch < status.epoch || same && !self.is(Bug::EqualEpochPasses);

@@ -122,9 +122,10 @@ impl Renewal {
         let Some((Phase::Granted, seq)) = controller.observed else {
             return false;
         };
-        let expired = match self.is(Bug::WallClock) {
-            true => state.claim.age + SKEW >= self.expiry(),
-            false => controller.elapsed >= self.expiry(),
+        let expired = if self.is(Bug::WallClock) {
+            state.claim.age + SKEW >= self.expiry()
+        } else {
+            controller.elapsed >= self.expiry()
         };
         expired && (seq == state.claim.seq || self.is(Bug::RevokeWithoutSeqTest))
     }

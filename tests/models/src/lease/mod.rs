@@ -305,9 +305,10 @@ impl Renewal {
 
     /// Ticks that a slot stays empty after an expiry.
     fn lock_delay(&self) -> Ticks {
-        match self.has(Event::Linger) && !self.is(Bug::NoLockDelay) {
-            true => self.linger(),
-            false => 0,
+        if self.has(Event::Linger) && !self.is(Bug::NoLockDelay) {
+            self.linger()
+        } else {
+            0
         }
     }
 

@@ -139,9 +139,10 @@ impl Renewal {
             Content::Release => {
                 let own = own || self.is(Bug::ReleaseWithoutSessionTest);
                 claim.released |= own && known && claim.phase != Phase::Gone;
-                match self.is(Bug::HoldsUntilReleaseAcknowledged) {
-                    true => Response::Applied,
-                    false => return Some(()),
+                if self.is(Bug::HoldsUntilReleaseAcknowledged) {
+                    Response::Applied
+                } else {
+                    return Some(());
                 }
             }
             Content::Renew => {
@@ -163,13 +164,12 @@ impl Renewal {
                 let decreases = patch.seq < claim.seq;
                 let same = observed == claim.seq || self.is(Bug::SwapWithoutSeqTest) && !decreases;
                 let kept = !claim.released || self.is(Bug::SwapWithoutReleaseTest);
-                match granted && kept && claim.session == 0 && same {
-                    true => {
-                        claim.session = 1;
-                        claim.seq = patch.seq;
-                        Response::Applied
-                    }
-                    false => Response::Rejected,
+                if granted && kept && claim.session == 0 && same {
+                    claim.session = 1;
+                    claim.seq = patch.seq;
+                    Response::Applied
+                } else {
+                    Response::Rejected
                 }
             }
         };
@@ -191,9 +191,10 @@ impl Renewal {
     fn read_response(&self, state: &mut State, patch: Patch) -> Option<()> {
         take(state, patch)?;
         let guard = &mut state.guards[patch.guard];
-        let age = match self.is(Bug::DeadlineFromResponse) {
-            true => 0,
-            false => patch.age,
+        let age = if self.is(Bug::DeadlineFromResponse) {
+            0
+        } else {
+            patch.age
         };
         let left = self.hold - age;
         match (patch.response, patch.content, guard.phase) {
@@ -203,9 +204,10 @@ impl Renewal {
             }
             (Response::Applied, _, GuardPhase::Idle) if left > 0 => {
                 guard.left = left;
-                guard.phase = match self.is(Bug::AdopterHoldsImmediately) || self.has(Event::Dies) {
-                    true => GuardPhase::Holding,
-                    false => GuardPhase::Waiting(0),
+                guard.phase = if self.is(Bug::AdopterHoldsImmediately) || self.has(Event::Dies) {
+                    GuardPhase::Holding
+                } else {
+                    GuardPhase::Waiting(0)
                 };
             }
             // A guard whose renewal is rejected has lost the claim. A guard whose swap is rejected may retry: perhaps
@@ -248,15 +250,16 @@ impl Renewal {
         let counts_on = self.is(Bug::DeletedClaimFreesByLastObservation)
             && observation.0 == Phase::Gone
             && controller.observed.is_some();
-        *controller = match counts_on {
-            true => Controller {
+        *controller = if counts_on {
+            Controller {
                 observed: Some(observation),
                 ..*controller
-            },
-            false => Controller {
+            }
+        } else {
+            Controller {
                 observed: Some(observation),
                 ..Controller::default()
-            },
+            }
         };
     }
 }

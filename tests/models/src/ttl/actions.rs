@@ -9,9 +9,10 @@ use super::{
 impl Ttl {
     /// Returns `true` if the controller has observed the claim waiting for so long that its grant may lapse.
     pub(super) fn long(&self, state: &State) -> bool {
-        let waiting = match self.is(Bug::WaitingByTimestamp) {
-            true => state.stamp + SKEW,
-            false => state.controller.waiting.unwrap_or_default(),
+        let waiting = if self.is(Bug::WaitingByTimestamp) {
+            state.stamp + SKEW
+        } else {
+            state.controller.waiting.unwrap_or_default()
         };
         waiting > OBSERVED_WAITING
     }

@@ -37,13 +37,15 @@ impl Ttl {
     /// The holder observes Granted. It either uses the claim, or renews first.
     fn observe_granted(&self, state: &mut State) {
         let guard = &mut state.guard;
-        let waited = match self.is(Bug::WaitedFromResponse) {
-            true => guard.since_response.unwrap_or_default(),
-            false => guard.waited,
+        let waited = if self.is(Bug::WaitedFromResponse) {
+            guard.since_response.unwrap_or_default()
+        } else {
+            guard.waited
         };
-        let limit = match self.is(Bug::NoGap) {
-            true => OBSERVED_WAITING,
-            false => RENEW_FIRST,
+        let limit = if self.is(Bug::NoGap) {
+            OBSERVED_WAITING
+        } else {
+            RENEW_FIRST
         };
         let passed = match self.bug {
             Some(Bug::DeadlineFromObservation) => 0,

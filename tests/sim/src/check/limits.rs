@@ -197,9 +197,10 @@ impl Checker {
                 .read()
                 .is_some_and(|it| it.startup_timeout.is_some());
             if is_startup && is_gate_open(seen) && !seen.pod.phase.is_terminal() {
-                let what = match seen.view.progress.ready {
-                    true => "startup: released a Ready pod",
-                    false => "startup: released a pod that is not Ready",
+                let what = if seen.view.progress.ready {
+                    "startup: released a Ready pod"
+                } else {
+                    "startup: released a pod that is not Ready"
                 };
                 reach(counts, what);
                 continue;

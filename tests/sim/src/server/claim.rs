@@ -169,9 +169,10 @@ pub(super) fn violated_rule(rules: Rules, old: &Claim, new: &Claim) -> Option<Cl
     let (was, is) = (&old.spec, &new.spec);
     let needs_fewer = was.copies.is_some() && is.copies.is_some() && is.copies < was.copies;
     let may_change = SlotClaimSpec {
-        copies: match needs_fewer && old.is_granted() {
-            true => was.copies,
-            false => is.copies,
+        copies: if needs_fewer && old.is_granted() {
+            was.copies
+        } else {
+            is.copies
         },
         session: was.session.clone(),
         renew: was.renew.clone(),

@@ -57,9 +57,10 @@ impl Simulation {
         let first = self.holders.saturating_add(1);
         for _ in 0..children {
             let number = self.holders.saturating_add(1);
-            let own = match self.has_bug(&NAMES_FROM_THE_CLOCK) {
-                true => format!("at-{}", self.now),
-                false => number.to_string(),
+            let own = if self.has_bug(&NAMES_FROM_THE_CLOCK) {
+                format!("at-{}", self.now)
+            } else {
+                number.to_string()
             };
             let name = format!("claim-{own}");
             let spec = SlotClaimSpec {

@@ -79,9 +79,10 @@ impl Simulation {
             Readiness::ProbeFails,
             Readiness::GateUnmet,
         ];
-        match self.plan.has_startup {
-            true => self.startup_owners.rng.one_of(&all),
-            false => Readiness::Ready,
+        if self.plan.has_startup {
+            self.startup_owners.rng.one_of(&all)
+        } else {
+            Readiness::Ready
         }
     }
 

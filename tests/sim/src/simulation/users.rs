@@ -272,9 +272,10 @@ impl Simulation {
 
     fn edit_labels(&mut self) {
         // The same gap: without the policy, an earlier worker must not recur.
-        let worker = match self.server.setup.raises {
-            true => format!("w{}", 1 + self.rng.roll(3)),
-            false => format!("w{}", 10 + self.outcome.events),
+        let worker = if self.server.setup.raises {
+            format!("w{}", 1 + self.rng.roll(3))
+        } else {
+            format!("w{}", 10 + self.outcome.events)
         };
         if let Some(uid) = self.random_pod(|pod| pod.has_request()) {
             self.server.edit_pod_as_user(&uid, |pod| {

@@ -102,11 +102,12 @@ async fn watch(url: &str, prefixes: &[String], from: i64) -> Result<Writes, Erro
     let mut progress = Progress::new(watched.len());
     let mut progress_timer = tokio::time::interval(PROGRESS_INTERVAL);
     let revision = loop {
-        let complete_at = match is_early {
-            true => progress
+        let complete_at = if is_early {
+            progress
                 .has_received_target(from)
-                .then_some(progress.target),
-            false => progress.complete_at,
+                .then_some(progress.target)
+        } else {
+            progress.complete_at
         };
         if let Some(revision) = complete_at {
             break revision;

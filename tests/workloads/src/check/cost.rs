@@ -19,9 +19,10 @@ const ALLOTMENTS_MAX: usize = 128;
 const WRITES_PER_CALL_MAX: f64 = 0.5;
 
 pub(super) fn check_leaks(run: Run<'_>) -> Result<(), Violation> {
-    match run.outcome.duration.is_none() || run.outcome.leaked.is_empty() {
-        true => Ok(()),
-        false => Err(Violation::Leak(run.outcome.leaked.clone())),
+    if run.outcome.duration.is_none() || run.outcome.leaked.is_empty() {
+        Ok(())
+    } else {
+        Err(Violation::Leak(run.outcome.leaked.clone()))
     }
 }
 

@@ -108,11 +108,15 @@ fn may_be_full(run: Run<'_>, failure: &Failure, index: usize, amount: u32) -> bo
         .quota
         .map_or(spec.slots, u64::from);
     let released_within = round_trips(run.workload);
-    let lingers = |other: &Call| match limit.is_rate() {
-        true => ALLOTMENT_IDLE + Duration::from_secs_f64(spec.slots as f64 / spec.per_second),
-        // A client sends its attempt after its own releases.
-        false if other.task.0 == own.task.0 => Duration::ZERO,
-        false => released_within,
+    let lingers = |other: &Call| {
+        if limit.is_rate() {
+            ALLOTMENT_IDLE + Duration::from_secs_f64(spec.slots as f64 / spec.per_second)
+        } else if other.task.0 == own.task.0 {
+            // A client sends its attempt after its own releases.
+            Duration::ZERO
+        } else {
+            released_within
+        }
     };
     let mut in_use = weight(limit, amount);
     let others = run

@@ -16,9 +16,10 @@ pub(super) fn check(run: Run<'_>) -> Result<(), Violation> {
 }
 
 pub(super) fn check_debt(run: Run<'_>) -> Result<(), Violation> {
-    match run.workload.steps().any(|it| it.debt > 0) {
-        true => rate_limits(run.workload).try_for_each(|index| check_windows(run, index)),
-        false => Ok(()),
+    if run.workload.steps().any(|it| it.debt > 0) {
+        rate_limits(run.workload).try_for_each(|index| check_windows(run, index))
+    } else {
+        Ok(())
     }
 }
 

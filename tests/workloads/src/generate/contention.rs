@@ -19,9 +19,10 @@ impl Builder {
         for _ in 0..self.number(1, 2) {
             let process = self.process();
             let (count, work) = (self.number(1, 3), self.millis(300, 600));
-            match self.rng.one_in(2) {
-                true => self.add_light(process),
-                false => self.add_saturating(process, count, work),
+            if self.rng.one_in(2) {
+                self.add_light(process)
+            } else {
+                self.add_saturating(process, count, work)
             }
         }
         let process = self.any_process();
@@ -48,9 +49,10 @@ impl Builder {
     }
 
     pub(super) fn crowd(&mut self) {
-        match self.rng.one_in(2) {
-            true => self.two_crowded_limits(),
-            false => self.try_behind_waiters(),
+        if self.rng.one_in(2) {
+            self.two_crowded_limits()
+        } else {
+            self.try_behind_waiters()
         }
     }
 
@@ -159,11 +161,12 @@ impl Builder {
     }
 
     fn short_timeout(&mut self) -> GiveUp {
-        match self.rng.one_in(4) {
-            true => GiveUp::Retries(self.number(0, 2)),
-            false => GiveUp::Timeout(Duration::from_millis(
+        if self.rng.one_in(4) {
+            GiveUp::Retries(self.number(0, 2))
+        } else {
+            GiveUp::Timeout(Duration::from_millis(
                 self.rng.one_of(&[0, 0, 0, 1, 100, 270]),
-            )),
+            ))
         }
     }
 }

@@ -88,13 +88,14 @@ impl Generator {
 
     fn add_semaphores(&mut self) {
         for _ in 0..self.number(1, 3) {
-            let limit = match self.rng.one_in(4) {
-                true => Limit::Lock,
-                false => Limit::Slots {
+            let limit = if self.rng.one_in(4) {
+                Limit::Lock
+            } else {
+                Limit::Slots {
                     slots: self.rng.one_of(&[1, 2, 4, 4, 8, 50]),
                     lock_delay: Duration::from_secs(self.rng.one_of(&[0, 10])),
                     named: false,
-                },
+                }
             };
             self.limits.push(limit);
         }
@@ -181,9 +182,10 @@ impl Generator {
 
     /// One process starts all its tasks concurrently, as `asyncio.gather` does.
     fn burst(&mut self) -> Vec<Process> {
-        match self.rng.one_in(2) {
-            true => self.add_semaphores(),
-            false => self.add_rates(),
+        if self.rng.one_in(2) {
+            self.add_semaphores()
+        } else {
+            self.add_rates()
         }
         self.features.work = self.features.work.min(5);
         let mut processes = self.processes(2, 5);

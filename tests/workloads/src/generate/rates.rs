@@ -13,9 +13,10 @@ impl Builder {
         self.only_limit(rate(slots, per_second)).quota = quota;
         for _ in 0..self.number(1, 2) {
             let (process, count) = (self.process(), self.number(1, 3));
-            match self.rng.one_in(3) {
-                true => self.add_light(process),
-                false => self.add_saturating(process, count, Duration::ZERO),
+            if self.rng.one_in(3) {
+                self.add_light(process)
+            } else {
+                self.add_saturating(process, count, Duration::ZERO)
             }
         }
         for _ in 0..self.rng.one_of(&[1, 1, 2]) {

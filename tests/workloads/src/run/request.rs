@@ -141,9 +141,10 @@ impl Context {
         if step.has_max_hold {
             request = request.max_hold(MAX_HOLD);
         }
-        request = match step.own_claim || step.id.is_some() || step.has_max_hold {
-            true => request.holder(DEDICATED),
-            false => request.holder(format!("holder {}", step.holder)),
+        request = if step.own_claim || step.id.is_some() || step.has_max_hold {
+            request.holder(DEDICATED)
+        } else {
+            request.holder(format!("holder {}", step.holder))
         };
         request.priority(step.priority).if_missing(if_missing(step))
     }
@@ -203,17 +204,19 @@ impl Context {
         if step.is_respelled || self.client.namespace() != NAMESPACE {
             key = format!("{NAMESPACE}/{key}");
         }
-        match step.is_respelled && self.workload.settings(limit).is_family {
-            true => format!("{key}:{WORKER}"),
-            false => key,
+        if step.is_respelled && self.workload.settings(limit).is_family {
+            format!("{key}:{WORKER}")
+        } else {
+            key
         }
     }
 }
 
 fn if_missing(step: &Step) -> ClaimIfMissing {
-    match step.waits_if_missing {
-        true => ClaimIfMissing::Wait,
-        false => ClaimIfMissing::Deny,
+    if step.waits_if_missing {
+        ClaimIfMissing::Wait
+    } else {
+        ClaimIfMissing::Deny
     }
 }
 

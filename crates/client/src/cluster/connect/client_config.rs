@@ -28,9 +28,10 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     let server = cluster.server.as_deref();
     let server = server.ok_or("the cluster has no server")?;
     // Like kubectl, default to http if the address has no scheme.
-    let url = match server.contains("://") {
-        true => server.to_owned(),
-        false => format!("http://{server}"),
+    let url = if server.contains("://") {
+        server.to_owned()
+    } else {
+        format!("http://{server}")
     };
     let url = url
         .parse::<Uri>()
@@ -55,10 +56,11 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
         None => proxy_of_environment(&url, &|name| std::env::var(name).ok())?,
     };
     check(&user)?;
-    config.auth_info = match url.scheme() == Some(&Scheme::HTTPS) {
-        true => user,
+    config.auth_info = if url.scheme() == Some(&Scheme::HTTPS) {
+        user
+    } else {
         // Never send credentials over plain http.
-        false => impersonation(user),
+        impersonation(user)
     };
     if let Some(exec) = &mut config.auth_info.exec
         && exec.provide_cluster_info
@@ -148,9 +150,10 @@ fn proxy_of_environment(
     if rules.intercept(server).is_none() {
         return Ok(None);
     }
-    match proxy.contains("://") {
-        true => proxy_url(&proxy).map(Some),
-        false => proxy_url(&format!("http://{proxy}")).map(Some),
+    if proxy.contains("://") {
+        proxy_url(&proxy).map(Some)
+    } else {
+        proxy_url(&format!("http://{proxy}")).map(Some)
     }
 }
 

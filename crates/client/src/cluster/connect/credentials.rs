@@ -381,12 +381,11 @@ async fn run_plugin(
 ) -> Result<(AuthMaterial, Option<Timestamp>), RefreshError> {
     debug!(target: "sluice::client", plugin = exec.command, "running credential plugin");
     let running = exec_plugin::run(exec, first);
-    let output = match first {
-        true => running.await?,
-        false => {
-            let within = tokio::time::timeout(REFRESH_TIMEOUT, running).await;
-            within.map_err(|_| RefreshError::Timeout)??
-        }
+    let output = if first {
+        running.await?
+    } else {
+        let within = tokio::time::timeout(REFRESH_TIMEOUT, running).await;
+        within.map_err(|_| RefreshError::Timeout)??
     };
     let material = static_credentials::from_plugin(
         output.token.as_deref(),

@@ -127,9 +127,10 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
         command.env_remove(name);
     }
     command.env("KUBERNETES_EXEC_INFO", info.to_string());
-    let input = match interactive {
-        true => Stdio::inherit(),
-        false => Stdio::null(),
+    let input = if interactive {
+        Stdio::inherit()
+    } else {
+        Stdio::null()
     };
     command
         .stdin(input)

@@ -51,13 +51,12 @@ impl Server {
             }
             request.clear();
             let expected = format!("authorization: bearer {}\r\n", self.token.lock().unwrap());
-            let (status, body) = match text.contains(&expected) {
-                true => ("200 OK", r#"{"major": "1", "minor": "36"}"#.to_owned()),
-                false => {
-                    self.rejected.fetch_add(1, Ordering::Relaxed);
-                    let status = json!({"kind": "Status", "status": "Failure", "code": 401, "reason": "Unauthorized"});
-                    ("401 Unauthorized", status.to_string())
-                }
+            let (status, body) = if text.contains(&expected) {
+                ("200 OK", r#"{"major": "1", "minor": "36"}"#.to_owned())
+            } else {
+                self.rejected.fetch_add(1, Ordering::Relaxed);
+                let status = json!({"kind": "Status", "status": "Failure", "code": 401, "reason": "Unauthorized"});
+                ("401 Unauthorized", status.to_string())
             };
             let length = body.len();
             let response = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");

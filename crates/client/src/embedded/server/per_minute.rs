@@ -101,9 +101,10 @@ impl PerMinuteLimits {
             .units()
             .saturating_add(new.level.map_or(0, Level::slots));
         let known = self.gaps.get(limit).copied();
-        let before = match takes {
-            true => known.map(|known| now.since(known.empty_at)),
-            false => known.and_then(|known| known.before),
+        let before = if takes {
+            known.map(|known| now.since(known.empty_at))
+        } else {
+            known.and_then(|known| known.before)
         };
         if used > 0 {
             let empty_at = now.after(rate.refill_time(used));

@@ -81,9 +81,10 @@ impl Sim {
                 named: slots,
                 slots,
             };
-            let wait = match slots > pace.at_once {
-                true => self.server.let_through(&[(self.limit.clone(), take)]),
-                false => Span(0),
+            let wait = if slots > pace.at_once {
+                self.server.let_through(&[(self.limit.clone(), take)])
+            } else {
+                Span(0)
             };
             self.admitted
                 .push((self.server.now().tick.0 + wait.0, slots));

@@ -294,9 +294,12 @@ impl AdmissionQueue {
     fn is_eligible(&self, rank: Rank) -> bool {
         let is_shallow = |window: &Window| {
             let last = window.pending.iter().nth(PIPELINE_DEPTH - 1);
-            last.is_none_or(|it| match self.counts_later_claims {
-                false => *it > rank,
-                true => it.priority > rank.priority,
+            last.is_none_or(|it| {
+                if self.counts_later_claims {
+                    it.priority > rank.priority
+                } else {
+                    *it > rank
+                }
             })
         };
         self.windows_of(rank).all(is_shallow) || !self.is_covered(rank)
@@ -323,9 +326,10 @@ impl AdmissionQueue {
     fn set_queued(&mut self, demand: &Arc<Demand>, rank: Rank, is_queued: bool) {
         let queue = self.queued.entry(Arc::clone(demand)).or_default();
         let old = queue.first().copied();
-        match is_queued {
-            true => queue.insert(rank),
-            false => queue.remove(&rank),
+        if is_queued {
+            queue.insert(rank)
+        } else {
+            queue.remove(&rank)
         };
         let new = queue.first().copied();
         if new.is_none() {

@@ -54,13 +54,14 @@ fn deliver(harness: &mut Harness, mut position: usize, cost: &mut Cost) {
             ledger.take_history();
             effects
         });
-        match has_status
+        if has_status
             || effects
                 .iter()
                 .any(|it| matches!(it, Effect::WriteStatus(_)))
         {
-            true => cost.per_status = cost.per_status.max(comparisons),
-            false => cost.without_status += comparisons,
+            cost.per_status = cost.per_status.max(comparisons);
+        } else {
+            cost.without_status += comparisons;
         }
         inbox.extend(effects.iter().filter_map(|it| harness.server.execute(it)));
     }

@@ -179,13 +179,14 @@ impl Simulation {
 
     /// Sends a renewal if one is due. Each attempt has a new sequence number.
     fn renew(&mut self, holder: &mut Holder) {
-        let (step, day, micros) = match self.has_bug(&CLONES_RENEW_IDENTICALLY) {
-            true => (1, 1, 0),
-            false => (
+        let (step, day, micros) = if self.has_bug(&CLONES_RENEW_IDENTICALLY) {
+            (1, 1, 0)
+        } else {
+            (
                 i64::try_from(self.rng.between(1, 8)).unwrap_or(1),
                 self.rng.between(1, 28),
                 self.rng.roll(SECOND),
-            ),
+            )
         };
         let (Some(lease), Some(seen)) = (holder.lease(), holder.seen.clone()) else {
             return;
