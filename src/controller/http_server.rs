@@ -130,7 +130,8 @@ async fn serve_all(listener: std::net::TcpListener, endpoint: Endpoint, state: E
 
 async fn connection(stream: TcpStream, endpoint: Endpoint, state: EndpointState) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (state, path) = (state.clone(), request.uri().path().to_owned());
+        let state = state.clone();
+        let path = request.uri().path().to_owned();
         async move { respond(&state, endpoint, &path).await }
     });
     if let Err(error) = hyper::server::conn::http1::Builder::new()

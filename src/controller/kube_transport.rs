@@ -141,7 +141,8 @@ impl KubeTransport {
             "kind": "DeleteOptions",
             "preconditions": {"uid": uid.as_str(), "resourceVersion": version.0.to_string()},
         });
-        let (method, body) = (Method::DELETE, Some(&options));
+        let method = Method::DELETE;
+        let body = Some(&options);
         let _: IgnoredAny = self.call(method, &path(at), body).await?;
         Ok(())
     }
@@ -233,7 +234,8 @@ impl KubeTransport {
 #[async_trait]
 impl Transport for KubeTransport {
     async fn get(&self, at: &Address) -> Result<Option<Object>, Failure> {
-        let (method, body) = (Method::GET, None::<&Value>);
+        let method = Method::GET;
+        let body = None::<&Value>;
         match self.object(at.kind, method, &path(at), body).await {
             Ok(object) => Ok(Some(object)),
             Err(Failure::NotFound(_)) => Ok(None),
@@ -312,7 +314,9 @@ impl Transport for KubeTransport {
                 spec,
             } => {
                 let manifest = translate::child_manifest(limit, family, spec);
-                let (method, path, body) = (Method::POST, collection(&at), Some(&manifest));
+                let method = Method::POST;
+                let path = collection(&at);
+                let body = Some(&manifest);
                 self.object(at.kind, method, &path, body).await.map(Some)
             }
             ChildWrite::Update {
@@ -370,7 +374,8 @@ impl Transport for KubeTransport {
             Subresource::Main => path(at),
             Subresource::Status => format!("{}/status", path(at)),
         };
-        let (method, body) = (Method::PATCH, Some(operations));
+        let method = Method::PATCH;
+        let body = Some(operations);
         self.object(at.kind, method, &path, body).await
     }
 
@@ -412,7 +417,8 @@ impl Transport for KubeTransport {
     }
 
     async fn crds_lacking(&self) -> Result<String, Failure> {
-        let (method, body) = (Method::GET, None::<&Value>);
+        let method = Method::GET;
+        let body = None::<&Value>;
         let document: Value = self.call(method, served::DOCUMENT, body).await?;
         Ok(served::document_lacks(&document))
     }
@@ -420,7 +426,8 @@ impl Transport for KubeTransport {
     // Lease requests use `send` instead of `call` and so ignore `Retry-After`: the election
     // schedules its own retries.
     async fn get_lease(&self, at: &Address) -> Result<Option<LeaseObject>, Failure> {
-        let (method, body) = (Method::GET, None::<&Value>);
+        let method = Method::GET;
+        let body = None::<&Value>;
         let response = self.send(method, &path(at), body).await?;
         match response.map_err(failure) {
             Ok(value) => lease(value).map(Some),

@@ -88,7 +88,8 @@ fn list_and_watch<K: Listable>(
     seconds: WatchSeconds,
     list: impl Fn(Api<K>, &Config) -> Listing<K> + Send + 'static,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    let (watched, params) = (api.clone(), watch_params(&selector, WatchParams::default()));
+    let watched = api.clone();
+    let params = watch_params(&selector, WatchParams::default());
     let lists = stream::repeat_with(move || list(api.clone(), &selector)).flatten();
     let events = lists.flat_map(move |listed| {
         let (event, version) = match listed {

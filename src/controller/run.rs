@@ -85,7 +85,8 @@ pub async fn run_with_history(
     let (required_epoch, required_epoch_rx) = watch::channel(0);
     let heartbeat = Heartbeat::begin();
     let start_candidacy = |election: &Election| {
-        let (heart, warm) = (heartbeat.clone(), ready_rx.clone());
+        let heart = heartbeat.clone();
+        let warm = ready_rx.clone();
         Candidacy::start(
             election,
             &process,
@@ -279,8 +280,10 @@ fn start_watches(
 ) -> usize {
     let mut lists = 0;
     let mut watch = |kind, scope: &Option<Name>| {
-        let (transport, scope) = (Arc::clone(transport), scope.clone());
-        let (reconciler, metrics) = (reconciler.clone(), metrics.clone());
+        let transport = Arc::clone(transport);
+        let scope = scope.clone();
+        let reconciler = reconciler.clone();
+        let metrics = metrics.clone();
         tasks.spawn(watches::watch(transport, kind, scope, reconciler, metrics));
         lists += 1;
     };

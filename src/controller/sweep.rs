@@ -37,7 +37,8 @@ pub(super) async fn sweep(
     }
     let mut previously_skipped = BTreeSet::new();
     loop {
-        let (started, is_unguarded) = (Instant::now(), *unguarded.borrow_and_update());
+        let started = Instant::now();
+        let is_unguarded = *unguarded.borrow_and_update();
         let mut skipped = BTreeSet::new();
         for scope in &scopes {
             for kind in [HolderKind::Pod, HolderKind::Job] {

@@ -202,7 +202,8 @@ pub(super) fn collection(at: &Address) -> String {
     } else {
         "/apis"
     };
-    let (version, plural) = (&resource.api_version, &resource.plural);
+    let version = &resource.api_version;
+    let plural = &resource.plural;
     match &at.namespace {
         Some(namespace) => format!("{root}/{version}/namespaces/{namespace}/{plural}"),
         None => format!("{root}/{version}/{plural}"),

@@ -42,7 +42,8 @@ impl KubeTransport {
     }
 
     pub(super) fn watch_jobs(&self, api: Api<ParseGuard<JobWire>>) -> BoxStream<'static, Watched> {
-        let (this, reader) = (self.clone(), self.clone());
+        let this = self.clone();
+        let reader = self.clone();
         let events = lists::watch(
             api,
             Config::default().labels(&managed_selector()),

@@ -12,7 +12,8 @@ pub(crate) fn reference() -> String {
     let inner = &metrics.0;
     inner.limits.publish(GaugeSnapshot::with_all_series());
     // A labelled metric has no series until a label set is created.
-    let (kind, outcome) = ("", "");
+    let kind = "";
+    let outcome = "";
     let label = KindLabel { kind };
     drop(inner.releases.get_or_create(&label));
     drop(inner.watch_errors.get_or_create(&label));

@@ -73,7 +73,8 @@ impl<T: Wire> ParseGuard<T> {
     /// Returns the object, or an error message that names it.
     pub(crate) fn read(self) -> Result<T, String> {
         let text = |part: Option<String>| part.unwrap_or_default();
-        let (namespace, name) = (text(self.meta.namespace), text(self.meta.name));
+        let namespace = text(self.meta.namespace);
+        let name = text(self.meta.name);
         self.read.map_err(|why| {
             let kind = T::KIND_NAME;
             format!("skipping invalid {kind} {namespace}/{name}: {why}")

@@ -39,7 +39,8 @@ pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
         ..from_metadata(&wire.metadata, own_priority, priority_max)
     };
     if let Some((stall, from)) = pod_stall::stall(&wire, &view) {
-        (view.progress.stall, view.progress.stall_from) = (Some(stall), from);
+        view.progress.stall = Some(stall);
+        view.progress.stall_from = from;
     }
     view
 }
@@ -70,7 +71,8 @@ pub(super) fn from_metadata(
         ),
         Err(bad) => Ask::Bad(bad.to_string().into()),
     };
-    let (labels, finalizers) = (labels(meta), meta.finalizers.iter());
+    let labels = labels(meta);
+    let finalizers = meta.finalizers.iter();
     RequestView {
         uid: meta.uid.as_str().into(),
         name: meta.name.as_str().into(),

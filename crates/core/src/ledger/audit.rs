@@ -31,8 +31,8 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
         if !ledger.work_queue.has_request(uid) {
             violations.extend(request.audit(&ledger.context));
             if ledger.leads() && !ledger.is_indexed(request) {
-                let (indexed, state) =
-                    (ledger.context.holder_index.get(uid), request.queue_state());
+                let indexed = ledger.context.holder_index.get(uid);
+                let state = request.queue_state();
                 let held = request.held();
                 violations.push((
                     0,

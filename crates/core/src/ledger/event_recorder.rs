@@ -67,7 +67,8 @@ impl Ledger {
             self.stats.events_held_back = self.stats.events_held_back.saturating_add(1);
             return false;
         }
-        let (warning, reason) = (message.is_warning(), message.reason());
+        let warning = message.is_warning();
+        let reason = message.reason();
         let mut note = message.note();
         note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX));
         self.work_queue.effect(Effect::Event(Box::new(Event {
@@ -167,7 +168,8 @@ impl Ledger {
         let Some(request) = self.requests.get(uid) else {
             return;
         };
-        let (state, namespace) = (request.queue_state(), &request.view().namespace);
+        let state = request.queue_state();
+        let namespace = &request.view().namespace;
         let holders = self.context.holders(&cause, namespace);
         let notices = holders.notices();
         let reserver = self.reserver(request, &cause);

@@ -26,7 +26,8 @@ impl Ledger {
 
     /// Returns the totals to display in a family's status, or `None` if the limit is not a family.
     pub(super) fn family_totals(&mut self, key: &LimitKey) -> Option<FamilyTotals> {
-        let (limits, now) = (&self.context.limits, self.context.now.tick);
+        let limits = &self.context.limits;
+        let now = self.context.now.tick;
         limits.family(key)?;
         let family = limits.get(key)?;
         if let Some((totals, expiry)) = family.cached_totals(now) {
@@ -61,7 +62,10 @@ impl Ledger {
         let Some(limit) = self.context.limits.get(key) else {
             return;
         };
-        let (Some(object), Some(spec)) = (limit.object(), limit.spec()) else {
+        let Some(object) = limit.object() else {
+            return;
+        };
+        let Some(spec) = limit.spec() else {
             return;
         };
         if spec.family.is_none() || object.deleting {

@@ -95,7 +95,8 @@ impl Ledger {
         });
         let logged: BTreeSet<&Uid> = logged.collect();
         while let Some(uid) = history.changed.pop_first() {
-            let (leases, now) = (self.granted_leases(&uid), self.context.now.tick);
+            let leases = self.granted_leases(&uid);
+            let now = self.context.now.tick;
             let is_logged = logged.contains(&uid);
             history.index.update(&uid, &leases, is_logged, now);
         }

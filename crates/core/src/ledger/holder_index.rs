@@ -48,7 +48,8 @@ impl Ledger {
 
     /// Iterates over the demand of a grant in progress, or else over the request's retained leases.
     fn holdings<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = Holding> + 'a {
-        let (view, state) = (request.view(), request.queue_state());
+        let view = request.view();
+        let state = request.queue_state();
         let is_granting = matches!(state, QueueState::Granting(_));
         let shape = state.shape().filter(|_| is_granting);
         let shape = shape.and_then(|id| self.context.queues.shape(id));

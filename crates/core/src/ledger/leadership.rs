@@ -40,7 +40,8 @@ impl Leadership {
 
     /// Records the epoch of a status. The caller must have checked that it is plausible.
     fn observe(&mut self, status: &LimitState, process: &Name) {
-        let (epoch, leader) = (status.epoch, status.leader.as_ref());
+        let epoch = status.epoch;
+        let leader = status.leader.as_ref();
         let ours = epoch == Epoch(0) || leader == Some(process);
         let needed = Epoch(epoch.0.saturating_add(u64::from(!ours)));
         self.needed = self.needed.max(needed);

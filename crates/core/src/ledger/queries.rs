@@ -104,7 +104,8 @@ impl Ledger {
         let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), BlockedRequests> =
             BTreeMap::new();
         for (request, cause) in self.causes().filter(|(_, cause)| cause.needs_attention()) {
-            let (view, reason) = (request.view(), cause.reason());
+            let view = request.view();
+            let reason = cause.reason();
             let limit = cause.limit().cloned();
             let group = troubles.entry((&view.namespace, reason, limit.clone()));
             let group = group.or_insert_with(|| BlockedRequests::of(view, reason, limit));
@@ -281,7 +282,8 @@ impl Ledger {
         Some(match self.state_of(request) {
             RequestState::Waiting(cause) => {
                 let cause = cause.unwrap_or(Cause::Unsettled);
-                let (state, namespace) = (request.queue_state(), &request.view().namespace);
+                let state = request.queue_state();
+                let namespace = &request.view().namespace;
                 let knows_all = cause.limit().is_none_or(knows_all);
                 let reserver = self.reserver(request, &cause).filter(|_| knows_all);
                 let context = &self.context;
@@ -329,7 +331,8 @@ impl Ledger {
     /// that blocks it.
     pub fn ahead(&self, uid: &Uid) -> Option<u32> {
         let request = self.requests.get(uid)?;
-        let (state, namespace) = (request.queue_state(), &request.view().namespace);
+        let state = request.queue_state();
+        let namespace = &request.view().namespace;
         let cause = self.context.wait_cause(state)?;
         self.context.explain(state, namespace, &cause).ahead
     }

@@ -61,7 +61,10 @@ impl Ledger {
             return;
         };
         let view = request.view();
-        let (Some(claim), Some(reuse)) = (&view.claim, view.reuse()) else {
+        let Some(claim) = &view.claim else {
+            return;
+        };
+        let Some(reuse) = view.reuse() else {
             return;
         };
         // An order that was withdrawn during its grant has a lease until the abort is durable. A
@@ -212,10 +215,10 @@ impl Ledger {
         highest: &mut BTreeMap<LimitKey, i32>,
     ) {
         let queues = &self.context.queues;
-        let (Some(shape), Some(request)) = (
-            queues.shape(head.shape).cloned(),
-            self.requests.get(&head.uid),
-        ) else {
+        let Some(shape) = queues.shape(head.shape).cloned() else {
+            return;
+        };
+        let Some(request) = self.requests.get(&head.uid) else {
             return;
         };
         let priority = request.view().priority;
@@ -242,7 +245,8 @@ impl Ledger {
         let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
         // If any limit would stay full, slots recalled from the others would sit idle.
         let is_recallable = |shortfall: &Shortfall| {
-            let (key, requester) = (&shortfall.limit, requester_for(shortfall, &self.context));
+            let key = &shortfall.limit;
+            let requester = requester_for(shortfall, &self.context);
             let recallable = self.context.pooled.recallable_units(key, requester);
             // Allotments may leave the limit no rate at which its level could drain.
             let limit = self.context.limits.get(key).filter(|_| !shortfall.of_share);
@@ -308,7 +312,8 @@ impl Ledger {
     fn recall_units(&mut self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) {
         let now = self.context.now.tick;
         while !self.is_soon_free(key, need, requester) {
-            let (limit, pooled) = (self.context.limits.get(key), &self.context.pooled);
+            let limit = self.context.limits.get(key);
+            let pooled = &self.context.pooled;
             let shared = |it: &Limit| it.shared_after(pooled.pending_units(key, requester, now));
             let fits_after_refill =
                 requester.fair_share.is_some() && limit.map_or(0, shared) >= need.largest;

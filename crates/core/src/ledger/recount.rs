@@ -212,7 +212,10 @@ impl Ledger {
         let mut waiting = BTreeMap::new();
         for (uid, request) in self.named_by(key) {
             let view = request.view();
-            let (Some(attempt), Ask::Wants(wants)) = (view.attempt, &view.ask) else {
+            let Some(attempt) = view.attempt else {
+                continue;
+            };
+            let Ask::Wants(wants) = &view.ask else {
                 continue;
             };
             let had_lease = tombstone.is_some_and(|tombstone| {

@@ -138,7 +138,8 @@ impl Ledger {
 
     /// Handles a request that has disappeared from a watch. `view` is its last observed state.
     pub(super) fn on_request_vanished(&mut self, view: Box<RequestView>) {
-        let (uid, version) = (view.uid.clone(), view.version);
+        let uid = view.uid.clone();
+        let version = view.version;
         let terminated = classify(&view, Some(DeletionEvidence::Watched)) == End::Confirmed;
         // Claims only: a pod may have merely lost its label and still exist.
         if view.claim.is_some() && !view.is_gate_open() {

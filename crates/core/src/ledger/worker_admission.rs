@@ -81,7 +81,8 @@ impl Ledger {
         family: &'a LimitKey,
         registered: &'a BTreeSet<Name>,
     ) -> impl Iterator<Item = (Position<'a>, &'a LimitKey)> {
-        let (limits, queues) = (&self.context.limits, &self.context.queues);
+        let limits = &self.context.limits;
+        let queues = &self.context.queues;
         limits.workers(family).filter_map(move |(key, limit)| {
             if registered.contains(key.worker_in(family)?) {
                 return None;
@@ -119,7 +120,8 @@ impl Ledger {
     }
 
     fn plan_evictions(&self, family: &LimitKey) -> Option<Evictions> {
-        let (limits, now) = (&self.context.limits, self.context.now.tick);
+        let limits = &self.context.limits;
+        let now = self.context.now.tick;
         let max = limits.family(family)?.workers_max;
         let registered = &limits.get(family)?.status()?.workers;
         let mut active = 0_usize;

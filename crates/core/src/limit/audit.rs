@@ -122,7 +122,10 @@ impl Limit {
 
     /// Checks that an in-flight write with grants stays within the capacity.
     fn audit_write(&self, violations: &mut Vec<Violation>) {
-        let (Some(cached), Some(in_flight)) = (&self.cached, self.write.in_flight()) else {
+        let Some(cached) = &self.cached else {
+            return;
+        };
+        let Some(in_flight) = self.write.in_flight() else {
             return;
         };
         let grants = in_flight
@@ -161,7 +164,10 @@ impl Limit {
         if self.usage.names != self.count_names() {
             violations.push((0, format!("{key} has stale name counts: {:?}", self.usage)));
         }
-        let (Some(names), Some(status)) = (self.names(), self.status()) else {
+        let Some(names) = self.names() else {
+            return;
+        };
+        let Some(status) = self.status() else {
             return;
         };
         let is_released = |uid: &Uid| {
@@ -203,9 +209,13 @@ impl Limit {
     /// Checks that an in-flight write gives each granted slot a name that is in service, is not
     /// paused, and is in no other entry.
     fn audit_assigned_names(&self, violations: &mut Vec<Violation>) {
-        let (Some(cached), Some(in_flight), Some(names)) =
-            (&self.cached, self.write.in_flight(), self.names())
-        else {
+        let Some(cached) = &self.cached else {
+            return;
+        };
+        let Some(in_flight) = self.write.in_flight() else {
+            return;
+        };
+        let Some(names) = self.names() else {
             return;
         };
         if in_flight.base != cached.version {
@@ -227,7 +237,9 @@ impl Limit {
             let new = in_flight.adds.get(&lease.uid);
             let is_grant = new.is_some_and(|new| new.running_token.is_none());
             if is_grant && !(all_named && lease.names().iter().all(is_valid)) {
-                let (key, uid, names) = (&self.key, &lease.uid, lease.names());
+                let key = &self.key;
+                let uid = &lease.uid;
+                let names = lease.names();
                 violations.push((11, format!("{key} is granting {names:?} to {uid}")));
             }
         }

@@ -50,7 +50,8 @@ impl Limits {
         key: &LimitKey,
         max_namespaces: usize,
     ) -> impl Iterator<Item = &LimitKey> {
-        let (kind, name) = (key.kind, key.name.clone());
+        let kind = key.kind;
+        let name = key.name.clone();
         let from = move |namespace: Name| {
             let first = LimitKey::new(kind, namespace, "".into());
             let next = self.0.range(first..).next().map(|(key, _)| key);

@@ -53,7 +53,8 @@ impl Level {
     /// Converts the level to the parts per slot of `decay`, rounding up so that no slots become
     /// free.
     fn rescaled(self, decay: Decay) -> Self {
-        let (old, new) = (self.parts_per_slot.max(1), decay.period.0.max(1));
+        let old = self.parts_per_slot.max(1);
+        let new = decay.period.0.max(1);
         if old == new {
             return self;
         }

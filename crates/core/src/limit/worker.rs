@@ -45,7 +45,8 @@ impl Limit {
     /// Returns the slot count that a user has set on this worker limit. `assigned` is the count
     /// that the family assigned at the last update, if known.
     fn manual_units(&self, assigned: Option<Units>) -> Option<Units> {
-        let (spec, owner) = (self.spec()?, self.object()?.owner.as_ref()?);
+        let spec = self.spec()?;
+        let owner = self.object()?.owner.as_ref()?;
         let names = spec.names.as_ref().map_or(Units::MAX, |it| it.count());
         // The record is outdated if a user has scaled the limit again.
         let recorded = owner.manual_units;

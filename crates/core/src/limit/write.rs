@@ -75,10 +75,15 @@ impl Limit {
     /// Computes the next status and starts writing it if needed.
     pub(crate) fn next_write(&mut self, context: &WriteContext<'_>) -> NextWrite {
         let mut result = NextWrite::default();
-        let (Some(cached), Some(base)) = (&self.cached, self.status()) else {
+        let Some(cached) = &self.cached else {
             return result;
         };
-        let (uid, version, generation) = (cached.uid.clone(), cached.version, cached.generation);
+        let Some(base) = self.status() else {
+            return result;
+        };
+        let uid = cached.uid.clone();
+        let version = cached.version;
+        let generation = cached.generation;
         let base_batch = base.batch.clone();
         let mut next = base.clone();
         if context.purpose != WritePurpose::Plain || self.tokens_from == Token::default() {

@@ -64,7 +64,8 @@ impl Limit {
         // An adoption may free a name that its holder was listed with, or take the name of a pooled
         // claim, so it affects the queue and the other holders.
         let adopts_names = self.is_named() && in_flight.adds.keys().any(is_adopted);
-        let (mut holders, mut conflicts) = (Vec::new(), Vec::new());
+        let mut holders = Vec::new();
+        let mut conflicts = Vec::new();
         if adopts_names {
             holders.extend(self.holders().cloned());
             conflicts = names::conflicts(&in_flight.write.status, is_adopted);

@@ -63,7 +63,10 @@ impl Limit {
         }
         // The level drains continuously, which alone does not justify a write. But users read the
         // usage, and a new leader would count refilled slots as used again.
-        let (true, Some(refresh_at)) = (is_used, self.next_refresh_at(base.level)) else {
+        if !is_used {
+            return WriteUrgency::Nothing;
+        }
+        let Some(refresh_at) = self.next_refresh_at(base.level) else {
             return WriteUrgency::Nothing;
         };
         let due = due.max(refresh_at);

@@ -104,7 +104,8 @@ impl LimitHolders {
     }
 
     fn insert(&mut self, holder: &Holder, holding: &Holding, granted_at: Micros) {
-        let (namespace, rank) = (holder.namespace.clone(), holder.rank.clone());
+        let namespace = holder.namespace.clone();
+        let rank = holder.rank.clone();
         if self.latest.as_ref().is_none_or(|(_, at)| *at <= granted_at) {
             self.latest = Some((rank.clone(), granted_at));
         }

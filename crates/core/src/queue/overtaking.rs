@@ -78,7 +78,8 @@ impl Context {
     /// Returns the blockers of a queued request, or `None` if no pass has found its queue blocked.
     fn recorded_blockers(&self, id: ShapeId, rank: &Rank) -> Option<Blockers> {
         let shape_queue = self.queues.by_shape.get(&id)?;
-        let (shape, shortfalls) = (&shape_queue.shape, &shape_queue.shortfalls);
+        let shape = &shape_queue.shape;
+        let shortfalls = &shape_queue.shortfalls;
         (!shortfalls.is_empty()).then(|| self.blockers(shape, &self.sort_key(id, rank), shortfalls))
     }
 
@@ -90,7 +91,8 @@ impl Context {
         blockers: Blockers,
     ) -> Option<Overtaking> {
         let shape_queue = self.queues.by_shape.get(&id)?;
-        let (amount, shortfalls) = (*shape_queue.shape.demand.get(key)?, &shape_queue.shortfalls);
+        let amount = *shape_queue.shape.demand.get(key)?;
+        let shortfalls = &shape_queue.shortfalls;
         let spec = self.limits.get(key)?.spec()?;
         let reservation = Reservation::new(key, spec, amount, shortfalls, blockers);
         let starts = Some(rank.arrival.after(reservation.delay));

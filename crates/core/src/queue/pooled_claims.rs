@@ -206,10 +206,8 @@ impl PooledClaims {
             yields && claim.allotted() > 0 && requester.may_recall(claim)
         });
         let chosen = candidates.max_by_key(|(_, claim)| {
-            let (allotted, count) = (
-                pool.allotted(&claim.namespace),
-                self.count(key, &claim.client),
-            );
+            let allotted = pool.allotted(&claim.namespace);
+            let count = self.count(key, &claim.client);
             (Reverse(claim.priority), allotted, count)
         });
         match chosen {
@@ -236,7 +234,8 @@ impl PooledClaims {
         let holds = self.claims(key).filter(|claim| !claim.is_allotment);
         let copies = sum(holds.map(|claim| Units::from(claim.copies)));
         let age = Span(REUSE_QUANTUM_PER_COPY.0.saturating_mul(copies)).max(REUSE_QUANTUM);
-        let (mut due, mut next) = (Vec::new(), None::<Tick>);
+        let mut due = Vec::new();
+        let mut next = None::<Tick>;
         for (uid, claim) in self.0.get(key).into_iter().flat_map(|pool| &pool.claims) {
             let retained = u32::from(claim.is_allotment);
             let is_within = within.is_none_or(|it| *it == claim.namespace);

@@ -87,8 +87,10 @@ impl Context {
     /// Returns the usage by which a fair rate limit orders a shape: its namespace's lead. A further
     /// allotment beyond the even share sorts after every lead.
     pub(super) fn rate_usage(&self, key: &LimitKey, limit: &Limit, shape: &Shape) -> Units {
-        let (Some(shares), Some(amount)) = (self.rate_shares.0.get(key), shape.demand.get(key))
-        else {
+        let Some(shares) = self.rate_shares.0.get(key) else {
+            return 0;
+        };
+        let Some(amount) = shape.demand.get(key) else {
             return 0;
         };
         let allotted = self.pooled.allotted(key, &shape.namespace);

@@ -59,7 +59,8 @@ impl Sessions {
         let session = self.sessions.entry(member.session.clone()).or_default();
         session.claims = session.claims.saturating_add(1);
         if previous.is_none_or(|it| it.written != member.written || it.session != member.session) {
-            (session.written_at, session.has_expired) = (now, false);
+            session.written_at = now;
+            session.has_expired = false;
         } else if let Some(terms) = claim.terms.filter(|_| member.has_expired) {
             let silence = Span(terms.lease.0 / 2).min(CLAIM_LAPSE_AFTER);
             session.has_expired |= now.since(session.written_at) >= silence;

@@ -17,9 +17,10 @@ impl Queues {
     /// Moves the other pods from the template of a pod that timed out on a startup limit behind the
     /// requests that are waiting now, because they are likely to time out too.
     pub(crate) fn record_timeout(&mut self, limit: &LimitKey, pod: &RequestView, now: Micros) {
-        let (Some(template), workload) = (template_of(pod), workload_of(pod)) else {
+        let Some(template) = template_of(pod) else {
             return;
         };
+        let workload = workload_of(pod);
         self.update_namespace(limit, &pod.namespace, |it| {
             if it.shape.template.as_ref().map(Name::as_str) == Some(template)
                 && it.shape.workload == workload
@@ -75,7 +76,10 @@ impl Context {
     /// Such a request sorts by its namespace's highest usage, so the namespace's other requests could
     /// take every turn. Only an unpinned grant pins a request, so a turn is worth at most two grants.
     pub(crate) fn pin_bypassed(&mut self, id: ShapeId) {
-        let (Some(shape), Some(granted)) = (self.queues.shape(id), self.queues.head(id)) else {
+        let Some(shape) = self.queues.shape(id) else {
+            return;
+        };
+        let Some(granted) = self.queues.head(id) else {
             return;
         };
         let limits = self.fair_limits(shape);

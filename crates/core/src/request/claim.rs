@@ -298,10 +298,14 @@ impl Request {
     /// Cleans up a finished claim that holds nothing: marks it `Released` if necessary, and deletes
     /// it after the retention time.
     pub(super) fn finish_claim(&mut self, context: &Context, actions: &mut Actions) {
-        let (now, options) = (context.now.tick, context.claims);
-        let (Some(claim), None) = (&self.view.claim, self.presence.gone()) else {
+        let now = context.now.tick;
+        let options = context.claims;
+        let Some(claim) = &self.view.claim else {
             return;
         };
+        if self.presence.gone().is_some() {
+            return;
+        }
         let idle = matches!(self.phase, Phase::Waiting | Phase::Held);
         if !idle || !self.held.is_empty() || self.may_get_lease(context) {
             return;

@@ -34,7 +34,8 @@ impl Request {
             self.finish_claim(context, actions);
             return;
         }
-        let (seq, now) = (claim.seq, context.now.tick);
+        let seq = claim.seq;
+        let now = context.now.tick;
         if self
             .claim
             .renewed

@@ -25,7 +25,10 @@ impl Request {
     /// Starts a grant by queueing a lease on every limit of the shape. The caller has checked the
     /// capacity.
     pub(crate) fn acquire(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
-        let (Some(shape), Some(attempt)) = (context.queues.shape(id), self.view.attempt) else {
+        let Some(shape) = context.queues.shape(id) else {
+            return;
+        };
+        let Some(attempt) = self.view.attempt else {
             return;
         };
         let terms = self.terms_for(shape, context);
@@ -286,7 +289,8 @@ impl Request {
             return;
         };
         let mut leases = Vec::with_capacity(plan.entries.len());
-        let (mut needs_proof, mut vanishes_unproven) = (false, false);
+        let mut needs_proof = false;
+        let mut vanishes_unproven = false;
         // A limit that grants without a lease now may start counting later, so a claim with such a
         // limit is single-use.
         let keys = plan.entries.keys();

@@ -40,7 +40,8 @@ impl Request {
     /// and its claim records that.
     pub(super) fn hold_settles_at(&self, now: Now) -> Option<Tick> {
         let claim = self.view.claim.as_ref().filter(|_| self.is_hold())?;
-        let (terms, since) = (claim.terms?, self.presumed_since?);
+        let terms = claim.terms?;
+        let since = self.presumed_since?;
         // The lease's linger time is about to be overwritten, so this limit's own lock delay at
         // grant time cannot be derived from it. The terms have the longest among the limits.
         let free_at = match (claim.phase, self.presence.gone()) {

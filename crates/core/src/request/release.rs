@@ -226,7 +226,8 @@ impl Request {
         if end == End::Presumed {
             self.presumed_since.get_or_insert(now);
         }
-        let (mut needs_proof, mut settles) = (false, false);
+        let mut needs_proof = false;
+        let mut settles = false;
         for (key, limit, lease) in self.leases(context) {
             match self.release_time(end, limit, lease, context.now) {
                 ReleaseTime::Now(reason) => actions.push(self.release_action(key, lease, reason)),

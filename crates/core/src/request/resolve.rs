@@ -52,7 +52,8 @@ impl Request {
         if !self.is_waiting() || self.termination() == End::Confirmed {
             return None;
         }
-        let (text, labels) = (&self.view.text, &self.view.labels);
+        let text = &self.view.text;
+        let labels = &self.view.labels;
         let known = self.resolved_from.as_ref();
         let is_resolved = known.is_some_and(|known| known.0 == *text && known.1 == *labels);
         if is_resolved && !self.has_outdated_size(context) {

@@ -23,7 +23,10 @@ impl Request {
     /// Returns `true` if a granted claim must not serve another acquisition. That includes every
     /// claim whose leases another controller wrote.
     pub(super) fn must_be_recalled(&self, context: &Context) -> bool {
-        let (Some(granted), Some(_)) = (&self.view.granted, self.view.reuse()) else {
+        let Some(granted) = &self.view.granted else {
+            return false;
+        };
+        let Some(_) = self.view.reuse() else {
             return false;
         };
         let namespace = &self.view.namespace;

@@ -111,7 +111,8 @@ impl Request {
         }
         let is_unready = self.view.job.is_some_and(|job| job.is_unready);
         if !(is_holder && (is_unready || self.presence.pods_may_remain())) {
-            (self.stall.of_pods, self.stall.list_at) = (None, None);
+            self.stall.of_pods = None;
+            self.stall.list_at = None;
             return;
         }
         let now = context.now.tick;

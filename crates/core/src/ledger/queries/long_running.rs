@@ -35,7 +35,8 @@ impl Ledger {
         key: &LimitKey,
         shape: &Shape,
     ) -> Option<BTreeSet<LongRunningWorkload>> {
-        let (limit, amount) = (self.context.limits.get(key)?, shape.demand.get(key)?);
+        let limit = self.context.limits.get(key)?;
+        let amount = shape.demand.get(key)?;
         let workloads = limit.retained().filter_map(|(uid, _)| {
             let view = self.requests.get(uid)?.view();
             let owner = long_running_owner(view)?;

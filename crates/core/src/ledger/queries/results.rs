@@ -119,7 +119,8 @@ impl BlockedRequests {
     pub fn add(&mut self, request: &RequestView) {
         self.requests = self.requests.saturating_add(1);
         if request.arrival < self.since {
-            (self.since, self.first) = (request.arrival, request.uid.clone());
+            self.since = request.arrival;
+            self.first = request.uid.clone();
         }
     }
 }
