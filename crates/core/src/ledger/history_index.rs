@@ -9,6 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::data::bounds::{HELD_LINE_EVERY, HELD_LINES_PER_SECOND};
 use crate::data::{LimitKey, Span, Tick, Uid, Units};
 
+/// The granted slots and the latest capacity of a limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct LimitUsage {
+    slots: Units,
+    capacity: Capacity,
+}
+
 /// A holder's granted lease on one limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct GrantedLease {
@@ -30,11 +37,13 @@ pub(super) struct Capacity {
 pub(super) struct HistoryIndex {
     holders: BTreeMap<Uid, Holder>,
     /// The granted slots and the latest capacity of each limit that has granted leases.
-    limits: BTreeMap<LimitKey, (Units, Capacity)>,
+    limits: BTreeMap<LimitKey, LimitUsage>,
     /// The holders, ordered by the time of their next `held` line.
     schedule: BTreeSet<(Tick, Uid)>,
-    /// The start of the current second, and the number of `held` lines in it.
-    window: (Tick, usize),
+    /// The start of the current second.
+    window_start: Tick,
+    /// The number of `held` lines in that second.
+    window_lines: usize,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +55,7 @@ struct Holder {
 impl HistoryIndex {
     /// Returns the granted slots of a limit, or the number of holders of a lock.
     pub(super) fn in_use(&self, key: &LimitKey) -> Units {
-        self.limits.get(key).map_or(0, |(slots, _)| *slots)
+        self.limits.get(key).map_or(0, |usage| usage.slots)
     }
 
     /// Returns `true` if the holder has a granted lease.
@@ -71,7 +80,10 @@ impl HistoryIndex {
         let mut is_resized = false;
         for lease in leases {
             let entry = self.limits.entry(lease.limit.clone());
-            let (slots, capacity) = entry.or_insert((0, lease.capacity));
+            let LimitUsage { slots, capacity } = entry.or_insert(LimitUsage {
+                slots: 0,
+                capacity: lease.capacity,
+            });
             *slots = slots.saturating_add(lease.slots);
             is_resized |= std::mem::replace(capacity, lease.capacity) != lease.capacity;
         }
@@ -93,7 +105,7 @@ impl HistoryIndex {
     fn is_current(&self, uid: &Uid, leases: &[GrantedLease]) -> bool {
         let indexed = self.holders.get(uid).map_or(&[][..], |it| &it.leases);
         let is_same = |((key, slots), lease): (&(LimitKey, Units), &GrantedLease)| {
-            let capacity = self.limits.get(key).map(|(_, capacity)| *capacity);
+            let capacity = self.limits.get(key).map(|usage| usage.capacity);
             *key == lease.limit && *slots == lease.slots && capacity == Some(lease.capacity)
         };
         indexed.len() == leases.len() && indexed.iter().zip(leases).all(is_same)
@@ -104,7 +116,7 @@ impl HistoryIndex {
         let Holder { leases, due } = self.holders.remove(uid)?;
         for (key, removed) in leases {
             if let Entry::Occupied(mut limit) = self.limits.entry(key) {
-                let (slots, _) = limit.get_mut();
+                let LimitUsage { slots, .. } = limit.get_mut();
                 *slots = slots.saturating_sub(removed);
                 if *slots == 0 {
                     limit.remove();
@@ -118,17 +130,18 @@ impl HistoryIndex {
     /// Returns the next holder that is due, with its limits, and schedules it again. Returns `None`
     /// once this second's lines are used up.
     pub(super) fn pop_due(&mut self, now: Tick) -> Option<(Uid, Vec<LimitKey>)> {
-        if now.since(self.window.0) >= Span::seconds(1) {
-            self.window = (now, 0);
+        if now.since(self.window_start) >= Span::seconds(1) {
+            self.window_start = now;
+            self.window_lines = 0;
         }
-        if self.schedule.first()?.0 > now || self.window.1 >= HELD_LINES_PER_SECOND {
+        if self.schedule.first()?.0 > now || self.window_lines >= HELD_LINES_PER_SECOND {
             return None;
         }
         let (_, uid) = self.schedule.pop_first()?;
         let holder = self.holders.get_mut(&uid)?;
         holder.due = now.after(HELD_LINE_EVERY);
         self.schedule.insert((holder.due, uid.clone()));
-        self.window.1 = self.window.1.saturating_add(holder.leases.len());
+        self.window_lines = self.window_lines.saturating_add(holder.leases.len());
         let limits = holder.leases.iter().map(|(key, _)| key.clone());
         Some((uid, limits.collect()))
     }

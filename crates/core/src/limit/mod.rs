@@ -72,6 +72,13 @@ use worker::WorkerState;
 use write::InFlightWrite;
 use write_state::WriteState;
 
+/// Conditions that were written without the rest of the status.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct SentConditions {
+    version: Version,
+    conditions: Arc<Conditions>,
+}
+
 /// A limit or lock and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Limit {
@@ -109,7 +116,7 @@ pub(crate) struct Limit {
     suspended: bool,
     /// The last conditions written without the rest of the status, and the version they were
     /// written for.
-    last_conditions: Option<(Version, Arc<Conditions>)>,
+    last_conditions: Option<SentConditions>,
     /// State used only by worker limits.
     worker: WorkerState,
     /// State used only by families.

@@ -69,7 +69,11 @@ impl Limit {
     pub(crate) fn conditions_write(&mut self, now: Micros) -> Option<Box<LimitConditions>> {
         let cause = self.quarantine()?;
         let cached = self.cached.as_ref()?;
-        let (sent_version, sent) = self.last_conditions.clone().unzip();
+        let sent_version = self.last_conditions.as_ref().map(|it| it.version);
+        let sent = self
+            .last_conditions
+            .as_ref()
+            .map(|it| Arc::clone(&it.conditions));
         // The conditions of an unparsable status are unknown, so assume the ones that were last
         // sent.
         let current = match &cached.status {
@@ -86,7 +90,10 @@ impl Limit {
             version: cached.version,
             conditions,
         };
-        self.last_conditions = Some((write.version, Arc::clone(&write.conditions)));
+        self.last_conditions = Some(super::SentConditions {
+            version: write.version,
+            conditions: Arc::clone(&write.conditions),
+        });
         Some(Box::new(write))
     }
 

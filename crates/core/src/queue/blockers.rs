@@ -120,8 +120,8 @@ impl Context {
         let unrefilled = limit.unrefilled(self.now.tick);
         if unrefilled > 0
             && !shortfall.of_share
-            && let Some((holder, granted_at)) = index.latest()
-            && let Some(left) = self.allowance_left(rank, holder, *granted_at)
+            && let Some(latest) = index.latest()
+            && let Some(left) = self.allowance_left(rank, &latest.rank, latest.granted_at)
             && tally.add(unrefilled, left)
         {
             return Some(tally.soonest);
@@ -143,19 +143,19 @@ impl Context {
             // A group is granted in about the order of its ranks. So the whole group counts if its
             // first holder does, and its last holders count for longest.
             if is_exclusive {
-                if let Some((first, (_, granted_at))) = group.holders.first_key_value()
-                    && let Some(left) = counts_for(first, group.units, *granted_at)
+                if let Some((first, member)) = group.holders.first_key_value()
+                    && let Some(left) = counts_for(first, group.units, member.granted_at)
                     && tally.add(group.units, left)
                 {
                     return Some(tally.soonest);
                 }
                 continue;
             }
-            for (holder, (units, granted_at)) in group.holders.iter().rev() {
-                let Some(left) = counts_for(holder, *units, *granted_at) else {
+            for (holder, member) in group.holders.iter().rev() {
+                let Some(left) = counts_for(holder, member.units, member.granted_at) else {
                     break;
                 };
-                if tally.add(*units, left) {
+                if tally.add(member.units, left) {
                     return Some(tally.soonest);
                 }
             }

@@ -11,6 +11,20 @@ use std::collections::btree_map::Entry;
 use super::{Holder, Holding, Rank};
 use crate::data::{LimitKey, Micros, Name, Uid, Units};
 
+/// What one member of a [`Group`] holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Member {
+    pub(super) units: Units,
+    pub(super) granted_at: Micros,
+}
+
+/// The latest grant of a limit.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct LatestGrant {
+    pub(super) rank: Rank,
+    pub(super) granted_at: Micros,
+}
+
 /// The holders of all limits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct HolderIndex {
@@ -25,17 +39,17 @@ pub(super) struct LimitHolders {
     groups: BTreeMap<(Reverse<i32>, Name), Group>,
     /// The units that the long-running workloads of each namespace hold.
     long_running: BTreeMap<Name, Units>,
-    /// The sum of `services`.
+    /// The sum of `long_running`.
     long_running_units: Units,
     /// The rank and time of the latest grant, which may have been released since.
-    latest: Option<(Rank, Micros)>,
+    latest: Option<LatestGrant>,
 }
 
 /// The holders of one limit that have the same priority and namespace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Group {
     /// The units and grant time of each holder.
-    pub(super) holders: BTreeMap<Rank, (Units, Micros)>,
+    pub(super) holders: BTreeMap<Rank, Member>,
     pub(super) units: Units,
 }
 
@@ -99,22 +113,35 @@ impl LimitHolders {
     }
 
     /// Returns the rank and time of the latest grant.
-    pub(super) fn latest(&self) -> Option<&(Rank, Micros)> {
+    pub(super) fn latest(&self) -> Option<&LatestGrant> {
         self.latest.as_ref()
     }
 
     fn insert(&mut self, holder: &Holder, holding: &Holding, granted_at: Micros) {
         let namespace = holder.namespace.clone();
         let rank = holder.rank.clone();
-        if self.latest.as_ref().is_none_or(|(_, at)| *at <= granted_at) {
-            self.latest = Some((rank.clone(), granted_at));
+        if self
+            .latest
+            .as_ref()
+            .is_none_or(|latest| latest.granted_at <= granted_at)
+        {
+            self.latest = Some(LatestGrant {
+                rank: rank.clone(),
+                granted_at,
+            });
         }
         let units = if holding.is_long_running {
             self.long_running_units = self.long_running_units.saturating_add(holding.units);
             self.long_running.entry(namespace).or_default()
         } else {
             let group = self.groups.entry((rank.priority, namespace)).or_default();
-            group.holders.insert(rank, (holding.units, granted_at));
+            group.holders.insert(
+                rank,
+                Member {
+                    units: holding.units,
+                    granted_at,
+                },
+            );
             &mut group.units
         };
         *units = units.saturating_add(holding.units);
@@ -126,8 +153,9 @@ impl LimitHolders {
             self.long_running_units = self.long_running_units.saturating_sub(holding.units);
             let units = self.long_running.remove(&namespace).unwrap_or(0);
             let left = units.saturating_sub(holding.units);
-            self.long_running
-                .extend((left > 0).then_some((namespace, left)));
+            if left > 0 {
+                self.long_running.insert(namespace, left);
+            }
         } else if let Entry::Occupied(mut entry) =
             self.groups.entry((holder.rank.priority, namespace))
         {

@@ -17,10 +17,25 @@ use crate::data::{LimitKey, Name, Now, RequestView, Tick, Units};
 
 use super::{SortKey, workload_of};
 
+/// A workload in a limit.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct CreditKey {
+    limit: LimitKey,
+    namespace: Name,
+    workload: Name,
+}
+
+/// The credit of one workload in one limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Credit {
+    units: Units,
+    expires_at: Tick,
+}
+
 /// The units that each workload has recently released.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ReplacementCredits {
-    units: BTreeMap<(LimitKey, Name, Name), (Units, Tick)>,
+    units: BTreeMap<CreditKey, Credit>,
     /// The time of the next sweep for expired entries.
     next_sweep_at: Tick,
     /// The time at which this process became the leader.
@@ -40,15 +55,22 @@ impl ReplacementCredits {
         };
         if self.next_sweep_at <= now {
             self.next_sweep_at = now.after(REPLACED_WITHIN);
-            self.units.retain(|_, (_, until)| *until > now);
+            self.units.retain(|_, credit| credit.expires_at > now);
         }
-        let key = (limit.clone(), pod.namespace.clone(), workload);
-        let (sum, until) = self.units.entry(key).or_insert((0, now));
-        if *until <= now {
-            *sum = 0;
+        let key = CreditKey {
+            limit: limit.clone(),
+            namespace: pod.namespace.clone(),
+            workload,
+        };
+        let credit = self.units.entry(key).or_insert(Credit {
+            units: 0,
+            expires_at: now,
+        });
+        if credit.expires_at <= now {
+            credit.units = 0;
         }
-        *sum = sum.saturating_add(units);
-        *until = now.after(REPLACED_WITHIN);
+        credit.units = credit.units.saturating_add(units);
+        credit.expires_at = now.after(REPLACED_WITHIN);
     }
 
     /// Deducts the units granted to a pod from its workload's credit.
@@ -56,10 +78,14 @@ impl ReplacementCredits {
         let Some(workload) = workload_of(pod) else {
             return;
         };
-        let key = (limit.clone(), pod.namespace.clone(), workload);
-        if let Some((sum, _)) = self.units.get_mut(&key) {
-            *sum = sum.saturating_sub(units);
-            if *sum == 0 {
+        let key = CreditKey {
+            limit: limit.clone(),
+            namespace: pod.namespace.clone(),
+            workload,
+        };
+        if let Some(credit) = self.units.get_mut(&key) {
+            credit.units = credit.units.saturating_sub(units);
+            if credit.units == 0 {
                 self.units.remove(&key);
             }
         }
@@ -79,8 +105,15 @@ impl ReplacementCredits {
         {
             return Units::MAX;
         }
-        let key = (limit.clone(), namespace.clone(), workload.clone());
-        let known = self.units.get(&key).filter(|(_, until)| *until > now);
-        known.map_or(0, |(units, _)| *units)
+        let key = CreditKey {
+            limit: limit.clone(),
+            namespace: namespace.clone(),
+            workload: workload.clone(),
+        };
+        let known = self
+            .units
+            .get(&key)
+            .filter(|credit| credit.expires_at > now);
+        known.map_or(0, |credit| credit.units)
     }
 }

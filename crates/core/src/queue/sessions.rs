@@ -8,6 +8,13 @@ use std::collections::BTreeMap;
 use crate::data::bounds::CLAIM_LAPSE_AFTER;
 use crate::data::{ClaimView, Name, RequestView, Span, Tick, Uid};
 
+/// The fields of a claim that its client writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct ClientFields {
+    seq: u64,
+    release: bool,
+}
+
 /// A namespace, user and session. Any user can copy another's session.
 type SessionKey = (Name, Option<Name>, Name);
 
@@ -22,8 +29,7 @@ struct Session {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Member {
     session: SessionKey,
-    /// The fields that its client writes: `seq` and `release`.
-    written: (u64, bool),
+    written: ClientFields,
     has_expired: bool,
 }
 
@@ -48,7 +54,10 @@ impl Sessions {
         };
         let member = Member {
             session: (view.namespace.clone(), claim.user.clone(), session.clone()),
-            written: (claim.seq, claim.release),
+            written: ClientFields {
+                seq: claim.seq,
+                release: claim.release,
+            },
             // A hold and a pod-bound claim end without a missed renewal.
             has_expired: claim.expired && claim.until.is_none() && claim.pod.is_none(),
         };

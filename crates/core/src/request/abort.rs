@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::patch_retry::{PatchRetry, PatchState};
-use super::{Action, Actions, Phase, Request};
+use super::{Action, Actions, GrantBackoff, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_RAISE_TIMEOUT};
 use crate::data::{Attempt, ClaimAction, ClaimPhase, LimitKey, RequestAction, Tick};
 use crate::messages::Cause;
@@ -235,7 +235,10 @@ impl Request {
         {
             let until = context.now.tick.after(OPEN_GATE_REFUSED_PARK);
             let message = abort.retry.message.take().unwrap_or_default();
-            self.retry_after = Some((until, Cause::RevealRefused(message)));
+            self.retry_after = Some(GrantBackoff {
+                until,
+                cause: Cause::RevealRefused(message),
+            });
             actions.push(Action::WakeAt(until));
         }
         self.phase = Phase::Waiting;

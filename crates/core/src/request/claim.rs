@@ -22,6 +22,13 @@ use crate::limit::Limit;
 use crate::messages::{Cause, WaitMessage};
 use crate::queue::{Context, QueueState, Shape};
 
+/// A renewal, and when this controller first observed it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Renewal {
+    pub(super) seq: u64,
+    pub(super) observed_at: Tick,
+}
+
 /// In-memory state for a claim, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ClaimObservations {
@@ -49,7 +56,7 @@ pub(super) struct ClaimObservations {
     /// The grant lapses early unless the holder sends a renewal after this sequence number.
     pub(super) lapse_seq: Option<u64>,
     /// The latest renewal's sequence number, and when it was first observed.
-    pub(super) renewed: Option<(u64, Tick)>,
+    pub(super) renewed: Option<Renewal>,
     /// The renewal sequence number that the latest revocation tests.
     pub(super) revocation_seq: u64,
     /// Whether the latest revocation was rejected and the claim has not been read since.

@@ -7,6 +7,7 @@
 //! that write succeeds (`release.rs`), with one exception: if the API server rejects it repeatedly,
 //! an operator can free them anyway. See `claim.rs` for the tests.
 
+use super::claim::Renewal;
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
     CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, CLAIM_RENEWAL_GRACE, EXPIRED_SESSION_LAPSE_AFTER,
@@ -36,12 +37,11 @@ impl Request {
         }
         let seq = claim.seq;
         let now = context.now.tick;
-        if self
-            .claim
-            .renewed
-            .is_none_or(|(observed, _)| observed < seq)
-        {
-            self.claim.renewed = Some((seq, now));
+        if self.claim.renewed.is_none_or(|renewal| renewal.seq < seq) {
+            self.claim.renewed = Some(Renewal {
+                seq,
+                observed_at: now,
+            });
         }
         let Some(revocation) = self.reason_to_revoke(context) else {
             if self.must_be_recalled(context) {
@@ -159,7 +159,10 @@ impl Request {
     /// confirming a grant.
     fn lease_deadline(&self, context: &Context) -> Option<(Tick, bool)> {
         let claim = self.view.claim.as_ref()?;
-        let (seq, observed) = self.claim.renewed?;
+        let Renewal {
+            seq,
+            observed_at: observed,
+        } = self.claim.renewed?;
         if claim.pod.is_some() {
             return None;
         }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use super::abort::AbortReason;
 use super::linger::Linger;
 use super::patch_retry::{PatchRetry, PatchState};
-use super::plan::{Plan, PlanEntry, PlannedLease};
+use super::plan::{DurableLease, Plan, PlanEntry, PlannedLease};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_FOR, OPEN_GATE_UNANSWERED_FOR};
 use crate::data::{
     Amount, Attempt, ClaimAction, ClaimView, GrantedLease, Lease, LimitKey, Micros, OpenGate,
-    ReleasePolicy, RequestAction, ReusePurpose, Token, Uid,
+    ReleasePolicy, RequestAction, ReusePurpose, Token,
 };
 use crate::limit::{ConfirmedState, Limit, NewLease};
 use crate::queue::{Context, QueueState, ShapeId};
@@ -94,9 +94,12 @@ impl Request {
     }
 
     /// Returns the limit's UID and the token, if the request has the planned lease.
-    fn durable(&self, planned: PlannedLease, limit: &Limit) -> Option<(Uid, Token)> {
+    fn durable(&self, planned: PlannedLease, limit: &Limit) -> Option<DurableLease> {
         let lease = planned.find(self.uid(), limit)?;
-        Some((limit.object()?.uid.clone(), lease.token))
+        Some(DurableLease {
+            limit_uid: limit.object()?.uid.clone(),
+            token: lease.token,
+        })
     }
 
     /// Creates a lease for this request, without a token.
@@ -205,11 +208,15 @@ impl Request {
             };
             match entry {
                 PlanEntry::Lease { planned, durable } if durable.is_none() => {
-                    let lease = planned
-                        .find(&uid, limit)
-                        .filter(|_| !limit.is_releasing(&uid));
-                    let limit_uid = limit.object().map(|object| object.uid.clone());
-                    *durable = limit_uid.zip(lease.map(|lease| lease.token));
+                    if let Some(lease) = planned.find(&uid, limit)
+                        && let Some(object) = limit.object()
+                        && !limit.is_releasing(&uid)
+                    {
+                        *durable = Some(DurableLease {
+                            limit_uid: object.uid.clone(),
+                            token: lease.token,
+                        });
+                    }
                 }
                 PlanEntry::Open {
                     confirmed: false, ..
@@ -305,7 +312,7 @@ impl Request {
                 (
                     PlanEntry::Lease {
                         planned,
-                        durable: Some((limit_uid, token)),
+                        durable: Some(DurableLease { limit_uid, token }),
                     },
                     _,
                 ) => (planned.amount, limit_uid.clone(), *token),

@@ -23,8 +23,8 @@ impl Request {
     pub(super) fn hold_ends_at(&self, now: Now) -> Option<Tick> {
         let claim = self.view.claim.as_ref()?;
         let until = claim.until?;
-        let renewed = self.claim.renewed.filter(|(seq, _)| *seq >= claim.seq);
-        let observed = renewed.map(|(_, at)| at).or(self.presumed_since)?;
+        let renewed = self.claim.renewed.filter(|it| it.seq >= claim.seq);
+        let observed = renewed.map(|it| it.observed_at).or(self.presumed_since)?;
         let server = self.trusted_server_time(now);
         let at = if until > server {
             let remaining = until.0.saturating_sub(server.0).div_ceil(1000);

@@ -89,6 +89,13 @@ use resolve::ResolveInput;
 use stuck::StallState;
 use wait_report::WaitReport;
 
+/// Why a request is not granted again before a deadline.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct GrantBackoff {
+    until: Tick,
+    cause: Cause,
+}
+
 /// A request and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Request {
@@ -124,7 +131,7 @@ pub(crate) struct Request {
     /// Whether the pod's node is confirmed to be out of service.
     node_out_of_service: bool,
     /// The time until which the request is ineligible, and the cause.
-    retry_after: Option<(Tick, Cause)>,
+    retry_after: Option<GrantBackoff>,
     /// When the request was first observed.
     first_seen: Tick,
     /// How long the request had already waited when it was first observed, according to its
@@ -366,7 +373,7 @@ impl Request {
 
     /// Makes the request ineligible until the given time.
     pub(crate) fn park(&mut self, until: Tick, cause: Cause) {
-        self.retry_after = Some((until, cause));
+        self.retry_after = Some(GrantBackoff { until, cause });
     }
 
     /// Returns the termination state, as far as is known.

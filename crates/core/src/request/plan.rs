@@ -11,6 +11,13 @@ use crate::data::{
 use crate::limit::Limit;
 use crate::queue::{Context, Shape};
 
+/// A lease in an acknowledged status.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct DurableLease {
+    pub(super) limit_uid: Uid,
+    pub(super) token: Token,
+}
+
 /// The leases that a grant needs, computed from one snapshot of the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Plan {
@@ -28,7 +35,7 @@ pub(super) enum PlanEntry {
     /// A lease is needed. `durable` holds the limit's UID and the token once the lease is durable.
     Lease {
         planned: PlannedLease,
-        durable: Option<(Uid, Token)>,
+        durable: Option<DurableLease>,
     },
     /// The limit is `Disabled`. `confirmed` is set once a live read has confirmed that, along with
     /// an open status.
@@ -100,7 +107,7 @@ impl Plan {
             match entry {
                 PlanEntry::Lease {
                     planned,
-                    durable: Some((limit_uid, token)),
+                    durable: Some(DurableLease { limit_uid, token }),
                 } => {
                     let lease = planned.find(uid, limit);
                     limit

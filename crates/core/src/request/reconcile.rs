@@ -6,7 +6,7 @@
 //! lost response and the normal case therefore all take the same path.
 
 use super::abort::AbortReason;
-use super::{Action, Actions, Phase, Release, ReleaseReason, Request};
+use super::{Action, Actions, GrantBackoff, Phase, Release, ReleaseReason, Request};
 use crate::data::{Attempt, End, LimitKey};
 use crate::messages::{Cause, EventMessage};
 use crate::queue::{Context, QueueState, ShapeId};
@@ -186,7 +186,7 @@ impl Request {
         if self.view.attempt == Some(Attempt::TimedOut) {
             return Some(self.final_cause(context));
         }
-        if let Some((until, cause)) = &self.retry_after
+        if let Some(GrantBackoff { until, cause }) = &self.retry_after
             && *until > context.now.tick
         {
             return Some(cause.clone());
