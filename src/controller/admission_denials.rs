@@ -74,7 +74,13 @@ fn denied_by(message: &str) -> Option<&str> {
         let (_, rest) = message.split_once(before)?;
         Some(rest.split_once(quote)?.0)
     };
-    let policy = || quoted("olicy '", '\'').filter(|_| message.contains("denied request"));
+    let policy = || {
+        if message.contains("denied request") {
+            quoted("olicy '", '\'')
+        } else {
+            None
+        }
+    };
     let webhook = || quoted("webhook \"", '"');
     policy().or_else(webhook).filter(|name| !name.is_empty())
 }

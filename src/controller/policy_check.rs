@@ -169,7 +169,11 @@ fn enforced_policy(binding: &Value) -> Option<&str> {
     let denies = actions.is_none_or(|actions| actions.iter().any(|it| it == "Deny"));
     let is_unrestricted = at("/spec/matchResources").is_none() && at("/spec/paramRef").is_none();
     let policy = at("/spec/policyName").and_then(Value::as_str);
-    policy.filter(|_| denies && is_unrestricted)
+    if denies && is_unrestricted {
+        policy
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]

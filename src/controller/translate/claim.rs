@@ -147,7 +147,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             let is_rate = !leases.is_empty() && leases.iter().all(|it| it.amount.is_rate());
             // Rate limit slots refill over time, so such a claim is never renewed and does not
             // expire.
-            let terms = Some(terms).filter(|_| !is_rate);
+            let terms = if is_rate { None } else { Some(terms) };
             let status = json!({
                 "phase": "Granted",
                 "attempt": attempt_number(*attempt),

@@ -228,7 +228,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
     } else {
         let started = wire.status.start_time.as_deref().and_then(parse_time);
         Progress {
-            stall: started.filter(|_| !has_pods).map(|_| Stall::NoPods),
+            stall: (started.is_some() && !has_pods).then_some(Stall::NoPods),
             stall_from: match (wire.status.succeeded, wire.status.failed) {
                 (0, 0) => started.unwrap_or_default().after(PODS_CREATED_WITHIN),
                 _ => Micros::NEVER,

@@ -55,9 +55,12 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
 
 /// Checks the usage that the history reports against the leases.
 fn audit_history(ledger: &Ledger, violations: &mut Vec<Violation>) {
-    let Some(history) = ledger.history.as_ref().filter(|_| ledger.leads()) else {
+    let Some(history) = ledger.history.as_ref() else {
         return;
     };
+    if !ledger.leads() {
+        return;
+    }
     let is_granted = |uid: &Uid| {
         let request = ledger.requests.get(uid);
         request.is_some_and(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held)

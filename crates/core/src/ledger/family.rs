@@ -38,8 +38,11 @@ impl Ledger {
             !limit.exists() || limits.may_be_worker_of(worker, key)
         };
         let members = || limits.workers(key).filter(is_own).chain([(key, family)]);
-        let statuses =
-            || members().filter_map(|(member, it)| it.status().filter(|_| member != key));
+        let statuses = || {
+            members()
+                .filter(|(member, _)| *member != key)
+                .filter_map(|(_, it)| it.status())
+        };
         // A holder from before the limit became a family can also have a lease on its worker.
         let earlier = family.status()?.entries().filter(|lease| {
             let mut workers = limits.workers(key);

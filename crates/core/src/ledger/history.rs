@@ -191,7 +191,11 @@ impl Ledger {
         };
         let view = self.requests.get(uid).map(|request| request.view());
         let claim = view.and_then(|view| view.claim.as_ref());
-        let waiter = view.filter(|_| kind != TransitionKind::Adopted);
+        let waiter = if kind == TransitionKind::Adopted {
+            None
+        } else {
+            view
+        };
         let capacity = capacity(key, limit);
         history
             .entries

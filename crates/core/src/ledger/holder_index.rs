@@ -49,13 +49,16 @@ impl Ledger {
     /// Iterates over the demand of a grant in progress, or else over the request's retained leases.
     fn holdings<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = Holding> + 'a {
         let view = request.view();
-        let state = request.queue_state();
-        let is_granting = matches!(state, QueueState::Granting(_));
-        let shape = state.shape().filter(|_| is_granting);
-        let shape = shape.and_then(|id| self.context.queues.shape(id));
+        let (shape, held) = match request.queue_state() {
+            QueueState::Granting(id) => (self.context.queues.shape(*id), None),
+            QueueState::NotWaiting
+            | QueueState::Queued(..)
+            | QueueState::Ineligible(..)
+            | QueueState::Unresolvable(_) => (None, Some(request.held().iter())),
+        };
         let planned = shape.into_iter().flat_map(|it| &it.demand);
         let planned = planned.map(|(key, amount)| (key, Some(*amount)));
-        let held = request.held().iter().filter(move |_| !is_granting);
+        let held = held.into_iter().flatten();
         let holding = |(key, planned): (&LimitKey, Option<Amount>)| {
             let limit: &Limit = self.context.limits.existing(key)?;
             let amount = planned.or_else(|| limit.retained_amount(&view.uid))?;

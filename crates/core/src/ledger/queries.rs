@@ -126,9 +126,11 @@ impl Ledger {
                 continue;
             };
             let is_capacity = matches!(cause, Some(Cause::NoRoom(_) | Cause::Reserved(_)));
-            let each = match shape.demand.get(key).filter(|_| is_capacity) {
-                Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) => amount.units(),
-                Some(Amount::Shared | Amount::Exclusive) | None => 0,
+            let each = match shape.demand.get(key) {
+                Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) if is_capacity => {
+                    amount.units()
+                }
+                _ => 0,
             };
             let slots = each.saturating_mul(Units::try_from(requests).unwrap_or(Units::MAX));
             let wait = waits.entry(key.clone()).or_insert(Wait {
@@ -148,7 +150,7 @@ impl Ledger {
     pub fn held_by_namespace(&self) -> BTreeMap<LimitKey, BTreeMap<Name, Units>> {
         let all = self.context.limits.iter();
         let shared = all.filter(|(_, limit)| {
-            let spec = limit.spec().filter(|_| limit.exists());
+            let spec = limit.spec();
             spec.is_some_and(|spec| spec.admits != Admits::Same)
         });
         let held = shared.map(|(key, limit)| {
@@ -285,7 +287,11 @@ impl Ledger {
                 let state = request.queue_state();
                 let namespace = &request.view().namespace;
                 let knows_all = cause.limit().is_none_or(knows_all);
-                let reserver = self.reserver(request, &cause).filter(|_| knows_all);
+                let reserver = if knows_all {
+                    self.reserver(request, &cause)
+                } else {
+                    None
+                };
                 let context = &self.context;
                 let holders = context.holders(&cause, namespace);
                 let mut message =

@@ -249,8 +249,10 @@ impl Ledger {
             let requester = requester_for(shortfall, &self.context);
             let recallable = self.context.pooled.recallable_units(key, requester);
             // Allotments may leave the limit no rate at which its level could drain.
-            let limit = self.context.limits.get(key).filter(|_| !shortfall.of_share);
-            let unrefilled = limit.map_or(0, |it| it.unrefilled(self.context.now.tick));
+            let unrefilled = match self.context.limits.get(key) {
+                Some(limit) if !shortfall.of_share => limit.unrefilled(self.context.now.tick),
+                _ => 0,
+            };
             sum([self.soon_free(key, requester), recallable, unrefilled].into_iter()) >= units(key)
         };
         let is_recallable = head.shortfalls.iter().all(is_recallable);

@@ -51,7 +51,9 @@ impl Limit {
             .flat_map(|in_flight| &in_flight.removes);
         for (uid, release) in self.removes.iter().chain(sent) {
             let held = holders.remove(uid);
-            if let Some(amount) = release.retained.filter(|_| held.is_some()) {
+            if let Some(amount) = release.retained
+                && held.is_some()
+            {
                 holders.insert(uid, size(amount));
             }
         }
@@ -140,7 +142,7 @@ impl Limit {
         let held: u128 = leases.map(|it| size(it.amount)).sum();
         let spec = cached.spec.read();
         let decays = spec.is_some_and(|spec| spec.decay.is_some());
-        let level = written.level.filter(|_| decays);
+        let level = if decays { written.level } else { None };
         let unrefilled = level.map_or(0, |it| it.parts.div_ceil(it.parts_per_slot));
         let outside = cached.counted_outside();
         let outside = outside.map_or(0, |outside| u128::from(outside.units));

@@ -39,7 +39,11 @@ impl Limit {
     pub(crate) fn unreported_setting(&self) -> Option<&str> {
         let object = self.object()?;
         let is_new = self.family.reported_generation != Some(object.generation);
-        object.unmatched_setting.as_deref().filter(|_| is_new)
+        if is_new {
+            object.unmatched_setting.as_deref()
+        } else {
+            None
+        }
     }
 
     /// Records that the unmatched setting of this generation has been reported.

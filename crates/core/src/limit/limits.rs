@@ -178,7 +178,11 @@ impl Limits {
         let owner = &worker.owner.as_ref()?.uid;
         let (family, _) = worker.key.parent()?;
         let family = self.get(&family)?.object()?;
-        family.set_aside.clone().filter(|_| family.uid == *owner)
+        if family.uid == *owner {
+            family.set_aside.clone()
+        } else {
+            None
+        }
     }
 }
 

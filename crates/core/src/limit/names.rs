@@ -131,7 +131,11 @@ impl Limit {
     /// A limit without names in its spec records none. It would otherwise switch to format 3, and
     /// older CRDs would prune them anyway.
     pub(super) fn adopted_names(&self, lease: &Lease) -> Option<LeaseSlotNames> {
-        lease.slot_names.clone().filter(|_| self.is_named())
+        if self.is_named() {
+            lease.slot_names.clone()
+        } else {
+            None
+        }
     }
 
     /// Voids all queued and in-flight grants if `object` adds names to this limit. They were

@@ -20,7 +20,11 @@ impl Limit {
         let cached = self.cached.as_ref()?;
         if let Some(reason) = self.manual_quarantine() {
             let own = &cached.key;
-            let family = own.parent().filter(|_| cached.set_aside.is_none());
+            let family = if cached.set_aside.is_none() {
+                own.parent()
+            } else {
+                None
+            };
             let key = family.map_or_else(|| own.clone(), |(family, _)| family);
             return Some(Quarantine::Manual(reason, key));
         }

@@ -215,9 +215,12 @@ impl Limit {
         now: Tick,
     ) -> bool {
         let shared = self.shared_after(releasing);
-        let Some(rate) = self.allotment_rate(shared).filter(|_| shared >= concurrent) else {
+        let Some(rate) = self.allotment_rate(shared) else {
             return false;
         };
+        if shared < concurrent {
+            return false;
+        }
         let refilled = u64::from(rate.slots).saturating_mul(span.0);
         let refilled = refilled.checked_div(rate.period.0).unwrap_or(0);
         let needed = sum([self.usage.units, self.unrefilled(now), total].into_iter());

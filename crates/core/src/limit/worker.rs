@@ -235,13 +235,14 @@ impl Limit {
             || cached.deleting;
         let idle = cached.spec.read().and_then(|spec| spec.idle);
         let after = match &cached.owner {
-            Some(owner) => {
-                Some(after).filter(|_| !owner.is_orphaned() && !self.has_user_state(owner))
-            }
+            _ if busy => None,
+            Some(owner) if owner.is_orphaned() || self.has_user_state(owner) => None,
+            Some(_) => Some(after),
             // An operator may want to inspect a paused or quarantined lock.
-            None => idle.filter(|_| self.still_grants()),
+            None if !self.still_grants() => None,
+            None => idle,
         };
-        let Some(after) = after.filter(|_| !busy) else {
+        let Some(after) = after else {
             self.worker.idle_since = None;
             let empty_at = self.empty_at().filter(|at| *at > now);
             return empty_at.map_or(ChildAction::Nothing, ChildAction::Wait);

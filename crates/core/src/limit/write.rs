@@ -164,9 +164,10 @@ impl Limit {
         }
         next.level = self.next_level(drained, context.now.tick);
         let stays = |lease: &mut Lease| {
-            let release = self.removes.get(&lease.uid);
-            let release = release.filter(|_| draft.removes.contains(&lease.uid));
-            let retained = release.map_or(Some(lease.amount), |release| release.retained);
+            let retained = match self.removes.get(&lease.uid) {
+                Some(release) if draft.removes.contains(&lease.uid) => release.retained,
+                _ => Some(lease.amount),
+            };
             lease.amount = retained.unwrap_or(lease.amount);
             retained.is_some()
         };

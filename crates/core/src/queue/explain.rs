@@ -122,9 +122,12 @@ impl Context {
 
     /// Returns the end of a waiting message, with the limit's paused and unused names.
     fn names_suffix(&self, key: &LimitKey, limit: &Limit) -> String {
-        let Some(spec) = limit.spec().filter(|_| limit.is_named()) else {
+        let Some(spec) = limit.spec() else {
             return String::new();
         };
+        if !limit.is_named() {
+            return String::new();
+        }
         let family = self.family_of(key).and_then(|(_, family)| family.spec());
         names_suffix(spec, family.unwrap_or(spec))
     }

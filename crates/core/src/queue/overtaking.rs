@@ -66,7 +66,10 @@ impl Context {
         let heads = self.queues.of_limit(key).filter_map(|(id, shape_queue)| {
             let shape = &*shape_queue.shape;
             let head = shape_queue.queue.first();
-            let head = head.filter(|_| self.has_position(shape))?;
+            let head = head?;
+            if !self.has_position(shape) {
+                return None;
+            }
             let blockers = self.recorded_blockers(id, head);
             let overtaking = blockers.and_then(|it| self.overtaking_in(key, id, head, it));
             let reserves_nothing = overtaking.is_some_and(|it| it.by == Overtakers::AnyPriority);

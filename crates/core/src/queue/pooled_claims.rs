@@ -255,7 +255,9 @@ impl PooledClaims {
         let claim = self.0.get(key).and_then(|pool| pool.claims.get(uid));
         let usable = claim.map_or(0, PooledClaim::usable);
         self.allow(key, uid, usable.saturating_sub(1), now);
-        if let Some(pool) = self.0.get_mut(key).filter(|_| is_paced) {
+        if let Some(pool) = self.0.get_mut(key)
+            && is_paced
+        {
             pool.next_transfer_at = now.after(RECALLS_PAUSE);
         }
     }

@@ -70,7 +70,9 @@ impl Sessions {
         if previous.is_none_or(|it| it.written != member.written || it.session != member.session) {
             session.written_at = now;
             session.has_expired = false;
-        } else if let Some(terms) = claim.terms.filter(|_| member.has_expired) {
+        } else if let Some(terms) = claim.terms
+            && member.has_expired
+        {
             let silence = Span(terms.lease.0 / 2).min(CLAIM_LAPSE_AFTER);
             session.has_expired |= now.since(session.written_at) >= silence;
         }

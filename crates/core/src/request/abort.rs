@@ -195,14 +195,12 @@ impl Request {
             self.request_read(context, actions);
             return;
         }
-        let Some(gate) = self
-            .view
-            .gates
-            .ours
-            .filter(|_| abort.unconfirmed.is_empty())
-        else {
+        let Some(gate) = self.view.gates.ours else {
             return;
         };
+        if !abort.unconfirmed.is_empty() {
+            return;
+        }
         match abort.retry.state {
             PatchState::InFlight => {}
             PatchState::InDoubt => self.request_read(context, actions),

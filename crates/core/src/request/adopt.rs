@@ -82,9 +82,11 @@ impl Request {
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);
         let lease = Lease {
             // Without our finalizer, a pod may vanish while it is still running.
-            linger: Linger::for_grant(terms, amount, limit)
-                .encode()
-                .filter(|_| self.is_claim() || self.view.finalizer),
+            linger: if self.is_claim() || self.view.finalizer {
+                Linger::for_grant(terms, amount, limit).encode()
+            } else {
+                None
+            },
             comes_back: self.view.reuse().and_then(|reuse| reuse.comes_back),
             slot_names: names.cloned(),
             ..self.new_lease(amount, attempt)

@@ -15,7 +15,11 @@ impl Request {
 
     /// Iterates over the limits that a back-off names. Any other request yields none.
     pub(super) fn back_off_limits(&self) -> impl Iterator<Item = &LimitKey> {
-        let wants = self.parsed().filter(|_| self.is_back_off());
+        let wants = if self.is_back_off() {
+            self.parsed()
+        } else {
+            None
+        };
         let mentions = wants.into_iter().flat_map(|wants| wants.mentions.iter());
         mentions.map(|mention| &mention.limit)
     }

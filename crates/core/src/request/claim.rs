@@ -198,7 +198,9 @@ impl Request {
         context: &Context,
         actions: &mut Actions,
     ) {
-        if let Some(attempt) = self.view.attempt.filter(|_| self.is_claim()) {
+        if let Some(attempt) = self.view.attempt
+            && self.is_claim()
+        {
             let action = ClaimAction::Explain {
                 attempt,
                 reason,

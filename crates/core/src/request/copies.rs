@@ -60,9 +60,12 @@ impl Request {
     /// stale version of the claim can only overestimate them.
     pub(super) fn shrink_leases(&self, context: &Context, actions: &mut Actions) {
         let granted = self.view.granted.as_ref();
-        let Some(granted) = granted.filter(|_| self.view.reuse().is_some()) else {
+        let Some(granted) = granted else {
             return;
         };
+        if self.view.reuse().is_none() {
+            return;
+        }
         let is_reduced = |retained: &&GrantedLease| {
             let limit = context.limits.get(&retained.limit);
             let lease = limit.and_then(|limit| limit.lease(self.uid()));

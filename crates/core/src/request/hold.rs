@@ -39,7 +39,10 @@ impl Request {
     /// the rules of other claims: an unobserved renewal may have extended it, or it has expired
     /// and its claim records that.
     pub(super) fn hold_settles_at(&self, now: Now) -> Option<Tick> {
-        let claim = self.view.claim.as_ref().filter(|_| self.is_hold())?;
+        let claim = self.view.claim.as_ref()?;
+        if !self.is_hold() {
+            return None;
+        }
         let terms = claim.terms?;
         let since = self.presumed_since?;
         // The lease's linger time is about to be overwritten, so this limit's own lock delay at

@@ -80,11 +80,17 @@ impl Request {
     /// terminated. It cannot receive slot names, because its pods have no grant record, and it is
     /// never Ready.
     pub(super) fn pods_only_cause(&self, context: &Context) -> Option<Cause> {
-        let id = self.queue_state.shape().filter(|_| self.is_job())?;
+        let id = self.queue_state.shape()?;
+        if !self.is_job() {
+            return None;
+        }
         let mut demand = context.queues.shape(id)?.demand.iter();
         demand.find_map(|(key, amount)| {
             let limit = context.limits.existing(key).filter(|it| !it.is_disabled());
-            let spec = limit?.spec().filter(|_| !amount.is_rate())?;
+            let spec = limit?.spec()?;
+            if amount.is_rate() {
+                return None;
+            }
             if spec.release == ReleasePolicy::Confirmed {
                 return Some(Cause::PodsOnly(key.clone()));
             }

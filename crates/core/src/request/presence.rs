@@ -164,9 +164,12 @@ impl Presence {
     /// `false`, and changes nothing, if the object is unresolved or already gone.
     pub(super) fn on_missing_from_list(&mut self, known: Version) -> bool {
         let is_gone = self.is_gone();
-        let Some(observed) = self.observed.as_mut().filter(|_| !is_gone) else {
+        let Some(observed) = self.observed.as_mut() else {
             return false;
         };
+        if is_gone {
+            return false;
+        }
         observed.lost_at = known;
         if observed.watch != WatchState::Deleted {
             observed.watch = WatchState::Unwatched;

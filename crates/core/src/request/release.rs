@@ -76,11 +76,13 @@ impl Request {
         if self.checkpoints_settling()
             && let Some(at) = limit.settles_at(self.uid())
         {
-            let shortened = written.filter(|_| self.is_claim());
-            return Some(shortened.map_or(at, |remaining| at.min(now.tick.after(remaining))));
+            return Some(match written {
+                Some(remaining) if self.is_claim() => at.min(now.tick.after(remaining)),
+                _ => at,
+            });
         }
         // The time in the lease applies only if nothing else is known about the holder.
-        let remaining = written.filter(|_| self.is_unresolved());
+        let remaining = if self.is_unresolved() { written } else { None };
         let policy = limit.spec().map(|spec| spec.release);
         let settle = match (&self.view.claim, policy) {
             (Some(claim), _) if !self.is_unresolved() || remaining.is_some() => {

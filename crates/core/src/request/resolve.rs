@@ -131,7 +131,10 @@ impl Resolved {
             }
         }
         let is_startup = |key| context.limits.get(key).is_some_and(Limit::is_startup_limit);
-        let template = template_of(view).filter(|_| demand.keys().any(is_startup));
+        let template = match template_of(view) {
+            Some(template) if demand.keys().any(is_startup) => Some(template),
+            _ => None,
+        };
         match error {
             Some(cause) => {
                 self.partial_demand = demand;

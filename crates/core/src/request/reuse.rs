@@ -14,7 +14,9 @@ use crate::queue::Context;
 impl Request {
     /// Records the revision of a limit on which a lease for a reusable claim was just queued.
     pub(super) fn record_revision(&mut self, key: &LimitKey, limit: &Limit) {
-        if let Some((uid, generation)) = limit.revision().filter(|_| self.view.reuse().is_some()) {
+        if let Some((uid, generation)) = limit.revision()
+            && self.view.reuse().is_some()
+        {
             let revision = (uid.clone(), generation);
             self.claim.planned_for.insert(key.clone(), revision);
         }

@@ -17,9 +17,12 @@ impl Request {
     /// Releases a live pod's leases on the startup limits for which its startup is over.
     pub(super) fn free_if_started(&self, context: &Context, actions: &mut Actions) {
         let is_pod = self.view.kind() == HolderKind::Pod;
-        let Some(since) = self.held_since.filter(|_| is_pod) else {
+        let Some(since) = self.held_since else {
             return;
         };
+        if !is_pod {
+            return;
+        }
         for (key, limit, _) in self.leases(context) {
             let Some(timeout) = limit.spec().and_then(|spec| spec.startup_timeout) else {
                 continue;

@@ -64,10 +64,13 @@ impl Request {
 
     /// Returns the state in the holder's own status, and the time from which it counts as a stall.
     fn own_stall(&mut self, context: &Context) -> Option<(Stall, Micros)> {
-        let leases = self
-            .leases(context)
-            .take_while(|_| self.view.progress.stall.is_some());
-        let granted_at = leases.map(|(_, _, lease)| lease.granted_at).min();
+        let mut granted_at = None;
+        if self.view.progress.stall.is_some() {
+            granted_at = self
+                .leases(context)
+                .map(|(_, _, lease)| lease.granted_at)
+                .min();
+        }
         let undated_since = self
             .stall
             .undated_since

@@ -37,9 +37,12 @@ impl Request {
     fn take_size(&self, key: &LimitKey, context: &Context) -> Option<Amount> {
         let (least, most) = self.take_range(key)?;
         let limit = context.limits.existing(key).filter(|it| !it.is_disabled());
-        let Some(limit) = limit.filter(|_| !context.has_bug(LedgerBug::TakeNotSized)) else {
+        let Some(limit) = limit else {
             return Some(Amount::Rate(most));
         };
+        if context.has_bug(LedgerBug::TakeNotSized) {
+            return Some(Amount::Rate(most));
+        }
         // A grant in progress retains its amount, also under a new leader.
         let planned = match self.plan().and_then(|plan| plan.entries.get(key)) {
             Some(PlanEntry::Lease { planned, .. }) => Some(planned.amount),

@@ -21,9 +21,10 @@ impl Request {
     /// Returns when `limit` presumes that this terminating pod is dead.
     fn presumed_dead_at(&self, limit: &Limit) -> Option<Tick> {
         let timeout = limit.spec()?.terminating_timeout?;
-        let since = self
-            .terminating_since
-            .filter(|_| self.is_terminating_pod())?;
+        let since = self.terminating_since?;
+        if !self.is_terminating_pod() {
+            return None;
+        }
         Some(since.after(self.view.progress.grace).after(timeout))
     }
 
