@@ -98,8 +98,8 @@ fn list_and_watch<K: Listable>(
             Ok(Listed::End(version)) => (Ok(Event::InitDone), Some(version)),
             Err(error) => (Err(Error::InitialListFailed(error)), None),
         };
-        let changes = version.map(|it| {
-            short_watch::changes(watched.clone(), params.clone(), it, seconds.clone()).boxed()
+        let changes = version.map(|version| {
+            short_watch::changes(watched.clone(), params.clone(), version, seconds.clone()).boxed()
         });
         stream::iter([event]).chain(stream::iter(changes).flatten())
     });

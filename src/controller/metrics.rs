@@ -75,8 +75,8 @@ const fn stat_counter(name: &'static str, help: &'static str, read: ReadStat) ->
 }
 
 const STAT_COUNTERS: [StatCounter; 15] = [
-    stat_counter("claims_revoked", "Attempts to revoke a claim", |it| {
-        it.claims_revoked
+    stat_counter("claims_revoked", "Attempts to revoke a claim", |stats| {
+        stats.claims_revoked
     }),
     stat_counter(
         "leases_shortened",

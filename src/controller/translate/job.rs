@@ -192,8 +192,8 @@ impl JobWire {
 
     /// Returns whether the Job is complete or has failed.
     pub(crate) fn is_finished(&self) -> bool {
-        let is_terminal = |it: &JobConditionWire| {
-            matches!(it.kind.as_str(), "Complete" | "Failed") && it.status == "True"
+        let is_terminal = |condition: &JobConditionWire| {
+            matches!(condition.kind.as_str(), "Complete" | "Failed") && condition.status == "True"
         };
         self.status.conditions.iter().any(is_terminal)
     }

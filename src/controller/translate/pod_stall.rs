@@ -72,8 +72,9 @@ fn all_containers(status: &PodStatusWire) -> impl Iterator<Item = &ContainerStat
 }
 
 fn unschedulable(status: &PodStatusWire) -> Option<(Stall, Micros)> {
-    let rejected = status.conditions.iter().find(|it| {
-        it.is("PodScheduled", "False") && it.reason.as_deref() == Some("Unschedulable")
+    let rejected = status.conditions.iter().find(|condition| {
+        condition.is("PodScheduled", "False")
+            && condition.reason.as_deref() == Some("Unschedulable")
     })?;
     let since = parse_time(rejected.last_transition_time.as_deref()?)?;
     Some((Stall::Unschedulable, since.after(PROGRESS_WITHIN)))

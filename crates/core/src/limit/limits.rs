@@ -60,8 +60,8 @@ impl Limits {
         // Appending NUL yields the smallest name that sorts after this namespace.
         let after = move |last: &&LimitKey| from(format!("{}\0", last.namespace).into());
         let namespaces = std::iter::successors(from("".into()), after).take(max_namespaces);
-        let matches = namespaces.filter_map(move |it| {
-            let namesake = LimitKey::new(kind, it.namespace.clone(), name.clone());
+        let matches = namespaces.filter_map(move |first| {
+            let namesake = LimitKey::new(kind, first.namespace.clone(), name.clone());
             self.0.get_key_value(&namesake).map(|(key, _)| key)
         });
         let own = key.namespace.clone();

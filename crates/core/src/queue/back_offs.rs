@@ -69,10 +69,12 @@ impl Context {
     pub(crate) fn back_off_of(&self, key: &LimitKey, namespace: &Name) -> Option<&BackOff> {
         let claims = self.back_offs.by_limit.get(key)?.iter();
         let mut back_offs = claims.filter_map(|uid| self.back_offs.by_claim.get(uid));
-        back_offs.find(|it| match self.back_off_scope(key, &it.namespace) {
-            BackOffScope::None => false,
-            BackOffScope::Namespace => it.namespace == *namespace,
-            BackOffScope::All => true,
-        })
+        back_offs.find(
+            |back_off| match self.back_off_scope(key, &back_off.namespace) {
+                BackOffScope::None => false,
+                BackOffScope::Namespace => back_off.namespace == *namespace,
+                BackOffScope::All => true,
+            },
+        )
     }
 }

@@ -21,11 +21,11 @@ impl Queues {
             return;
         };
         let workload = workload_of(pod);
-        self.update_namespace(limit, &pod.namespace, |it| {
-            if it.shape.template.as_ref().map(Name::as_str) == Some(template)
-                && it.shape.workload == workload
+        self.update_namespace(limit, &pod.namespace, |queue| {
+            if queue.shape.template.as_ref().map(Name::as_str) == Some(template)
+                && queue.shape.workload == workload
             {
-                it.timed_out_at = now;
+                queue.timed_out_at = now;
             }
         });
     }

@@ -53,8 +53,9 @@ impl Request {
         let held = claim.filter(|claim| claim.phase == ClaimPhase::Granted && !claim.release);
         let is_lower = held
             .and_then(|claim| claim.reuse.as_ref())
-            .is_some_and(|it| {
-                allowed < it.allowed && (allowed < it.copies || it.purpose == ReusePurpose::Rate)
+            .is_some_and(|reuse| {
+                allowed < reuse.allowed
+                    && (allowed < reuse.copies || reuse.purpose == ReusePurpose::Rate)
             });
         if is_lower {
             let action = RequestAction::Claim(ClaimAction::Recall { allowed });

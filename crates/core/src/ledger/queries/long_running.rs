@@ -18,8 +18,8 @@ impl Ledger {
         let mut limits = shape.demand.keys();
         let limit = limits.find(|key| self.context.is_held_by_long_running(shape, key))?;
         let workloads = self.long_running_in(limit, shape)?;
-        let is_own = |it: &LongRunningWorkload| {
-            it.namespace == shape.namespace && Some(&it.name) == shape.workload.as_ref()
+        let is_own = |workload: &LongRunningWorkload| {
+            workload.namespace == shape.namespace && Some(&workload.name) == shape.workload.as_ref()
         };
         let is_cause = self.context.obstacle(shape, None).is_none() && !workloads.is_empty();
         (is_cause && !workloads.iter().any(is_own)).then(|| BlockingServices {
