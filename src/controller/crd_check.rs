@@ -42,6 +42,7 @@ pub(super) async fn check_periodically(
             Ok(_) => {}
             Err(failure) => debug!(%failure, "failed to read CRD schemas"),
         }
+
         tokio::time::sleep(if reported.is_empty() {
             CRD_CHECK_INTERVAL
         } else {

@@ -43,6 +43,7 @@ impl EventSender {
                 Regarding::Limit(key.clone(), uid.clone()),
             ),
         };
+
         let event = NewEvent {
             namespace,
             regarding,

@@ -96,6 +96,7 @@ impl Executor {
             | Effect::ListRequests { .. }
             | Effect::ReadNode(_) => self.reads.unscoped(),
         };
+
         let ahead = match &effect {
             Effect::Patch(patch) => ledger.ahead_for(patch),
             _ => None,
@@ -305,11 +306,13 @@ impl EffectRunner {
                 lists.push(self.forward_list(ticket, kind, scope));
             }
         }
+
         let lists = futures::stream::iter(lists).buffered(LISTS_IN_FLIGHT);
         let listed: Result<(), Failure> = lists.try_collect().await;
         if let Err(failure) = &listed {
             warn!(%failure, "failed to list pods, claims and Jobs");
         }
+
         Command::RequestsListed {
             ticket,
             listed: listed.is_ok().then(Vec::new),

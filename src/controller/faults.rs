@@ -53,10 +53,12 @@ pub(super) fn with_faults(transport: SharedTransport) -> SharedTransport {
         CONFLICTS,
         CLOCK_AHEAD_SECONDS,
     ];
+
     let faults = faults.map(number);
     if faults == [None; 4] {
         return transport;
     }
+
     let [crash_after, lose, conflicts, ahead_seconds] = faults;
     let interceptor = FaultInjector {
         crash_after,

@@ -162,6 +162,7 @@ fn log_transition(transition: &Transition, line: &HistoryLine) {
         Amount::Shared => Some("shared"),
         Amount::Slots(_) | Amount::Rate(_) => None,
     };
+
     let names: Vec<&str> = lease.names().iter().map(Name::as_str).collect();
     info!(
         target: TARGET,

@@ -106,6 +106,7 @@ impl Candidacy {
             heartbeat,
             mandate,
         };
+
         let mut task = JoinSet::new();
         task.spawn(stand(store, candidate));
         Self {

@@ -160,6 +160,7 @@ fn streamed<K: Listable>(api: Api<K>, selector: &Config) -> Listing<K> {
         let events = matches!(item, Listed::Object(_)).then_some(events);
         Ok(Some((item, events)))
     });
+
     let items = items.enumerate().flat_map(move |(index, item)| match item {
         Err(why) if !matches!(&why, kube::Error::Api(it) if matches!(it.code, 404 | 429)) => {
             debug!(%why, "streaming list failed; falling back to pagination");

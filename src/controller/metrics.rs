@@ -289,6 +289,7 @@ impl Metrics {
         for wait in &stats.waits {
             inner.wait_seconds.observe(seconds(wait));
         }
+
         for object in &stats.endless {
             inner.reconcile_loops.inc();
             error!(%object, "reconcile loop detected; suspending this object for one minute (others are unaffected). This is a bug in Sluice; please report it with this log");
@@ -299,6 +300,7 @@ impl Metrics {
         for (counter, stat) in inner.stat_counters.iter().zip(&STAT_COUNTERS) {
             add(counter, stat.read);
         }
+
         for (kind, read) in RELEASE_KINDS {
             add(&inner.releases.get_or_create(&KindLabel { kind }), read);
         }
@@ -344,6 +346,7 @@ impl MetricsState {
                 registry.register("fences", help, counter.clone());
             }
         }
+
         registry.register(
             "endless_looks",
             "Pods and limits suspended for one minute because of a reconcile loop. This is a bug in Sluice; please report it with the log",
@@ -364,6 +367,7 @@ impl MetricsState {
             "1 while an admission policy of Sluice is missing: pods may start without their slots",
             self.unguarded.clone(),
         );
+
         let version = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
         registry.register("build", "Version of the running controller", version);
         registry.register(

@@ -81,6 +81,7 @@ pub(super) async fn check_periodically(
             }
             Err(_) => {}
         }
+
         tokio::time::sleep(POLICY_CHECK_INTERVAL).await;
         // Keep polling until the last result has been read and logged.
         if readable && reported.as_ref() == Some(&logged) {

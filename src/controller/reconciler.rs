@@ -79,6 +79,7 @@ impl Reconciler {
         if self.history.is_some() {
             self.ledger.enable_history();
         }
+
         loop {
             let wake = start + self.next_wake(start);
             batch.clear();
@@ -94,6 +95,7 @@ impl Reconciler {
                 _ = scrapes.changed() => {}
                 () = sleep_until(wake) => {}
             }
+
             let now = self.now(start);
             if batch.is_empty() {
                 self.ledger.handle(now, Command::Tick);
@@ -101,6 +103,7 @@ impl Reconciler {
             for message in batch.drain(..) {
                 self.on_message(now, message);
             }
+
             // Read before the epoch, so that a new mandate is never used with the previous term.
             let had_mandate = self.has_mandate();
             self.update_leadership(now);
@@ -113,6 +116,7 @@ impl Reconciler {
                 passes = passes.wrapping_add(1);
                 self.audit(passes);
             }
+
             self.metrics.record_stats(&mut self.ledger);
             let has_mandate = self.has_mandate();
             self.metrics
@@ -122,10 +126,12 @@ impl Reconciler {
             }
             self.heartbeat.beat();
         }
+
         if let Some(history) = self.history.take() {
             history.stop(self.now(start));
         }
         info!("shutting down: waiting for requests in flight");
+
         // Keep receiving responses, or their senders would block.
         let drain = self.executor.drain();
         tokio::pin!(drain);
@@ -175,10 +181,12 @@ impl Reconciler {
             *known = required_epoch.0;
             changed
         });
+
         // Tokens are derived from the server's clock, so leading requires a reading of that clock.
         if !*self.ready.borrow() || now.server == Micros(0) {
             return;
         }
+
         let epoch = match &self.mandate {
             Some(mandate) => mandate.epoch().map(Epoch),
             None => Some(required_epoch),

@@ -96,6 +96,7 @@ pub async fn run_with_history(
             required_epoch_rx,
         )
     };
+
     let candidacy = config.election.as_ref().map(start_candidacy);
     let transport = with_mandate(transport, candidacy.as_ref());
     let mut tasks = JoinSet::new();
@@ -117,6 +118,7 @@ pub async fn run_with_history(
         event_rx,
         metrics.clone(),
     ));
+
     let mandate = candidacy.as_ref().map(|it| it.mandate.clone());
     let pacing = watch_pacing::pace(Arc::clone(&transport), pending_lists, mandate.clone());
     tasks.spawn(pacing);
@@ -130,6 +132,7 @@ pub async fn run_with_history(
             event_sender.clone(),
         ));
     }
+
     let (unguarded, unguarded_rx) = watch::channel(false);
     tasks.spawn(sweep::sweep(
         Arc::clone(&transport),
@@ -147,6 +150,7 @@ pub async fn run_with_history(
             unguarded,
         ));
     }
+
     tasks.spawn(crd_check::check_periodically(
         Arc::clone(&transport),
         sender.clone(),
@@ -238,6 +242,7 @@ async fn drive(
     if done && !*stop_requested.borrow() {
         return Err(RunError::Ended);
     }
+
     if !done {
         tokio::select! {
             biased;
@@ -247,6 +252,7 @@ async fn drive(
             }
         }
     }
+
     // Cancel all in-flight requests before another controller can become leader.
     drop(driving);
     leave(candidacy).await

@@ -139,6 +139,7 @@ impl<K: Listable> ShortWatch<K> {
         {
             self.version = None;
         }
+
         self.events = started?.boxed();
         self.ends_at = Instant::now() + Duration::from_secs(seconds.into());
         Ok(())

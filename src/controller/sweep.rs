@@ -35,6 +35,7 @@ pub(super) async fn sweep(
             mandate.changed().await;
         }
     }
+
     let mut previously_skipped = BTreeSet::new();
     loop {
         let started = Instant::now();
@@ -46,6 +47,7 @@ pub(super) async fn sweep(
                 sweep_once(&transport, kind, scope, &previously_skipped, &mut skipped).await;
             }
         }
+
         previously_skipped = skipped;
         // Cap the delay so that one very slow sweep (on a suspended machine, for example) does not
         // postpone the next by hours.
@@ -90,6 +92,7 @@ async fn sweep_once(
                 return warn!(%failure, "failed to list unlabelled pods; will retry on the next sweep");
             }
         };
+
         let missed = |it: &&PodMetadata| it.asks && !it.managed && !it.mirror;
         for object in found.iter().filter(missed) {
             if kind != HolderKind::Job
@@ -101,6 +104,7 @@ async fn sweep_once(
                 skipped.insert(object.uid.clone());
             }
         }
+
         match next {
             Some(token) => after = Some(token),
             None => return,

@@ -64,6 +64,7 @@ pub(super) async fn watch(
                     _ => break,
                 },
             };
+
             let Some(event) = event else { return };
             audit.record(&event);
             let complete = event == Watched::ListEnd;
@@ -97,6 +98,7 @@ pub(super) async fn watch(
             {
                 return;
             }
+
             if complete
                 && std::mem::take(&mut first)
                 && reconciler

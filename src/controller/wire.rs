@@ -184,6 +184,7 @@ pub(super) fn resource(kind: Kind) -> ApiResource {
             "validatingadmissionpolicies",
         ),
     };
+
     let is_ours = group == names::GROUP;
     let version = if is_ours { names::VERSION } else { "v1" };
     let kind = GroupVersionKind::gvk(group, version, kind);
@@ -228,6 +229,7 @@ pub(super) fn failure(error: kube::Error) -> Failure {
     {
         return Failure::Refused(status.message.clone());
     }
+
     let (outcome, message) = outcome(error);
     match outcome {
         Outcome::NotFound => Failure::NotFound(message),

@@ -51,6 +51,7 @@ impl GaugeSnapshot {
             let more = Units::try_from(group.requests).unwrap_or(Units::MAX);
             *count = count.saturating_add(more);
         }
+
         let held = ledger.held_by_namespace().into_iter();
         Self {
             limits: ledger.limits().collect(),
@@ -89,6 +90,7 @@ impl GaugeSnapshot {
             fenced: true,
             quarantined: false,
         };
+
         let wait = Wait {
             requests: 0,
             since: Micros::default(),
@@ -166,6 +168,7 @@ impl Collector for LimitCollector {
             "Portion of sluice_slots_in_use that clients retain for their next acquisition",
             |limit| has_slots(limit).then(|| number(limit.kept)),
         )?;
+
         // The hold time histogram only records a holder on release. This gauge also exposes holders
         // that never finish.
         scrape.gauge(
@@ -178,6 +181,7 @@ impl Collector for LimitCollector {
             "Pods and claims blocked on this limit or lock. A request for several limits counts only towards the one that blocks it",
             |limit| Some(number(limit.waiting)),
         )?;
+
         let wait = |limit: &LimitSummary| snapshot.waits.get(&limit.key);
         scrape.gauge(
             "slots_wanted",
@@ -221,6 +225,7 @@ impl Scrape<'_, '_> {
             "Pods and claims that cannot start without action by a user or administrator. Absent if there are none. Namespaces beyond the top 50 are summed as _others",
             stuck,
         )?;
+
         let held = snapshot.held.iter().flat_map(|(key, namespaces)| {
             let [kind, of, name] = limit_labels(key);
             namespaces.iter().map(move |(namespace, units)| {

@@ -34,6 +34,7 @@ pub(crate) fn reference() -> String {
             .filter_map(|it| it.split_once('='))
             .map(|(label, _)| format!("`{label}`"))
             .collect();
+
         let help = help.trim_end_matches('.');
         // Writing to a String cannot fail.
         let _ = writeln!(

@@ -44,6 +44,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     } else {
         serde_json::from_value(status).map_err(|error| format!("status: {error}"))
     };
+
     let (status, status_broken) = match read {
         Ok(status) => (status, None),
         // The phase is unknown, so assume that the claim is granted and holds whatever the limits'
@@ -56,6 +57,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
             Some(why),
         ),
     };
+
     let ask = match status_broken.or(spec_broken) {
         Some(why) => Ask::Bad(why.into()),
         None => match claim_wants(&spec, &namespace) {
@@ -70,6 +72,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
         session: non_empty(&spec.session),
         ..claim_view(&spec, &status, &namespace)
     };
+
     let uid = meta.uid.unwrap_or_default().into();
     let name = meta.name.unwrap_or_default().into();
     let mut view = RequestView::for_claim(uid, namespace, name, ask, claim);
@@ -123,6 +126,7 @@ fn granted(status: &SlotClaimStatus, copies: u32) -> Option<Granted> {
             ..lease
         })
     };
+
     let leases = status.grants.iter().map(lease);
     Some(Granted {
         attempt: attempt_of(status.attempt).ok()?,

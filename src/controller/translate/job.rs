@@ -206,6 +206,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
     let is_left_alone = wire.left_alone().is_some();
     let has_grant_record = wire.metadata.annotations.contains_key(names::GRANTED);
     let suspended = wire.spec.suspend;
+
     // A Job that was started manually and then suspended holds its slots until its pods terminate.
     let has_pods = wire.status.active > 0 || wire.status.terminating > 0;
     let is_waiting = suspended && !has_pods;
@@ -219,6 +220,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
     } else {
         view.ask
     };
+
     let progress = if wire.is_finished() {
         Progress {
             phase: PodPhase::Terminal,

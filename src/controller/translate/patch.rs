@@ -25,6 +25,7 @@ pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>)
         operations.extend(job_ops);
         return (Subresource::Main, operations);
     }
+
     let subresource = match &patch.action {
         RequestAction::OpenGate(opening) => {
             operations.extend(open_gate_operations(opening, &patch.namespace));
@@ -99,6 +100,7 @@ pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
             vec![(own, value)]
         }
     });
+
     let all = annotations.into_iter().chain(labels);
     all.map(|(path, value)| test(&path, optional(value.as_ref())))
         .collect()
@@ -116,6 +118,7 @@ fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperat
     if let Some(tokens) = record.tokens(GrantedKind::ConcurrencyLimit, namespace.as_str()) {
         operations.push(add(&annotation_path(names::TOKENS), json!(tokens)));
     }
+
     if let Some(tokens) = record.tokens(GrantedKind::Lock, namespace.as_str()) {
         operations.push(add(&annotation_path(names::LOCK_TOKENS), json!(tokens)));
     }
@@ -126,6 +129,7 @@ fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperat
         let confirmed_by = annotation_path(names::CONFIRMED_BY);
         operations.push(add(&confirmed_by, json!(names::KUBELET)));
     }
+
     match &opening.finalizers {
         None => {}
         Some(others) if others.is_empty() => {

@@ -71,6 +71,7 @@ pub(super) fn from_metadata(
         ),
         Err(bad) => Ask::Bad(bad.to_string().into()),
     };
+
     let labels = labels(meta);
     let finalizers = meta.finalizers.iter();
     RequestView {

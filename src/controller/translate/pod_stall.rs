@@ -39,6 +39,7 @@ pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)
         End::Presumed | End::Confirmed => return None,
         End::Live => {}
     }
+
     // The container statuses of a lost node are stale.
     if is_node_lost(status) {
         return Some(immediately(Stall::NodeLost));
@@ -47,6 +48,7 @@ pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)
         let overdue_at = parse_time(deadline)?.after(TERMINATED_WITHIN);
         return Some((Stall::NotTerminating, overdue_at));
     }
+
     // Once the main containers run, the kubelet restarts a native sidecar separately.
     let has_started = status
         .container_statuses

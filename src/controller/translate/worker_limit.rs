@@ -23,6 +23,7 @@ pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) ->
         },
         "ownerReferences": owners(family),
     });
+
     // The label lets kubectl display and select a worker by its original name.
     let name = limit
         .parent()
@@ -30,6 +31,7 @@ pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) ->
     if let Some(name) = name.filter(|it| it.len() <= worker::MAX_LABEL_LENGTH) {
         metadata["labels"] = json!({names::WORKER: name});
     }
+
     json!({
         "apiVersion": names::API_VERSION,
         "kind": "ConcurrencyLimit",
@@ -76,6 +78,7 @@ pub fn child_patch(
         ),
         add("/spec", spec_json(spec)),
     ];
+
     // `remove` fails if the annotation is absent, so it is always added first.
     let manual = annotation_path(names::MANUAL_SLOTS);
     let units = family.manual_units.unwrap_or_default();

@@ -40,6 +40,7 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
                 ));
             }
         }
+
         if !ledger.context.queues.contains(request.queue_state()) {
             violations.push((
                 0,
@@ -47,6 +48,7 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
             ));
         }
     }
+
     audit_indexes(ledger, &mut violations);
     audit_history(ledger, &mut violations);
     let finding = |(invariant, what)| Finding { invariant, what };
@@ -61,6 +63,7 @@ fn audit_history(ledger: &Ledger, violations: &mut Vec<Violation>) {
     if !ledger.leads() {
         return;
     }
+
     let is_granted = |uid: &Uid| {
         let request = ledger.requests.get(uid);
         request.is_some_and(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held)
@@ -84,6 +87,7 @@ fn audit_indexes(ledger: &Ledger, violations: &mut Vec<Violation>) {
             holders.entry(uid).or_default().insert(key);
         }
     }
+
     for (uid, request) in &ledger.requests {
         let held = holders.remove(uid).unwrap_or_default();
         if !held.iter().copied().eq(request.held()) {
@@ -94,6 +98,7 @@ fn audit_indexes(ledger: &Ledger, violations: &mut Vec<Violation>) {
             ));
         }
     }
+
     for (uid, held) in holders {
         violations.push((0, format!("unknown request {uid} holds {held:?}")));
     }

@@ -67,6 +67,7 @@ impl Ledger {
             self.stats.events_held_back = self.stats.events_held_back.saturating_add(1);
             return false;
         }
+
         let warning = message.is_warning();
         let reason = message.reason();
         let mut note = message.note();
@@ -119,10 +120,12 @@ impl Ledger {
         let Some(request) = self.requests.get(uid) else {
             return;
         };
+
         // A failing Job already has an event that reports why.
         if !request.is_waiting() || request.is_failing() || !self.options.events {
             return;
         }
+
         // The cause can change without any update to the request, so recheck it periodically. The
         // interval grows with the number of requests.
         let waiting = u64::try_from(self.requests.len()).unwrap_or(u64::MAX);
@@ -133,6 +136,7 @@ impl Ledger {
         let Some(cause) = self.context.wait_cause(state) else {
             return;
         };
+
         let reported = request.reported_cause();
         // A separate event reports that the grant cannot be aborted, and it must remain the latest.
         if request.is_abort_stuck(now).is_some() {
@@ -141,6 +145,7 @@ impl Ledger {
         if cause == Cause::RequestDeleting {
             return;
         }
+
         let bucket = &self.event_recorder.bucket;
         if reported.is_some_and(|it| is_redundant(it, &cause)) {
             let namespace = &request.view().namespace;

@@ -34,6 +34,7 @@ impl Ledger {
             self.work_queue.wake(expiry, Timer::Limit(key.clone()));
             return Some(totals);
         }
+
         let is_own = |(worker, limit): &(&LimitKey, &Limit)| {
             !limit.exists() || limits.may_be_worker_of(worker, key)
         };
@@ -43,6 +44,7 @@ impl Ledger {
                 .filter(|(member, _)| *member != key)
                 .filter_map(|(_, it)| it.status())
         };
+
         // A holder from before the limit became a family can also have a lease on its worker.
         let earlier = family.status()?.entries().filter(|lease| {
             let mut workers = limits.workers(key);
@@ -74,6 +76,7 @@ impl Ledger {
         if spec.family.is_none() || object.deleting {
             return;
         }
+
         let family = FamilyRef {
             name: key.name.clone(),
             uid: object.uid.clone(),

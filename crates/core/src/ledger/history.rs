@@ -47,6 +47,7 @@ impl Ledger {
         let Some(history) = &mut self.history else {
             return Vec::new();
         };
+
         let mut entries = std::mem::take(&mut history.entries);
         // The index has the final usage, and the transitions give the earlier values.
         let mut usage: BTreeMap<LimitKey, Units> = BTreeMap::new();
@@ -189,6 +190,7 @@ impl Ledger {
         let Some(lease) = limit.lease(uid).filter(|lease| !lease.amount.is_rate()) else {
             return;
         };
+
         let view = self.requests.get(uid).map(|request| request.view());
         let claim = view.and_then(|view| view.claim.as_ref());
         let waiter = if kind == TransitionKind::Adopted {

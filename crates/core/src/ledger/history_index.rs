@@ -87,6 +87,7 @@ impl HistoryIndex {
             *slots = slots.saturating_add(lease.slots);
             is_resized |= std::mem::replace(capacity, lease.capacity) != lease.capacity;
         }
+
         let previous = self.remove(uid);
         let due = match previous {
             None if is_logged => now.after(HELD_LINE_EVERY),

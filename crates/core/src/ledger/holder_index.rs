@@ -13,18 +13,21 @@ impl Ledger {
         if request.is_some_and(|request| self.is_indexed(request)) {
             return;
         }
+
         let previous = self.context.holder_index.remove(uid);
         let Some(request) = request else { return };
         let holdings: Vec<Holding> = self.holdings(request).collect();
         if holdings.is_empty() {
             return;
         }
+
         // Both can end a reservation although no slot was released.
         for holding in &holdings {
             if holding.is_long_running || previous.is_some() {
                 self.work_queue.pass(&holding.limit);
             }
         }
+
         let limits = &self.context.limits;
         let lease = |it: &Holding| limits.get(&it.limit)?.lease(uid);
         let lease = holdings.iter().find_map(lease);

@@ -73,15 +73,18 @@ impl Ledger {
         // Another controller may have been the leader in the meantime.
         self.recounts.invalidate_list();
         let was_follower = self.leadership.epoch.is_none();
+
         // Competing leaders raise their epochs continuously, so a raise must not delay lease expiry.
         if was_follower || self.leads() {
             self.context.term_start = self.context.now.tick;
         }
+
         self.leadership.epoch = Some(epoch);
         self.recheck_epochs();
         if !was_follower {
             return;
         }
+
         self.context
             .replacement_credits
             .on_term_start(self.context.now);
@@ -96,6 +99,7 @@ impl Ledger {
                 self.schedule_wait_event(uid);
             }
         }
+
         self.emit_quarantines();
         self.work_queue.requests(all);
         for key in self.context.limits.keys() {

@@ -53,12 +53,14 @@ impl Ledger {
         if self.loop_guard.total <= LOOKS_UNCOUNTED && self.loop_guard.suspended.is_empty() {
             return true;
         }
+
         let object = make_key();
         match self.loop_guard.suspended.get(&object) {
             Some(until) if *until > self.context.now.tick => return false,
             Some(_) => self.resume(&object),
             None => {}
         }
+
         let count = self.loop_guard.counts.entry(object.clone()).or_default();
         *count = count.saturating_add(1);
         let max = match object {

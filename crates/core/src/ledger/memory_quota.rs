@@ -110,6 +110,7 @@ impl Ledger {
         {
             return true;
         }
+
         self.stats.requests_beyond_bound = self.stats.requests_beyond_bound.saturating_add(1);
         // If the request is tracked later, it will appear newer than it is, so recounts can no
         // longer use the last list.
@@ -137,6 +138,7 @@ impl Ledger {
         if !self.has_quota() || view.is_gate_open() {
             return;
         }
+
         let old = tracked.footprint();
         let new = Footprint::of(view, &self.context.limits);
         let growth = Footprint {
@@ -144,6 +146,7 @@ impl Ledger {
             bytes: new.bytes.saturating_sub(old.bytes),
             ..new
         };
+
         // Small edits are exempt, because other controllers make them too.
         if growth.nominal_kb > 0
             && !self

@@ -125,6 +125,7 @@ impl Ledger {
             let Some(key) = cause.as_ref().and_then(Cause::limit) else {
                 continue;
             };
+
             let is_capacity = matches!(cause, Some(Cause::NoRoom(_) | Cause::Reserved(_)));
             let each = match shape.demand.get(key) {
                 Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) if is_capacity => {
@@ -209,6 +210,7 @@ impl Ledger {
         let sort_keys = sort_keys.flat_map(|key| self.context.in_grant_order(key));
         let sort_keys: BTreeMap<Uid, SortKey> =
             sort_keys.map(|it| (it.0.uid().clone(), it.0)).collect();
+
         // A request that is being granted has left its queue, so it is sorted by rank alone.
         let sort_key = |request: &Request| {
             let sort_key = sort_keys.get(&request.view().uid).cloned();
@@ -363,6 +365,7 @@ impl Ledger {
         if first.namespace != request.view().namespace {
             return Some("a request in another namespace".to_owned());
         }
+
         let name = request_name(first);
         Some(match shape.demand.get(key) {
             Some(Amount::Slots(slots) | Amount::Rate(slots)) => {

@@ -60,6 +60,7 @@ impl Ledger {
         let Some(request) = self.requests.get(uid) else {
             return;
         };
+
         let view = request.view();
         let Some(claim) = &view.claim else {
             return;
@@ -67,11 +68,13 @@ impl Ledger {
         let Some(reuse) = view.reuse() else {
             return;
         };
+
         // An order that was withdrawn during its grant has a lease until the abort is durable. A
         // try-once request must not fail on that lease.
         if claim.phase == ClaimPhase::Pending && !claim.release {
             return;
         }
+
         let granted = view.granted.iter().flat_map(|it| it.leases.iter());
         let mut allowed = reuse.allowed;
         for key in request.held() {
@@ -79,6 +82,7 @@ impl Ledger {
             let Some(lease) = limit.and_then(|limit| limit.lease(uid)) else {
                 continue;
             };
+
             let granted_lease = granted
                 .clone()
                 .find(|granted_lease| granted_lease.limit == *key);
@@ -104,6 +108,7 @@ impl Ledger {
             }
             allowed = allowed.min(self.context.pooled.allowed(key, uid).unwrap_or(allowed));
         }
+
         self.with_request(uid, |request, context, actions| {
             request.recall(allowed, context, actions);
         });
@@ -135,10 +140,12 @@ impl Ledger {
                 self.recall_units(key, excess, limit_itself);
             }
         }
+
         self.recall_overdue(blocked);
         if self.context.has_bug(LedgerBug::NoEarlyRecall) {
             return;
         }
+
         let mut highest = BTreeMap::new();
         for head in blocked.iter().take(RECALLS_PER_PASS_MAX) {
             self.recall_for(head, &mut needed, &mut highest);
@@ -167,6 +174,7 @@ impl Ledger {
                 *at = due.min(*at);
             }
         }
+
         let now = self.context.now.tick;
         for ((key, within), due) in earliest {
             let next = if due <= now {
@@ -192,10 +200,12 @@ impl Ledger {
             if self.context.has_bug(bug) {
                 continue;
             }
+
             let held = self.requests.get(&uid).into_iter().flat_map(|it| it.held());
             for key in held {
                 self.context.pooled.allow(key, &uid, allowed, now);
             }
+
             self.work_queue.request(&uid);
             // The patch may fail.
             let retry = now.after(RECALL_TIMEOUT);
@@ -221,10 +231,12 @@ impl Ledger {
         let Some(request) = self.requests.get(&head.uid) else {
             return;
         };
+
         let priority = request.view().priority;
         for shortfall in &head.shortfalls {
             highest.entry(shortfall.limit.clone()).or_insert(priority);
         }
+
         let requester_for = |shortfall: &Shortfall, context: &Context| RecallRequester {
             client: shape.client.as_ref(),
             priority,
@@ -235,6 +247,7 @@ impl Ledger {
                 even,
             }),
         };
+
         // A client that reuses claims gets slots for one acquisition at a time, which spreads slots
         // evenly.
         let count = match shape.client {
@@ -243,6 +256,7 @@ impl Ledger {
         };
         let count = Units::try_from(count).unwrap_or(1);
         let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
+
         // If any limit would stay full, slots recalled from the others would sit idle.
         let is_recallable = |shortfall: &Shortfall| {
             let key = &shortfall.limit;
@@ -255,6 +269,7 @@ impl Ledger {
             };
             sum([self.soon_free(key, requester), recallable, unrefilled].into_iter()) >= units(key)
         };
+
         let is_recallable = head.shortfalls.iter().all(is_recallable);
         // A client cannot recall its own claims. If fair sharing puts its order first, the requests
         // behind it can only proceed by recalling for it too.
@@ -263,6 +278,7 @@ impl Ledger {
         if !(is_recallable || goes_first && shape.client.is_some()) {
             return;
         }
+
         for shortfall in &head.shortfalls {
             let key = &shortfall.limit;
             let all = needed.entry((
@@ -346,12 +362,14 @@ impl Ledger {
         };
         let held = self.requests.get(&uid).map(|it| it.held().clone());
         let mut held = held.unwrap_or_default();
+
         // The claim has a lease on this limit, so `held` should already contain the key. Inserting
         // it guarantees that the caller's loop terminates.
         held.insert(key.clone());
         for key in &held {
             self.context.pooled.recall(key, &uid, is_paced, now);
         }
+
         self.work_queue.request(&uid);
         let deadline = now.after(RECALL_TIMEOUT);
         self.work_queue.wake(deadline, Timer::Level(key.clone()));

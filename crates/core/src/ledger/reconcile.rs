@@ -61,6 +61,7 @@ impl Ledger {
                 }
             }
         }
+
         self.recall(limits, &blocked);
 
         let wakeups = pass.wakeups();

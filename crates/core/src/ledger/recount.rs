@@ -128,6 +128,7 @@ impl Ledger {
         if !limit.can_recount() {
             return Some(WritePurpose::Plain);
         }
+
         let is_raising = match limit.recount() {
             RecountPhase::Done | RecountPhase::ListWanted => {
                 self.recounts.counting.remove(key);
@@ -218,6 +219,7 @@ impl Ledger {
             let Ask::Wants(wants) = &view.ask else {
                 continue;
             };
+
             let had_lease = tombstone.is_some_and(|tombstone| {
                 tombstone.holders.get(uid).is_some_and(|it| *it >= attempt)
             });
@@ -227,6 +229,7 @@ impl Ledger {
             if !is_grantable || !names_limit(view, wants, key) {
                 continue;
             }
+
             let is_older = listed_at.is_none_or(|at| request.first_seen() <= at);
             let maybe_granted = had_lease || !is_exhaustive;
             if wants.ignore_missing || is_older && maybe_granted {
@@ -248,6 +251,7 @@ impl Ledger {
         let Some(RecountPhase::Raising(mut remaining)) = recount else {
             return true;
         };
+
         // Only requests that are still waiting with the listed attempt need a raise.
         remaining.retain(|uid, listed| {
             let request = self.requests.get(uid);
@@ -277,6 +281,7 @@ impl Ledger {
         if let Some(fails) = request.is_abort_stuck(now) {
             return !fails;
         }
+
         let namespace = request.view().namespace.clone();
         let raising = self.recounts.raising.entry(namespace.clone()).or_default();
         if raising.len() < RECOUNT_RAISES_IN_FLIGHT {
@@ -284,6 +289,7 @@ impl Ledger {
             self.with_request(uid, Request::stop_for_recount);
             return true;
         }
+
         let blocked = self.recounts.blocked.entry(namespace).or_default();
         blocked.insert(key.clone());
         // If every in-flight raise is failing, there is no point in waiting for the namespace's
@@ -307,6 +313,7 @@ impl Ledger {
         let Some(request) = self.requests.get(uid) else {
             return;
         };
+
         let namespace = &request.view().namespace;
         if let Some(raising) = recounts.raising.get_mut(namespace) {
             raising.remove(uid);
@@ -326,6 +333,7 @@ impl Ledger {
                 }
             }
         }
+
         let blocked = recounts.blocked.get(namespace);
         let is_blocked = |key: &LimitKey| blocked.is_some_and(|keys| keys.contains(key));
         let named = request.referenced().iter();
@@ -349,6 +357,7 @@ impl Ledger {
                 uncounted.push((uid.clone(), new));
             }
         }
+
         for (uid, new) in uncounted {
             self.queue_lease(&uid, key, new);
         }

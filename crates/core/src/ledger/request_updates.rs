@@ -87,6 +87,7 @@ impl Ledger {
             self.work_queue.request(&uid);
             return;
         }
+
         // A lease would have made the request known, so nothing remains to be released.
         if view.end() == End::Confirmed && !view.needs_cleanup() {
             return;
@@ -97,6 +98,7 @@ impl Ledger {
             }
             self.schedule_wait_event(&uid);
         }
+
         let request = Box::new(Request::new(view, now));
         self.requests.insert(uid.clone(), request);
         self.charge_memory(&uid);
@@ -148,6 +150,7 @@ impl Ledger {
         if terminated && !self.requests.contains_key(&uid) {
             return;
         }
+
         self.observe_request(view);
         if let Some(request) = self.requests.get_mut(&uid) {
             request.on_left_watch(version, self.context.now.tick);
@@ -178,6 +181,7 @@ impl Ledger {
         let Some(request) = self.requests.get_mut(uid) else {
             return;
         };
+
         match found {
             Found::Present(view) if view.uid == *uid => {
                 if request.on_read_found(&view, now) {

@@ -26,6 +26,7 @@ impl Ledger {
             workers,
             totals,
         };
+
         let Some(limit) = self.context.limits.get_mut(key) else {
             return;
         };
@@ -37,6 +38,7 @@ impl Ledger {
             // itself.
             self.work_queue.pass(key);
         }
+
         self.work_queue.requests(next.dropped);
         if next.needs_pacing {
             let paced_at = self.write_pacer.schedule_cosmetic(self.context.now.tick);

@@ -82,6 +82,7 @@ impl Timers {
         if let Timer::Reservation(key) = &timer {
             self.reservations.remove(key);
         }
+
         if let Some(uid) = timer.request()
             && let Some(ticks) = self.by_request.get_mut(uid)
         {

@@ -47,6 +47,7 @@ impl Ledger {
         if !limit.is_deleting() {
             self.register_busy_workers(key, &mut workers);
         }
+
         let free = family.workers_max.saturating_sub(workers.len());
         if free > 0 && !limit.is_deleting() {
             let mut waiting: Vec<_> = self.unregistered_workers(key, &workers).collect();
@@ -109,6 +110,7 @@ impl Ledger {
                 self.apply_child_action(&key, action);
             }
         }
+
         let limit = self.context.limits.get_mut(family);
         if limit.is_some_and(|it| it.set_can_replace_workers(evictions.suffice)) {
             // A pass updates the limit that is recorded as blocking each request.
@@ -139,6 +141,7 @@ impl Ledger {
                 active = active.saturating_add(1);
             }
         }
+
         let available = max.saturating_sub(active);
         // Stop counting early, because thousands of workers may be waiting.
         let waiting = self.unregistered_workers(family, registered);

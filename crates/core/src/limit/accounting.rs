@@ -139,6 +139,7 @@ impl Limit {
         for (namespace, amount) in durable.chain(pending) {
             usage.add(namespace, amount);
         }
+
         let sent = in_flight
             .into_iter()
             .flat_map(|in_flight| &in_flight.removes);
@@ -214,6 +215,7 @@ impl Limit {
         if is_sent || queued.is_some_and(|it| it.retained.is_none()) {
             return false;
         }
+
         let was_queued = queued.is_some();
         let needs_recompute = was_queued || self.adds.contains_key(uid) || self.may_write(uid);
         if !needs_recompute {
@@ -226,6 +228,7 @@ impl Limit {
                 self.usage.draining = self.usage.draining.saturating_add(units);
             }
         }
+
         let release = PendingRelease {
             lease,
             used,
@@ -248,6 +251,7 @@ impl Limit {
         let Some(lease) = lease.cloned() else {
             return false;
         };
+
         let in_flight = self.write.in_flight();
         let is_sent = in_flight.is_some_and(|it| it.removes.contains_key(uid));
         let is_less = self
@@ -256,6 +260,7 @@ impl Limit {
         if is_sent || !is_less || self.adds.contains_key(uid) || self.may_write(uid) {
             return false;
         }
+
         let release = PendingRelease {
             lease,
             used: true,

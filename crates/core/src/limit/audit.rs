@@ -37,6 +37,7 @@ impl Limit {
         let Some(status) = self.cached.as_ref().and_then(|cached| cached.status.read()) else {
             return;
         };
+
         let mut holders: BTreeMap<&Uid, u128> = BTreeMap::new();
         let mut namespaces: BTreeMap<&Uid, (&Name, bool)> = BTreeMap::new();
         for lease in status.leases.iter().chain(&status.adopted) {
@@ -45,6 +46,7 @@ impl Limit {
             }
             namespaces.insert(&lease.uid, (&lease.namespace, lease.amount.is_rate()));
         }
+
         let in_flight = self.write.in_flight();
         let sent = in_flight
             .into_iter()
@@ -57,6 +59,7 @@ impl Limit {
                 holders.insert(uid, size(amount));
             }
         }
+
         let sent = in_flight.into_iter().flat_map(|in_flight| &in_flight.adds);
         for (uid, new) in self.adds.iter().chain(sent) {
             if let Entry::Vacant(entry) = holders.entry(uid) {
@@ -64,6 +67,7 @@ impl Limit {
                 namespaces.insert(uid, (&new.lease.namespace, new.lease.amount.is_rate()));
             }
         }
+
         let mut sums: BTreeMap<&Name, u128> = BTreeMap::new();
         for (uid, units) in &holders {
             if let Some((namespace, false)) = namespaces.get(uid) {
@@ -71,6 +75,7 @@ impl Limit {
                 *sum = sum.saturating_add(*units);
             }
         }
+
         let counted = self.usage.by_namespace.iter().filter(|(_, sum)| **sum > 0);
         if !counted
             .map(|(namespace, sum)| (namespace, u128::from(*sum)))
@@ -81,6 +86,7 @@ impl Limit {
                 format!("{key} has incorrect usage by namespace: {:?}", self.usage),
             ));
         }
+
         let total: u128 = holders.values().sum();
         let usage = &self.usage;
         if total != u128::from(usage.units) || holders.len() != usage.holders {
@@ -90,6 +96,7 @@ impl Limit {
                 format!("{key} has {usage:?}, expected {total} units and {count} holders"),
             ));
         }
+
         let sent = in_flight
             .into_iter()
             .flat_map(|in_flight| &in_flight.removes);
@@ -130,6 +137,7 @@ impl Limit {
         let Some(in_flight) = self.write.in_flight() else {
             return;
         };
+
         let grants = in_flight
             .adds
             .values()
@@ -137,6 +145,7 @@ impl Limit {
         if !grants || in_flight.base != cached.version {
             return;
         }
+
         let written = &in_flight.write.status;
         let leases = written.leases.iter().chain(&written.adopted);
         let held: u128 = leases.map(|it| size(it.amount)).sum();
@@ -172,6 +181,7 @@ impl Limit {
         let Some(status) = self.status() else {
             return;
         };
+
         let is_released = |uid: &Uid| {
             let sent = self.write.in_flight().and_then(|it| it.removes.get(uid));
             let release = self.removes.get(uid).or(sent);
@@ -193,6 +203,7 @@ impl Limit {
                 granting.entry(uid).or_insert(size(new.lease.amount));
             }
         }
+
         let used: BTreeSet<&Name> = holders.iter().flat_map(|lease| lease.names()).collect();
         let is_free = |name: &&Name| !used.contains(name) && !names.paused().contains_key(*name);
         let free = names.in_service(self.capacity()).iter().filter(is_free);
@@ -223,12 +234,14 @@ impl Limit {
         if in_flight.base != cached.version {
             return;
         }
+
         let written = &in_flight.write.status;
         let mut counts: BTreeMap<&Name, usize> = BTreeMap::new();
         for name in written.entries().flat_map(Lease::names) {
             let count = counts.entry(name).or_default();
             *count = count.saturating_add(1);
         }
+
         let is_valid = |name: &Name| {
             counts.get(name) == Some(&1)
                 && names.is_in_service(name, self.capacity())
@@ -253,6 +266,7 @@ impl Limit {
         let Some(status) = self.cached.as_ref().and_then(|cached| cached.status.read()) else {
             return;
         };
+
         let mut listed: Vec<&Uid> = status.leases.iter().map(|lease| &lease.uid).collect();
         listed.extend(status.adopted.iter().map(|lease| &lease.uid));
         listed.sort();
@@ -263,6 +277,7 @@ impl Limit {
                 format!("{key} has a holder index that differs from its status"),
             ));
         }
+
         let exclusive =
             |uid: &Uid| self.held.get(uid).map(|it| it.amount) == Some(Amount::Exclusive);
         if self.key.kind == LimitKind::Limit && self.held.keys().any(exclusive) {

@@ -57,6 +57,7 @@ impl Limits {
             let next = self.0.range(first..).next().map(|(key, _)| key);
             next.filter(|key| key.kind == kind)
         };
+
         // Appending NUL yields the smallest name that sorts after this namespace.
         let after = move |last: &&LimitKey| from(format!("{}\0", last.namespace).into());
         let namespaces = std::iter::successors(from("".into()), after).take(max_namespaces);

@@ -109,10 +109,12 @@ impl Limit {
             paused_held: 0,
             renamed: 0,
         };
+
         let durable = |uid| self.retained_amount(uid).and(self.lease(uid));
         for lease in self.held.keys().filter_map(durable) {
             usage.add(lease);
         }
+
         let sent = self
             .write
             .in_flight()

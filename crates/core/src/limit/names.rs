@@ -173,6 +173,7 @@ impl Limit {
                 *is_free = false;
             }
         }
+
         let cursor = next.next_name.and_then(|it| usize::try_from(it).ok());
         let cursor = cursor.filter(|it| *it < in_service.len()).unwrap_or(0);
         let order = (cursor..in_service.len()).chain(0..cursor);
@@ -193,6 +194,7 @@ pub(super) fn move_conflicts_to_adopted(next: &mut LimitState, first: usize) {
     if added.iter().all(|lease| lease.slot_names.is_none()) {
         return;
     }
+
     let added = next.leases.split_off(first);
     let mut taken: BTreeSet<Name> = next.entries().flat_map(Lease::names).cloned().collect();
     for lease in added {

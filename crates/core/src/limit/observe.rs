@@ -42,6 +42,7 @@ impl Limit {
             || cached.and_then(owner_of) != owner_of(&object)
             || cached.and_then(admits_of) != admits_of(&object)
             || cached.is_some_and(has_startup) != has_startup(&object);
+
         // Claims must be resolved again, because a named limit grants only one copy.
         delta.is_reshaped |= self.void_unnamed_grants(&object);
         let was_named_family = self.is_named_family();
@@ -49,6 +50,7 @@ impl Limit {
             self.reset_incarnation(&mut delta);
             self.unwatched_since = Some(now);
         }
+
         self.reindex(&object, &mut delta);
         self.worker.family_quarantine = family_quarantine;
         let cached = self.cached.as_ref();
@@ -63,6 +65,7 @@ impl Limit {
                     || cached.set_aside != object.set_aside
                     || units_outside(cached) != units_outside(&object)
             });
+
         let was_quarantined = self.quarantine().is_some();
         let recounted = self.update_recount(&object, is_edited, process);
         self.bucket = self.bucket_for(&object, now);
@@ -83,11 +86,13 @@ impl Limit {
         let (was_counted, was_open) = self.status().map(flags).unwrap_or_default();
         let status = object.status.read();
         let (is_counted, is_open) = status.map(|status| flags(status)).unwrap_or_default();
+
         // The holders of the previous incarnation matter only to the first recount. A recount after
         // `open` covers all requests.
         if is_counted || is_open {
             self.tombstone = None;
         }
+
         // The limit may have been Disabled since a recount started, perhaps too briefly to be
         // observed. Pods may then have been let through, which makes that recount's list stale.
         // Pods are let through only after a status sets `open`, so an edit matters only if another
@@ -96,6 +101,7 @@ impl Limit {
         let missed = is_edited && leader != Some(process);
         let starts =
             !is_counted && (was_counted || self.is_counted() || (is_open && !was_open) || missed);
+
         // A holder found running during the recount's final write is missing from that write, so it
         // must be reconciled again.
         let completed = is_counted && !self.is_counted();
@@ -131,6 +137,7 @@ impl Limit {
             let unregistered = previous.workers.difference(&status.workers);
             delta.unregistered.extend(unregistered.cloned());
         }
+
         let mut held = BTreeMap::new();
         for lease in status.entries() {
             if !self.held.contains_key(&lease.uid) {
@@ -139,6 +146,7 @@ impl Limit {
             held.entry(lease.uid.clone())
                 .or_insert_with(|| Arc::new(lease.clone()));
         }
+
         let old = std::mem::replace(&mut self.held, held);
         // A lease makes a tentative one redundant, unless the holder may be using other names.
         self.adds.retain(|uid, new| {
@@ -196,6 +204,7 @@ impl Limit {
         self.reset_incarnation(&mut delta);
         let cached = self.cached.take();
         delta.manual_quarantine = cached.is_some_and(|cached| cached.set_aside.is_some());
+
         // A tombstone without holders is retained only if a request names the limit.
         let matters = |it: &Tombstone| !it.holders.is_empty() || !self.named_by.is_empty();
         self.tombstone = tombstone.filter(matters);

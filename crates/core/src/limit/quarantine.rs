@@ -28,6 +28,7 @@ impl Limit {
             let key = family.map_or_else(|| own.clone(), |(family, _)| family);
             return Some(Quarantine::Manual(reason, key));
         }
+
         if self.suspended {
             let cause = "the controller detected a reconcile loop on this object. This is a bug in Sluice; the controller will retry within a minute";
             return Some(Quarantine::Invalid(cause.into()));
@@ -36,6 +37,7 @@ impl Limit {
             let cause = format!("invalid spec: {cause}");
             return Some(Quarantine::Invalid(cause.into()));
         }
+
         let cause = match &cached.status {
             Parsed::Broken(cause) => format!("cannot parse status: {cause}"),
             Parsed::Read(status) => self.unusable_reason(status)?,
@@ -78,6 +80,7 @@ impl Limit {
             .last_conditions
             .as_ref()
             .map(|it| Arc::clone(&it.conditions));
+
         // The conditions of an unparsable status are unknown, so assume the ones that were last
         // sent.
         let current = match &cached.status {
@@ -88,6 +91,7 @@ impl Limit {
         if conditions == current || sent_version == Some(cached.version) {
             return None;
         }
+
         let write = LimitConditions {
             limit: self.key.clone(),
             uid: cached.uid.clone(),

@@ -332,6 +332,7 @@ impl Limit {
                 rate,
             };
         }
+
         if let Some(decay) = decay {
             bucket.level = bucket.level.rescaled(decay);
         }

@@ -51,12 +51,14 @@ impl Limit {
             self.settling_written_at = None;
             return;
         };
+
         let interval = Span(first.since(now).0 / CHECKPOINT_DIVISOR).max(SETTLING_NOTED_EVERY_MIN);
         let due = self.settling_written_at.get_or_insert(now).after(interval);
         if due > now && !self.has_outdated_linger(now) {
             result.wakes.push(due);
             return;
         }
+
         self.settling_written_at = Some(now);
         for lease in next.leases.iter_mut().chain(&mut next.adopted) {
             if let Some(at) = self.settling.get(&lease.uid) {

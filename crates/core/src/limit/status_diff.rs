@@ -46,6 +46,7 @@ impl StatusDiff {
             conditions,
             extra,
         } = base;
+
         let same_holders = *leases == next.leases
             && *adopted == next.adopted
             && *last_token == next.last_token
@@ -59,6 +60,7 @@ impl StatusDiff {
             && *extra == next.extra
             // A worker that is no longer needed may stay in the status for a while.
             && next.workers.is_subset(workers);
+
         let same_cosmetic = *in_use == next.in_use
             && *observed_generation == next.observed_generation
             && (*conditions == next.conditions || conditions_match(base, next))

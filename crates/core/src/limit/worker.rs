@@ -131,6 +131,7 @@ impl Limit {
         if let Some(at) = self.no_write_before(now) {
             return ChildAction::Wait(at);
         }
+
         let family = FamilyRef {
             units: desired.spec.capacity,
             is_overridden: desired.is_overridden,
@@ -174,6 +175,7 @@ impl Limit {
             self.worker.family_read_for = Some(cached.version);
             return Some(ChildAction::ReadFamily);
         }
+
         let is_current = !owner.is_orphaned() && owner.generation == family.generation;
         let assigned = owner.units.or(is_current.then_some(family.units));
         let is_override_resized = desired.is_overridden && assigned != Some(family.units);
@@ -187,6 +189,7 @@ impl Limit {
         spec.capacity = family.manual_units.unwrap_or(family.units);
         constrain_worker_spec(&mut spec, cached.spec.read());
         let differs = cached.spec.read() != Some(&spec);
+
         // An earlier release did not record the override, which matters only for a manual scale.
         let is_recorded = owner.manual_units == family.manual_units
             && (family.manual_units.is_none()
@@ -194,6 +197,7 @@ impl Limit {
         if cached.deleting || is_current && !differs && is_recorded {
             return None;
         }
+
         let is_edited = differs && is_current && assigned == Some(family.units);
         let write = Box::new(ChildWrite::Update {
             limit: self.key.clone(),
@@ -233,6 +237,7 @@ impl Limit {
             // A new object would lose track of the slots that await refill.
             || self.unrefilled(now) > 0
             || cached.deleting;
+
         let idle = cached.spec.read().and_then(|spec| spec.idle);
         let after = match &cached.owner {
             _ if busy => None,
@@ -247,10 +252,12 @@ impl Limit {
             let empty_at = self.empty_at().filter(|at| *at > now);
             return empty_at.map_or(ChildAction::Nothing, ChildAction::Wait);
         };
+
         let at = self.worker.idle_since.get_or_insert(now).after(after);
         if at > now {
             return ChildAction::Wait(at);
         }
+
         self.worker.is_being_written = true;
         self.worker.deleting = Some(cached.uid.clone());
         ChildAction::Write(Box::new(ChildWrite::Delete {

@@ -81,6 +81,7 @@ impl Limit {
         let Some(base) = self.status() else {
             return result;
         };
+
         let uid = cached.uid.clone();
         let version = cached.version;
         let generation = cached.generation;
@@ -90,6 +91,7 @@ impl Limit {
             // After a backup is restored, previously issued tokens may be missing from the status.
             self.tokens_from = Token(context.latest.0);
         }
+
         let mut draft = WriteDraft::default();
         self.add_releases(context, &mut next, &mut draft);
         self.add_adoptions(context, &mut next, &mut draft);
@@ -101,11 +103,13 @@ impl Limit {
         if self.is_named() {
             next.schema = NAMES_SCHEMA;
         }
+
         self.add_settling(context, &mut next, &mut result);
         self.describe(context, &mut next);
         for uid in &draft.dropped {
             self.cancel(uid);
         }
+
         result.dropped = draft.dropped;
         if context.purpose == WritePurpose::Plain {
             let urgency = self.urgency(&next, context, &mut result);
@@ -119,6 +123,7 @@ impl Limit {
                 return result;
             }
         }
+
         let batch = batch_id(context);
         next.schema = next.format();
         next.epoch = context.epoch;
@@ -162,6 +167,7 @@ impl Limit {
                 drained = drained.saturating_add(release.units());
             }
         }
+
         next.level = self.next_level(drained, context.now.tick);
         let stays = |lease: &mut Lease| {
             let retained = match self.removes.get(&lease.uid) {
@@ -193,6 +199,7 @@ impl Limit {
             let release = self.removes.get(uid);
             let has_terminated = release
                 .is_some_and(|it| it.retained.is_none() && it.lease.attempt == new.lease.attempt);
+
             // The limit may have become a startup limit since the adoption was queued.
             if has_terminated || new.is_void || !self.adopts(new.lease.kind) {
                 draft.dropped.push(uid.clone());
@@ -201,6 +208,7 @@ impl Limit {
             if new.is_unconfirmed {
                 continue;
             }
+
             let token = token.if_plausible(context.latest);
             floor = floor.max(token);
             next.leases.retain(|other| other.uid != *uid);
@@ -211,6 +219,7 @@ impl Limit {
             });
             draft.adds.insert(uid.clone());
         }
+
         let first_added = next.leases.len();
         // All or none go to `leases`, which must not grow beyond the capacity.
         let more = sum(adopted.iter().map(|lease| lease.amount.units()));
@@ -227,6 +236,7 @@ impl Limit {
                 draft.adds.remove(&lease.uid);
             }
         }
+
         if context.purpose == WritePurpose::CountRunning {
             // An earlier write may have added running holders without raising `last_token`,
             // because the limit was over its capacity.
@@ -267,6 +277,7 @@ impl Limit {
             Some(ReusePurpose::Takeover) => true,
             Some(ReusePurpose::Rate) | None => false,
         };
+
         let reused = self
             .adds
             .values()
@@ -280,6 +291,7 @@ impl Limit {
             if draft.adds.len() >= self.write.batch_max() {
                 break;
             }
+
             let after = used.saturating_add(new.lease.amount.units());
             // The grant was planned before the decay was removed from the spec.
             let never_refills = new.lease.amount.is_rate() && self.decay().is_none();

@@ -31,6 +31,7 @@ impl Limit {
         let Some(in_flight) = in_flight.filter(|it| it.write.batch == *batch) else {
             return WriteFollowUp::Ignore;
         };
+
         match outcome {
             WriteOutcome::Applied(object) => return WriteFollowUp::Applied(object),
             WriteOutcome::Unknown => return self.resend(),
@@ -61,6 +62,7 @@ impl Limit {
             new.is_some_and(|new| new.running_token.is_some())
         };
         let adopted = self.new_adoptions(&in_flight, &in_flight.write.status);
+
         // An adoption may free a name that its holder was listed with, or take the name of a pooled
         // claim, so it affects the queue and the other holders.
         let adopts_names = self.is_named() && in_flight.adds.keys().any(is_adopted);
@@ -70,6 +72,7 @@ impl Limit {
             holders.extend(self.holders().cloned());
             conflicts = names::conflicts(&in_flight.write.status, is_adopted);
         }
+
         let settled = !adopts_names && self.is_confirmed_by(&in_flight, object);
         self.write.on_applied(now);
         self.open_wanted &= !in_flight.write.status.open;
@@ -77,6 +80,7 @@ impl Limit {
         if !self.is_newer(object) {
             self.recompute_usage();
         }
+
         holders.extend(in_flight.adds.into_keys());
         holders.extend(in_flight.removes.into_keys());
         Some(Applied {

@@ -37,10 +37,12 @@ impl Limit {
         };
         let now = context.now.tick;
         let mut diff = StatusDiff::between(base, next);
+
         // A family's `taken` changes without its level.
         if diff == StatusDiff::Nothing && context.totals.is_some() && base.taken != next.taken {
             diff = StatusDiff::Cosmetic;
         }
+
         let is_used = next.level.is_some() || base.level.is_some();
         let crosses_zero = next.waiting == 0 || base.waiting == 0;
         let ours = base
@@ -58,6 +60,7 @@ impl Limit {
         if write_cosmetic {
             return self.paced_urgency(now);
         }
+
         if diff != StatusDiff::Nothing {
             result.wakes.push(due);
         }
@@ -69,6 +72,7 @@ impl Limit {
         let Some(refresh_at) = self.next_refresh_at(base.level) else {
             return WriteUrgency::Nothing;
         };
+
         let due = due.max(refresh_at);
         if due > now {
             result.wakes.push(due);

@@ -59,6 +59,7 @@ impl Context {
         {
             return Blockers::LongRunning;
         }
+
         // The reservation of a request for one limit does not depend on overtakers.
         if shape.demand.len() == 1
             || shortfalls.is_empty()
@@ -90,6 +91,7 @@ impl Context {
         let Some(limit) = self.limits.get(key).filter(|it| !it.is_disabled()) else {
             return false;
         };
+
         let Some(amount) = shape.demand.get(key) else {
             return false;
         };
@@ -151,6 +153,7 @@ impl Context {
                 }
                 continue;
             }
+
             for (holder, member) in group.holders.iter().rev() {
                 let Some(left) = counts_for(holder, member.units, member.granted_at) else {
                     break;

@@ -38,6 +38,7 @@ impl Context {
                 }
                 first.get_or_insert(cause);
             }
+
             if limit.is_some_and(Limit::is_named) {
                 names = names.saturating_add(amount.units());
                 if names > REQUEST_NAMES_MAX {
@@ -73,6 +74,7 @@ impl Context {
         if spec.family.is_some() {
             return Some(Cause::ChildPending(key.clone()));
         }
+
         let has_lease = resuming.is_some_and(|uid| limit.lease(uid).is_some());
         match spec.mode {
             Mode::Disabled => return None,
@@ -85,6 +87,7 @@ impl Context {
         if limit.exceeds_share(amount) {
             return Some(Cause::ExceedsShare(key.clone()));
         }
+
         if amount.units() > spec.capacity {
             return Some(Cause::ExceedsLimit(key.clone()));
         }
@@ -157,6 +160,7 @@ impl Context {
         if let Some(cause) = self.share_exhausted(shape) {
             return Some(cause);
         }
+
         let now = self.now.tick;
         let limits = || {
             let demand = effective_demand(shape, self);
@@ -272,10 +276,12 @@ impl Context {
         if is_usable(&other) {
             return Some(other_kind(&other));
         }
+
         let mut elsewhere = self.limits.namesakes(missing, SEARCHED_MAX);
         if let Some(found) = elsewhere.find(|key| is_usable(key)) {
             return Some(in_namespace(found));
         }
+
         let siblings = self.limits.siblings(missing).take(COMPARED_MAX);
         let mut similar =
             siblings.filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
@@ -310,6 +316,7 @@ impl Context {
         {
             return format!("{key} does not exist; {suggestion}").into();
         }
+
         if let Cause::BackingOff(key) = cause
             && let Some(back_off) = self.back_off_of(key, namespace)
         {
@@ -321,6 +328,7 @@ impl Context {
             };
             return format!("{} ({claim})", cause.sentence()).into();
         }
+
         let holders = holders.suffix(cause.limit());
         if let Cause::NamespaceFull(_) = cause {
             return WaitMessage {
@@ -336,6 +344,7 @@ impl Context {
         else {
             return cause.sentence().into();
         };
+
         let Some(limit) = self.limits.get(key) else {
             return cause.sentence().into();
         };
@@ -350,6 +359,7 @@ impl Context {
                 requested.map(|requested| too_large(key, requested.units(), limit.capacity()));
             return format!("{}{suffix}", text.unwrap_or_else(|| cause.sentence())).into();
         }
+
         let ahead = if let QueueState::Queued(id, rank) = state
             && knows_all
         {
@@ -373,6 +383,7 @@ impl Context {
             reserver,
             own: is_fair.then(|| limit.taken_by(namespace)),
         };
+
         let mut message = explain(cause, &wait_context);
         message.text.extend([holders, suffix]);
         message

@@ -130,6 +130,7 @@ impl LimitHolders {
                 granted_at,
             });
         }
+
         let units = if holding.is_long_running {
             self.long_running_units = self.long_running_units.saturating_add(holding.units);
             self.long_running.entry(namespace).or_default()

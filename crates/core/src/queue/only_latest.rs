@@ -66,11 +66,13 @@ impl OnlyLatestIndex {
         if !self.keys.contains_key(uid) {
             self.keys.insert(uid.clone(), key.clone());
         }
+
         let group = self.groups.entry(key).or_default();
         group.requests.insert(uid.clone());
         if created.is_none() || created <= group.created {
             return BTreeSet::new();
         }
+
         group.created = created;
         let others = group.requests.iter().filter(|other| *other != uid);
         others.cloned().collect()

@@ -30,12 +30,14 @@ impl Context {
                 })
             });
         }
+
         let blockers = self.recorded_blockers(*id, rank)?;
         let per_limit = keys.filter_map(|key| self.overtaking_in(key, *id, rank, blockers));
         let Some(widest) = per_limit.max_by_key(|it| (it.by, it.until.is_none(), it.until)) else {
             let is_overtaken = matches!(blockers, Blockers::Overtakers { .. });
             return is_overtaken.then_some(Protection::AfterOvertaking);
         };
+
         Some(match (widest.by, blockers) {
             (Overtakers::AnyPriority, Blockers::LongRunning) => {
                 Protection::BesideLongRunning(widest)

@@ -68,6 +68,7 @@ impl PooledClaims {
             }
             claim.since = known.since;
         }
+
         let is_new = known.is_none();
         pool.set(uid, Some(claim));
         is_new
@@ -168,6 +169,7 @@ impl PooledClaims {
             let order = (lower, !is_spared, count, Reverse(claim.since), Reverse(uid));
             (!is_spared || !fits_after_refill).then_some(order)
         });
+
         let Some((lower, _, count, Reverse(since), Reverse(uid))) = candidates.max() else {
             return RecallChoice::None;
         };
@@ -314,6 +316,7 @@ impl LimitPool {
             self.allotted
                 .extend((units > 0).then_some((namespace, units)));
         }
+
         let added = claim.as_ref().map(|it| (it.client.clone(), it.usable()));
         let previous = match claim {
             Some(claim) => self.claims.insert(uid.clone(), claim),
@@ -324,6 +327,7 @@ impl LimitPool {
             let count = self.copies_by_client.entry(client).or_default();
             *count = count.saturating_add(copies);
         }
+
         if let Some((client, copies)) = removed
             && let Some(count) = self.copies_by_client.get_mut(&client)
         {

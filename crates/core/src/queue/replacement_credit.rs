@@ -57,6 +57,7 @@ impl ReplacementCredits {
             self.next_sweep_at = now.after(REPLACED_WITHIN);
             self.units.retain(|_, credit| credit.expires_at > now);
         }
+
         let key = CreditKey {
             limit: limit.clone(),
             namespace: pod.namespace.clone(),
@@ -105,6 +106,7 @@ impl ReplacementCredits {
         {
             return Units::MAX;
         }
+
         let key = CreditKey {
             limit: limit.clone(),
             namespace: namespace.clone(),

@@ -52,6 +52,7 @@ impl Sessions {
         else {
             return;
         };
+
         let member = Member {
             session: (view.namespace.clone(), claim.user.clone(), session.clone()),
             written: ClientFields {
@@ -65,6 +66,7 @@ impl Sessions {
         if previous == Some(&member) {
             return;
         }
+
         let session = self.sessions.entry(member.session.clone()).or_default();
         session.claims = session.claims.saturating_add(1);
         if previous.is_none_or(|it| it.written != member.written || it.session != member.session) {

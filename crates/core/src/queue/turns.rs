@@ -82,6 +82,7 @@ impl Context {
         let Some(granted) = self.queues.head(id) else {
             return;
         };
+
         let limits = self.fair_limits(shape);
         let others = limits.flat_map(|key| self.queues.of_limit(key));
         let bypassed = others.filter_map(|(id, other)| {

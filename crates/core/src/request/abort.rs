@@ -89,6 +89,7 @@ impl Request {
         let Some(from) = self.view.attempt else {
             return;
         };
+
         let leases = self.attempts(context).map(|(_, attempt)| attempt);
         let highest = leases.fold(from, Attempt::max);
         let to = match reason {
@@ -106,6 +107,7 @@ impl Request {
         if to <= from {
             return;
         }
+
         if reason == AbortReason::TimedOut && !self.is_claim() {
             self.record_timeout_cause(context);
         }
@@ -120,6 +122,7 @@ impl Request {
         };
         self.claim.ahead = message.ahead;
         let rejection = self.retry_mut().and_then(|retry| retry.message.take());
+
         // A recount starts with a write of our epoch and a consistent list, so no further reads are
         // needed.
         let is_proven = reason == AbortReason::Recount;
@@ -166,6 +169,7 @@ impl Request {
             self.complete_abort(context, actions);
             return;
         }
+
         // The API server is responding, but the attempt cannot be raised. Report the cause on the
         // request; only an operator can free its slots.
         if let Some(id) = self.queue_state.shape()
@@ -187,6 +191,7 @@ impl Request {
         let Phase::Aborting(abort) = &mut self.phase else {
             return;
         };
+
         abort
             .unconfirmed
             .retain(|key| context.limits.existing(key).is_some());
@@ -198,6 +203,7 @@ impl Request {
         let Some(gate) = self.view.gates.ours else {
             return;
         };
+
         if !abort.unconfirmed.is_empty() {
             return;
         }
@@ -261,6 +267,7 @@ impl Abort {
         if self.to != Attempt::TimedOut {
             return ClaimAction::RaiseAttempt { from, to: self.to };
         }
+
         let (phase, reason) = match &self.reason {
             AbortReason::Denied(cause) => (ClaimPhase::Denied, cause.reason()),
             AbortReason::Edited

@@ -45,6 +45,7 @@ impl Request {
         {
             return None;
         }
+
         let is_written = limit.lease(self.uid()).is_some();
         if !is_written && !context.serves(key, &self.view.namespace) {
             return None;
@@ -55,11 +56,13 @@ impl Request {
             let attempt = self.view.attempt.unwrap_or(Attempt::Number(0));
             return self.lease_of(limit, amount, attempt, Token(0), None);
         };
+
         let mut leases = granted.leases.iter();
         if let Some(lease) = leases.clone().find(|lease| lease.limit == *key) {
             let names = lease.valid_names();
             return self.lease_of(limit, lease.amount, granted.attempt, lease.token, names);
         }
+
         // The holder never received a token from the limit that it was moved to, but it is still
         // using its names.
         let moved = leases.find(|lease| self.moved_to(lease, context).as_ref() == Some(key))?;
@@ -79,6 +82,7 @@ impl Request {
         if amount.is_rate() || !limit.adopts(self.view.kind()) {
             return None;
         }
+
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);
         let lease = Lease {
             // Without our finalizer, a pod may vanish while it is still running.
@@ -141,6 +145,7 @@ impl Request {
                 self.cancel_tentative(&key, limit, actions);
                 continue;
             };
+
             let active = limit.spec().is_some_and(|it| it.mode != Mode::Disabled);
             let has_tentative = limit.is_unconfirmed(self.uid());
             let queued =
@@ -152,6 +157,7 @@ impl Request {
             if !limit.is_counted() || !active || queued || counted {
                 continue;
             }
+
             let is_certain = self.presence.is_confirmed_alive() || self.has_moved(&key);
             is_tentative |= !is_certain;
             if is_certain || !has_tentative {
@@ -163,6 +169,7 @@ impl Request {
                 actions.push(Action::QueueLease(key, new));
             }
         }
+
         if is_tentative {
             self.request_read(context, actions);
         }
@@ -217,6 +224,7 @@ impl Request {
             let demand = resolve(&self.view, context).into_demand();
             return demand.get(worker).is_some_and(|amount| !amount.is_rate());
         };
+
         let mut held = granted
             .leases
             .iter()
@@ -293,6 +301,7 @@ impl Request {
                 && limit.is_some_and(is_counted)
                 && self.moved_to(lease, context).is_none()
         };
+
         let is_recorded = |key: &LimitKey| {
             granted.leases.iter().any(|lease| lease.limit == *key)
                 || families(granted).any(|it| it == *key)

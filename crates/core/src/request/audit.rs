@@ -20,6 +20,7 @@ impl Request {
                 }
             }
         }
+
         let granting = matches!(self.queue_state, QueueState::Granting(_));
         let planning = matches!(self.phase, Phase::Acquiring(_) | Phase::OpeningGate(..));
         if planning != granting {

@@ -115,6 +115,7 @@ impl Request {
             self.claim.confirmed.clear();
             return None;
         };
+
         if let Cause::NotFound(key)
         | Cause::ExceedsLimit(key)
         | Cause::ExceedsShare(key)
@@ -125,6 +126,7 @@ impl Request {
         {
             return Some(Err(key.clone()));
         }
+
         // The watch may not have delivered the worker's family yet.
         if let Cause::NotFound(key) = &cause
             && let Some((family, _)) = key.parent()
@@ -145,12 +147,14 @@ impl Request {
             .queue_state
             .shape()
             .and_then(|id| context.queues.shape(id));
+
         // This applies even if the claim would wait for missing limits, because waiting would not
         // help.
         let without_decay = shape.and_then(|shape| context.without_decay(shape));
         if without_decay.is_some() || !wants.deny_missing {
             return without_decay;
         }
+
         let Some(shape) = shape else {
             return match &self.queue_state {
                 // The claim references a family without a worker, or a worker name that is invalid
@@ -169,6 +173,7 @@ impl Request {
                 | QueueState::Granting(_) => None,
             };
         };
+
         let cause = context.obstacle(shape, Some(self.uid()))?;
         let denies = if let Cause::ExceedsLimit(key) = &cause {
             // A limit may be scaled to 0 temporarily, so wait for it.
@@ -259,6 +264,7 @@ impl Request {
             let written = written.unwrap_or_default();
             return written.minus(fixed.expiry()).max(lock_delay);
         }
+
         let minimum = LeaseTerms {
             lock_delay,
             ..fixed
@@ -291,6 +297,7 @@ impl Request {
         if !was_granted || claim.release {
             return None;
         }
+
         let may_be_recounted = granted.leases.iter().any(|lease| {
             let limit = context.limits.get(&lease.limit);
             let same = limit
@@ -315,10 +322,12 @@ impl Request {
         if self.presence.gone().is_some() {
             return;
         }
+
         let idle = matches!(self.phase, Phase::Waiting | Phase::Held);
         if !idle || !self.held.is_empty() || self.may_get_lease(context) {
             return;
         }
+
         let retention = match claim.phase {
             // There is nothing to release. Retain the claim so that its holder can read it.
             ClaimPhase::Granted if !claim.release && self.is_rate_claim() => options.ended,
@@ -335,6 +344,7 @@ impl Request {
             ClaimPhase::Released => options.released,
             ClaimPhase::Denied | ClaimPhase::TimedOut | ClaimPhase::Revoked => options.ended,
         };
+
         let ended_at = *self.claim.ended_at.get_or_insert(now);
         let due = ended_at.after(retention).max(self.side_patch_after);
         if due > now {

@@ -35,6 +35,7 @@ impl Request {
             self.finish_claim(context, actions);
             return;
         }
+
         let seq = claim.seq;
         let now = context.now.tick;
         if self.claim.renewed.is_none_or(|renewal| renewal.seq < seq) {
@@ -50,6 +51,7 @@ impl Request {
             self.schedule_expiry_check(context, actions);
             return;
         };
+
         if self.claim.rejected_revocations >= REVOKES_REFUSED_MAX {
             self.free_if_released(context, actions);
         }
@@ -57,6 +59,7 @@ impl Request {
             // `side_patch` below will send the revocation immediately.
             self.claim.revocation_seq = seq;
         }
+
         let action = RequestAction::Claim(ClaimAction::Revoke {
             seq,
             reason: revocation.reason,
@@ -101,6 +104,7 @@ impl Request {
             let limit = context.limits.get(key);
             limit.is_some_and(|limit| limit.is_released(self.uid()))
         };
+
         // Also check the limits in the grant record, because the slots may have been freed before
         // the claim could be revoked.
         let granted = self.view.granted.iter().flat_map(|it| it.leases.iter());
@@ -116,6 +120,7 @@ impl Request {
                 message: format!("an administrator released its slots in {key}"),
             });
         }
+
         if let Some(end) = self.claim.pod_end {
             let name = claim.pod.as_ref().map_or("", |(_, name)| name.as_str());
             return Some(Revocation {
@@ -126,12 +131,14 @@ impl Request {
                 message: format!("its pod {name} (spec.podRef) terminated"),
             });
         }
+
         if self.hold_ends_at(context.now).is_some_and(|at| at <= now) {
             return Some(Revocation {
                 reason: RevokeReason::Expired,
                 message: "its hold ended (spec.renew.until)".to_owned(),
             });
         }
+
         let held = now.since(self.held_since?);
         if let Some(max_hold) = claim.hold_max
             && held >= max_hold
@@ -141,6 +148,7 @@ impl Request {
                 message: format!("it reached maxHoldSeconds ({} s)", max_hold.0 / 1000),
             });
         }
+
         let (at, lapses) = self.lease_deadline(context)?;
         (at <= now).then(|| {
             let message = if lapses {
@@ -166,6 +174,7 @@ impl Request {
         if claim.pod.is_some() {
             return None;
         }
+
         let expiry = self.terms().expiry();
         // An `only_latest` request cannot be queued again if its client is alive after all.
         let lapse = if context.sessions.has_expired(self.uid()) && self.only_latest_key().is_none()

@@ -20,6 +20,7 @@ impl Request {
         if max_copies <= 1 {
             return 1;
         }
+
         let mut limits = single
             .demand
             .keys()
@@ -28,6 +29,7 @@ impl Request {
             // This replaces an earlier decision if the names were added since.
             return *self.claim.copies.insert(1);
         }
+
         let free = || {
             let now = context.now.tick;
             let per_limit = single.demand.iter().map(|(key, amount)| {
@@ -66,6 +68,7 @@ impl Request {
         if self.view.reuse().is_none() {
             return;
         }
+
         let is_reduced = |retained: &&GrantedLease| {
             let limit = context.limits.get(&retained.limit);
             let lease = limit.and_then(|limit| limit.lease(self.uid()));

@@ -31,6 +31,7 @@ impl Request {
         let Some(attempt) = self.view.attempt else {
             return;
         };
+
         let terms = self.terms_for(shape, context);
         let purpose = self.view.claim.as_ref().and_then(ClaimView::purpose);
         let purpose = purpose.filter(|it| *it == ReusePurpose::Takeover || context.claims.reuse);
@@ -75,6 +76,7 @@ impl Request {
             };
             entries.insert(key.clone(), entry);
         }
+
         // If all leases are queued, the request is reconciled again when they become durable or are
         // dropped.
         let is_queued = |entry: &PlanEntry| matches!(entry, PlanEntry::Lease { durable: None, .. });
@@ -138,6 +140,7 @@ impl Request {
             let was_granted = !self.is_job() || lease.token != Token(0);
             Some(was_granted && limit.has_exclusive_names(lease))
         };
+
         let leases_match = self.held.iter().all(|key| is_usable(key) == Some(true));
         let has_capacity = |(key, amount): (&LimitKey, &Amount)| {
             let limit = context.limits.existing(key);
@@ -175,6 +178,7 @@ impl Request {
             actions.push(Action::Requeue);
             return;
         }
+
         let shape = self
             .queue_state
             .shape()
@@ -267,6 +271,7 @@ impl Request {
         let Phase::OpeningGate(_, retry) = &mut self.phase else {
             return;
         };
+
         let timeout = if retry.rejected {
             OPEN_GATE_REFUSED_FOR
         } else {
@@ -277,6 +282,7 @@ impl Request {
             self.stop(AbortReason::GateRejected, context, actions);
             return;
         }
+
         match retry.state {
             PatchState::InFlight => {}
             PatchState::InDoubt => self.request_read(context, actions),
@@ -298,6 +304,7 @@ impl Request {
         let mut leases = Vec::with_capacity(plan.entries.len());
         let mut needs_proof = false;
         let mut vanishes_unproven = false;
+
         // A limit that grants without a lease now may start counting later, so a claim with such a
         // limit is single-use.
         let keys = plan.entries.keys();
@@ -329,12 +336,14 @@ impl Request {
                     _,
                 ) => continue,
             };
+
             let is_rate = amount.is_rate();
             if is_rate && plan.terms.is_none() {
                 // A pod's record lists only what it holds, which excludes slots consumed for a
                 // rate.
                 continue;
             }
+
             let lease = limit.and_then(|limit| limit.lease(self.uid()));
             leases.push(GrantedLease {
                 limit: key.clone(),
@@ -352,6 +361,7 @@ impl Request {
             needs_proof |= requires_proof || is_flagged && is_pod;
             vanishes_unproven |= requires_proof && !is_flagged;
         }
+
         let attempt = plan.attempt;
         let action = if let Some(terms) = plan.terms {
             self.on_open_gate_sent(terms, context);

@@ -43,6 +43,7 @@ impl Request {
         if !self.is_hold() {
             return None;
         }
+
         let terms = claim.terms?;
         let since = self.presumed_since?;
         // The lease's linger time is about to be overwritten, so this limit's own lock delay at

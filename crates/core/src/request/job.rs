@@ -84,6 +84,7 @@ impl Request {
         if !self.is_job() {
             return None;
         }
+
         let mut demand = context.queues.shape(id)?.demand.iter();
         demand.find_map(|(key, amount)| {
             let limit = context.limits.existing(key).filter(|it| !it.is_disabled());

@@ -27,10 +27,12 @@ impl Request {
             };
             return true;
         }
+
         // The read was delayed only in favour of the watch, and an adoption may be waiting for it.
         if self.presence.is_only_listed() {
             self.live_read.schedule(now);
         }
+
         self.presence.on_version(view.version);
         let is_newer = view.version > self.view.version;
         if is_newer {
@@ -172,11 +174,13 @@ impl Request {
                 actions.push(Action::Emit(EventMessage::AbortRefused(message.to_owned())));
             }
         }
+
         // When an object leaves a watch's selector, the event carries its old state with the new
         // version. For equal versions, the live read is therefore authoritative.
         if view.version == self.view.version {
             self.view = view;
         }
+
         self.presence.on_found(unwatched);
         self.resolve_rejected_revocation(now);
         // The read resolves an in-doubt patch: had it been applied, this version would reflect it.
@@ -281,12 +285,14 @@ impl Request {
             PatchOutcome::Gone => None,
             PatchOutcome::Unknown => Some("the API server did not respond in time".to_owned()),
         };
+
         let Some(retry) = self.retry_mut() else {
             return;
         };
         if let Some(message) = message {
             retry.message = Some(message.into());
         }
+
         retry.rejected = rejected;
         retry.state = PatchState::InDoubt;
         self.live_read.schedule(context.now.tick);

@@ -26,6 +26,7 @@ impl Request {
         if !is_pending || self.side_patch {
             return;
         }
+
         let is_due = self.is_timeout_near(context, actions) || self.has_lost_limit(state, context);
         if let Some(cause) = is_due.then(|| context.wait_cause(state)).flatten() {
             if matches!(cause, Cause::NotFound(_)) {
@@ -61,6 +62,7 @@ impl Request {
         if self.claim.block_reported == self.view.attempt {
             return false;
         }
+
         let earliest = timeout.minus(TIMEOUT_RESOLUTION);
         let is_near = self.claim_timed_out(earliest, context);
         if !is_near {

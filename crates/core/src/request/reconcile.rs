@@ -60,6 +60,7 @@ impl Request {
         if !matches!(situation, Situation::Ended(_)) {
             self.report_unknown_annotation(actions);
         }
+
         match situation {
             Situation::Ended(end) => self.end(end, context, actions),
             Situation::Unresolved => self.read_holder(context, actions),
@@ -101,6 +102,7 @@ impl Request {
         if self.presence.is_gone() || end == End::Confirmed {
             return Situation::Ended(end);
         }
+
         if self.view.is_gate_open() {
             return Situation::Running(end);
         }
@@ -110,6 +112,7 @@ impl Request {
             Phase::Acquiring(_) | Phase::OpeningGate(..) => return Situation::Granting,
             Phase::Waiting => {}
         }
+
         let newest = self.attempts(context).map(|(_, attempt)| attempt).max();
         if newest.is_some() && self.view.attempt.is_some() && newest > self.view.attempt {
             return Situation::NewerLease;
@@ -122,16 +125,19 @@ impl Request {
         if let Some(cause) = self.allotment_denial(context) {
             return Situation::GivesUp(AbortReason::Denied(cause));
         }
+
         let cause = self.ineligibility(context);
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
         if !is_final_attempt && self.timed_out(context) {
             return Situation::GivesUp(AbortReason::TimedOut);
         }
+
         let is_current = newest.is_some() && newest >= self.view.attempt;
         // If possible, complete a grant that an earlier leader started instead of superseding it.
         if !is_final_attempt && !is_current && !self.view.deleting && self.is_superseded(context) {
             return Situation::GivesUp(AbortReason::Denied(Cause::Superseded));
         }
+
         match (self.queue_state.shape(), is_current, cause) {
             (Some(id), false, None) if self.is_back_off() => Situation::Resumable(id),
             (Some(id), true, None) if self.fits(id, context) => Situation::Resumable(id),
@@ -191,6 +197,7 @@ impl Request {
         {
             return Some(cause.clone());
         }
+
         if self.view.gates.others {
             return Some(Cause::ForeignGate);
         }

@@ -71,6 +71,7 @@ impl Request {
             return Some(at);
         }
         let written = limit.lease(self.uid()).and_then(|lease| lease.linger);
+
         // Use the deadline computed on first observation, because the value in the status keeps
         // decreasing. Another controller may know the end of a hold, and shorten that value.
         if self.checkpoints_settling()
@@ -81,6 +82,7 @@ impl Request {
                 _ => at,
             });
         }
+
         // The time in the lease applies only if nothing else is known about the holder.
         let remaining = if self.is_unresolved() { written } else { None };
         let policy = limit.spec().map(|spec| spec.release);
@@ -165,6 +167,7 @@ impl Request {
                 actions.push(Action::Void(key.clone()));
             }
         }
+
         self.stop_waiting(actions);
         self.phase = Phase::Held;
         if end == End::Live {
@@ -173,6 +176,7 @@ impl Request {
         if is_just_granted {
             self.on_granted(context, actions);
         }
+
         self.report_late_edit(actions);
         self.report_suspension(actions);
         self.report_no_pods(context, actions);
@@ -181,6 +185,7 @@ impl Request {
             self.free_slots(end, context, actions);
             return;
         }
+
         // Slots consumed for a rate are not held. The request was granted them, so they count as
         // used.
         let leases = self.leases(context);
@@ -197,6 +202,7 @@ impl Request {
             self.free_if_overdue(context, actions);
             self.free_if_started(context, actions);
         }
+
         if self.is_back_off() {
             // An operator can revoke it through an annotation on one of these limits.
             let limits = self.back_off_limits().cloned().collect();
@@ -228,6 +234,7 @@ impl Request {
         if end == End::Presumed {
             self.presumed_since.get_or_insert(now);
         }
+
         let mut needs_proof = false;
         let mut settles = false;
         for (key, limit, lease) in self.leases(context) {
@@ -241,6 +248,7 @@ impl Request {
                 ReleaseTime::OnProof => needs_proof = true,
             }
         }
+
         if needs_proof || settles {
             let limits = self.leases(context).map(|(_, limit, _)| limit);
             let deadlines = limits.filter_map(|limit| self.settles_at(limit, context.now));
@@ -289,6 +297,7 @@ impl Request {
             actions.push(Action::WakeAt(at));
             return;
         }
+
         if !self.presence.is_gone() {
             // All slots were freed, on proof or by an operator, so no further proof is needed.
             let end = classify(&self.view, None);
@@ -308,6 +317,7 @@ impl Request {
                 return;
             }
         }
+
         if self.awaits_recount(context) {
             actions.push(Action::WakeAt(context.now.tick.after(RECHECK_EVERY)));
             return;
@@ -368,6 +378,7 @@ impl Request {
                 lags = true;
             }
         }
+
         if lags {
             actions.push(Action::WakeAt(context.now.tick.after(RECHECK_EVERY)));
         }

@@ -59,6 +59,7 @@ impl Request {
         if is_resolved && !self.has_outdated_size(context) {
             return None;
         }
+
         self.resolved_from = Some((Arc::clone(text), Arc::clone(labels)));
         let mut resolved = resolve(&self.view, context);
         self.worker_labels = std::mem::take(&mut resolved.labels);
@@ -119,6 +120,7 @@ impl Resolved {
             if key != referenced {
                 self.referenced.insert(key.clone());
             }
+
             let known = demand.get(&key).copied();
             let merged = known.map_or(Some(mention.amount), |it| it.merge(mention.amount));
             if let Some(amount) = merged {
@@ -130,6 +132,7 @@ impl Resolved {
                 error.get_or_insert(Cause::ExceedsLimit(key));
             }
         }
+
         let is_startup = |key| context.limits.get(key).is_some_and(Limit::is_startup_limit);
         let template = match template_of(view) {
             Some(template) if demand.keys().any(is_startup) => Some(template),
@@ -170,6 +173,7 @@ impl Resolved {
         if referenced.kind == LimitKind::Lock {
             return Ok(referenced.clone());
         }
+
         let spec = context.limits.get(referenced).and_then(Limit::spec);
         if let Some(family) = spec.and_then(|spec| spec.family.as_ref()) {
             let value = view.labels.get(family.label.as_str()).map(Name::from);
@@ -177,6 +181,7 @@ impl Resolved {
             self.labels.push((family.label.clone(), value));
             return self.worker_limit(referenced, &worker?, context);
         }
+
         if spec.is_none()
             && let Some((parent, worker)) = referenced.parent()
         {
@@ -223,10 +228,12 @@ pub(super) fn worker_of(
     else {
         return Err(unknown("is missing"));
     };
+
     // An empty value usually comes from an unset variable, so unrelated pods would share a limit.
     if value.is_empty() {
         return Err(unknown("is empty"));
     }
+
     let worker = Name::from(worker);
     let length = family.child(&worker).name.as_str().len();
     if length > OBJECT_NAME_BYTES_MAX {

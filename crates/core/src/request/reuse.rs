@@ -31,6 +31,7 @@ impl Request {
         let Some(_) = self.view.reuse() else {
             return false;
         };
+
         let namespace = &self.view.namespace;
         let is_reusable = |key: &LimitKey| {
             let limit = context.limits.existing(key);

@@ -23,6 +23,7 @@ impl Request {
         if !is_pod {
             return;
         }
+
         for (key, limit, _) in self.leases(context) {
             let Some(timeout) = limit.spec().and_then(|spec| spec.startup_timeout) else {
                 continue;

@@ -46,6 +46,7 @@ impl Request {
                 now.tick.after(from.since(now.server).plus(Span(1))),
             ));
         }
+
         let stall = is_holder
             .then(|| self.classify_stall(own.map(|it| it.0), context))
             .flatten();
@@ -71,6 +72,7 @@ impl Request {
                 .map(|(_, _, lease)| lease.granted_at)
                 .min();
         }
+
         let undated_since = self
             .stall
             .undated_since
@@ -118,6 +120,7 @@ impl Request {
             self.stall.list_at = None;
             return;
         }
+
         let now = context.now.tick;
         let next = now.after(JOB_DIAGNOSIS_EVERY);
         let list_at = self.stall.list_at.get_or_insert(next);

@@ -43,6 +43,7 @@ impl Request {
         if context.has_bug(LedgerBug::TakeNotSized) {
             return Some(Amount::Rate(most));
         }
+
         // A grant in progress retains its amount, also under a new leader.
         let planned = match self.plan().and_then(|plan| plan.entries.get(key)) {
             Some(PlanEntry::Lease { planned, .. }) => Some(planned.amount),

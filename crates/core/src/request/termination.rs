@@ -31,6 +31,7 @@ pub(crate) fn classify(view: &RequestView, gone: Option<DeletionEvidence>) -> En
     if view.job.is_some() {
         return classify_job(view, gone);
     }
+
     let never_bound = view.node.is_none();
     let proven = view.progress.containers == Containers::AllTerminated && !view.progress.by_pod_gc;
     match (view.progress.phase, gone) {

@@ -64,6 +64,7 @@ impl Request {
                 || waited < TRY_ONCE_RECALL_TIMEOUT
                     && context.pooled.recallable_units(key, requester) > 0
         };
+
         let is_transient = || match context.wait_cause(&self.queue_state) {
             None | Some(Cause::Unsettled | Cause::NotCounted(_) | Cause::ChildPending(_)) => true,
             // There is capacity, and only a scheduling pass can determine whether it is reserved
@@ -79,6 +80,7 @@ impl Request {
             Some(Cause::NamespaceFull(key)) => may_be_released(&key, Some(&self.view.namespace)),
             Some(_) => false,
         };
+
         let waited = self.waited(context.now);
         waited >= timeout.plus(self.timeout_grace())
             || waited >= timeout && self.plan().is_none() && !is_transient()
@@ -134,6 +136,7 @@ impl Request {
             self.side_patch(action, context, actions);
             return;
         }
+
         let Some(timeout) = self.parsed().and_then(|parsed| parsed.timeout) else {
             return;
         };

@@ -24,6 +24,7 @@ impl Ledger {
         if limit.was_ever_written() || keys.any(|key| changed.contains(key)) {
             return ListFreshness::Stale;
         }
+
         let now = self.context.now.tick;
         match limit.unwatched_since() {
             None => ListFreshness::Reusable(*at),
@@ -43,6 +44,7 @@ impl Ledger {
         if self.recounts.listing.is_some() || self.recounts.list_after > now {
             return false;
         }
+
         // The failed list may have been for requests that the memory quota had rejected.
         let mut wanted = self.take_relist_needed() || self.recounts.list_failures > 0;
         let recounts = &mut self.recounts;
@@ -63,6 +65,7 @@ impl Ledger {
             recounts.counting.insert(key);
             wanted = true;
         }
+
         if wanted {
             recounts.tickets = ticket;
             recounts.listing = Some(ticket);
@@ -91,6 +94,7 @@ impl Ledger {
         for view in listed.into_iter().flatten() {
             self.on_list_item(ticket, Box::new(view));
         }
+
         self.recounts.listing = None;
         self.recounts.deleted_claims.clear();
 
