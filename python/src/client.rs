@@ -85,7 +85,8 @@ impl Client {
     /// Returns the store of an embedded client.
     pub(crate) fn limits(&self, py: Python<'_>) -> PyResult<Arc<Embedded>> {
         let Some(embedded) = &self.embedded else {
-            let message = "only an embedded client can define limits; on a cluster, create them with kubectl or with create=";
+            let message = "only an embedded client can define limits; on a cluster, create them \
+                 with kubectl or with create=";
             return Err(invalid(message));
         };
         embedded.get().cloned().ok_or_else(|| forked(py))

@@ -89,9 +89,10 @@ impl Client {
     /// Creates a request for slots and locks on this client. See `sluice.concurrency`.
     #[pyo3(
         signature = (names=None, occupy=1, **options),
-        text_signature = "($self, names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, create_lock=False, \
-                      lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False, \
-                      on_loss='stop', if_unavailable=None)"
+        text_signature = "($self, names=None, occupy=1, *, lock=(), shared=(), timeout=None, \
+             wait=True, max_retries=None, if_missing='deny', create=None, create_lock=False, \
+             lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, \
+             own_claim=False, on_loss='stop', if_unavailable=None)"
     )]
     fn concurrency(
         slf: &Bound<'_, Self>,

@@ -63,7 +63,8 @@ impl Connection {
                     let owed = early.entry(limit).or_default();
                     *owed = owed.saturating_add(slots);
                 } else {
-                    tracing::warn!(target: "sluice::python", "ignoring spent(): more than {EARLY_SPENT_MAX} limits were reported before the first request");
+                    tracing::warn!(target: "sluice::python", "ignoring spent(): more than \
+                         {EARLY_SPENT_MAX} limits were reported before the first request");
                 }
             }
             Self::Closed => {}

@@ -164,7 +164,8 @@ impl Drop for Exit {
 /// Returns the error for a release that has nothing to release.
 pub(crate) fn not_acquired(owner: &Bound<'_, PyAny>) -> PyErr {
     PyRuntimeError::new_err(format!(
-        "cannot release {owner}: it is not acquired; release it once for each acquisition, through the object that acquired"
+        "cannot release {owner}: it is not acquired; release it once for each acquisition, \
+         through the object that acquired"
     ))
 }
 

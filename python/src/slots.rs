@@ -242,7 +242,8 @@ impl Slots {
             Ok(claim) => serde_json::to_string(&claim).map_err(invalid),
             Err(slots) => {
                 self.held.restore(slots);
-                let message = "cannot detach: other acquisitions in this process may use the same claim; acquire with own_claim=True or with an id";
+                let message = "cannot detach: other acquisitions in this process may use the \
+                     same claim; acquire with own_claim=True or with an id";
                 Err(invalid(message))
             }
         }

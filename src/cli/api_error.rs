@@ -85,12 +85,14 @@ mod tests {
         for (code, message, hint) in [
             (
                 403,
-                "pods is forbidden: User \"a\" cannot list resource \"pods\" in API group \"\" in the namespace \"team\"",
+                "pods is forbidden: User \"a\" cannot list resource \"pods\" in API group \"\" \
+                 in the namespace \"team\"",
                 "a cluster administrator",
             ),
             (
                 403,
-                "locks.sluice.dev is forbidden: User \"a\" cannot list resource \"locks\" in API group \"sluice.dev\" in the namespace \"team\"",
+                "locks.sluice.dev is forbidden: User \"a\" cannot list resource \"locks\" in \
+                 API group \"sluice.dev\" in the namespace \"team\"",
                 "sluice-viewer",
             ),
             (

@@ -26,6 +26,7 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
 /// Returns the commands in the messages of a source file: in backticks, or as a whole string.
 fn commands(source: &str) -> Vec<String> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let code: String = code.split("\\\n").map(str::trim_start).collect();
     let lines = code.lines().filter(|it| !it.trim_start().starts_with("//"));
     let parts = lines.flat_map(|line| {
         let is_format = |(at, _): &(usize, _)| line[*at..].contains("{}");

@@ -41,7 +41,8 @@ impl AdmissionDenials {
         );
         registry.register(
             "refusals",
-            "Writes denied by an admission policy or webhook, by its name. Names beyond the first 50 are summed as _others",
+            "Writes denied by an admission policy or webhook, by its name. Names beyond the \
+             first 50 are summed as _others",
             self.counters.clone(),
         );
     }
@@ -105,7 +106,8 @@ mod tests {
                 Some("validate.kyverno.svc-fail"),
             ),
             (
-                "Internal error occurred: failed calling webhook \"injector.example.com\": failed to call webhook: Post \"https://x\": EOF",
+                "Internal error occurred: failed calling webhook \"injector.example.com\": \
+                 failed to call webhook: Post \"https://x\": EOF",
                 Some("injector.example.com"),
             ),
             (

@@ -66,15 +66,18 @@ impl EndpointState {
         let is_ready = |ready: &watch::Receiver<bool>| *ready.borrow();
         match path {
             "/healthz" if !self.heartbeat.is_fresh() => Some(format!(
-                "the reconciler is hung: its last pass completed {} s ago; save this controller's log and restart it\n",
+                "the reconciler is hung: its last pass completed {} s ago; save this \
+                 controller's log and restart it\n",
                 self.heartbeat.age().as_secs()
             )),
             "/readyz" if !is_ready(&self.ready) => Some(
-                "the watches have not completed their initial sync; check that the CRDs are installed and the roles are bound\n"
+                "the watches have not completed their initial sync; check that the CRDs are \
+                 installed and the roles are bound\n"
                     .to_owned(),
             ),
             "/readyz" if !self.also_ready.as_ref().is_none_or(is_ready) => Some(
-                "API servers do not trust the webhook certificate yet; check the log if this persists\n"
+                "API servers do not trust the webhook certificate yet; check the log if this \
+                 persists\n"
                     .to_owned(),
             ),
             _ => None,

@@ -292,7 +292,9 @@ impl Metrics {
 
         for object in &stats.endless {
             inner.reconcile_loops.inc();
-            error!(%object, "reconcile loop detected; suspending this object for one minute (others are unaffected). This is a bug in Sluice; please report it with this log");
+            error!(%object, "reconcile loop detected; suspending this object for one minute \
+                 (others are unaffected). This is a bug in Sluice; please report it with this \
+                 log");
         }
         for hold in &stats.holds {
             inner.hold_seconds.observe(seconds(hold));
@@ -349,7 +351,8 @@ impl MetricsState {
 
         registry.register(
             "endless_looks",
-            "Pods and limits suspended for one minute because of a reconcile loop. This is a bug in Sluice; please report it with the log",
+            "Pods and limits suspended for one minute because of a reconcile loop. This is a \
+             bug in Sluice; please report it with the log",
             self.reconcile_loops.clone(),
         );
         registry.register(
@@ -387,7 +390,9 @@ impl MetricsState {
         );
         registry.register(
             "releases",
-            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), expired (a hold or claim ended without a release), forced (by an administrator), ready and timeout (startup limits), void (cancelled grant)",
+            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), \
+             expired (a hold or claim ended without a release), forced (by an administrator), \
+             ready and timeout (startup limits), void (cancelled grant)",
             self.releases.clone(),
         );
         self.register_failures();
@@ -412,7 +417,8 @@ impl MetricsState {
         );
         registry.register(
             "api_writes",
-            "Writes to the API server by outcome: applied, conflict, refused, invalid, not_found, busy (API server overloaded), unknown (no response)",
+            "Writes to the API server by outcome: applied, conflict, refused, invalid, \
+             not_found, busy (API server overloaded), unknown (no response)",
             self.writes.clone(),
         );
         self.denials.register(registry);

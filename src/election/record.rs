@@ -41,7 +41,8 @@ pub struct LeaseObject {
 /// An error for a Lease that cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "failed to parse the Lease: metadata.resourceVersion {0:?} is not a number; delete the Lease so that it is recreated"
+    "failed to parse the Lease: metadata.resourceVersion {0:?} is not a number; delete the \
+     Lease so that it is recreated"
 )]
 pub struct Unreadable(String);
 

@@ -172,7 +172,8 @@ async fn execute(store: &impl LeaseStore, step: Step) -> Answer {
             Answer::Conflict
         }
         Ok(Err(LeaseFailure::Failed(message))) => {
-            warn!(error = %message, "Lease request failed; if it was denied, grant this account get, create and update permission on the Lease");
+            warn!(error = %message, "Lease request failed; if it was denied, grant this account \
+                 get, create and update permission on the Lease");
             Answer::Failed
         }
         Err(_) => {

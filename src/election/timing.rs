@@ -32,17 +32,21 @@ pub struct Timing {
 pub enum TimingError {
     /// The renew deadline is not shorter than the lease duration.
     #[error(
-        "the renew deadline ({0:?}) must be shorter than the lease duration ({1:?}) so that a leader stops before the next one starts; lower --renew-deadline-seconds or raise --lease-duration-seconds"
+        "the renew deadline ({0:?}) must be shorter than the lease duration ({1:?}) so that a \
+         leader stops before the next one starts; lower --renew-deadline-seconds or raise \
+         --lease-duration-seconds"
     )]
     Deadline(Duration, Duration),
     /// The retry period is zero, or leaves no time for a second attempt.
     #[error(
-        "the retry period ({0:?}) must be nonzero, and 1.2 times its value must be shorter than the renew deadline ({1:?}); adjust --retry-period-seconds"
+        "the retry period ({0:?}) must be nonzero, and 1.2 times its value must be shorter than \
+         the renew deadline ({1:?}); adjust --retry-period-seconds"
     )]
     Period(Duration, Duration),
     /// The lease duration is not a positive whole number of seconds.
     #[error(
-        "the lease duration ({0:?}) must be a whole number of seconds, at least 1, because the Lease stores only whole seconds"
+        "the lease duration ({0:?}) must be a whole number of seconds, at least 1, because the \
+         Lease stores only whole seconds"
     )]
     Whole(Duration),
 }

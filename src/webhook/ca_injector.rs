@@ -135,7 +135,8 @@ impl CaInjector {
             Ok(state) => state,
             Err(InjectError::Server(kube::Error::Api(status))) if status.is_not_found() => {
                 if previous != Some(InjectionState::Unconfigured) {
-                    info!(%name, "MutatingWebhookConfiguration not found; the webhook gates no pods until it is created");
+                    info!(%name, "MutatingWebhookConfiguration not found; the webhook gates no \
+                         pods until it is created");
                 }
                 InjectionState::Unconfigured
             }
@@ -144,7 +145,9 @@ impl CaInjector {
                 InjectionState::Unpublished
             }
             Err(error) => {
-                warn!(%name, %error, "failed to write the webhook certificate to the caBundle of the MutatingWebhookConfiguration; pods that request slots are denied until this succeeds");
+                warn!(%name, %error, "failed to write the webhook certificate to the caBundle \
+                     of the MutatingWebhookConfiguration; pods that request slots are denied \
+                     until this succeeds");
                 // A failed check does not remove a published certificate, and is no reason to poll a failing server faster.
                 previous
                     .filter(|it| *it == InjectionState::Published)

@@ -122,7 +122,8 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
         names::LOCKS,
         &[Resources, GrantInputs, Request, Template],
         "`[namespace/]key[:shared|:exclusive]`, …; default exclusive",
-        "locks that the pod needs; if a lock is listed twice, the stronger mode applies; `lock/deploy` is the same as `deploy`",
+        "locks that the pod needs; if a lock is listed twice, the stronger mode applies; \
+         `lock/deploy` is the same as `deploy`",
     ),
     annotation(
         names::RATE_LIMITS,
@@ -146,7 +147,8 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
         names::PRIORITY,
         &[Request, Template],
         "integer, -2147483648 to 2147483647",
-        "queue priority, overriding the PriorityClass value; can be lower, or higher up to the chart's `controller.maxPriority`",
+        "queue priority, overriding the PriorityClass value; can be lower, or higher up to the \
+         chart's `controller.maxPriority`",
     ),
     annotation(
         names::IF_MISSING,
@@ -158,7 +160,8 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
         names::ONLY_LATEST,
         &[Request],
         "lowercase letters and digits, separated by a single `-` or `.`; at most 63 characters",
-        "among requests in the namespace with the same value, only the newest keeps waiting; older waiting requests fail with reason `Superseded`; not allowed in pod templates",
+        "among requests in the namespace with the same value, only the newest keeps waiting; \
+         older waiting requests fail with reason `Superseded`; not allowed in pod templates",
     ),
     other(
         names::WORKER,
@@ -176,7 +179,8 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
         names::QUARANTINE,
         "annotation on a limit or lock",
         "the reason; the first 200 characters are displayed",
-        "stops all grants, including those of the limit's workers; after it is removed, running pods are recounted before grants resume",
+        "stops all grants, including those of the limit's workers; after it is removed, running \
+         pods are recounted before grants resume",
     ),
     other(
         names::BYPASS_VERB,
@@ -234,7 +238,8 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 18] = [
         "sluice.dev/slot-names.SEGMENT",
         &[],
         "`name`, …",
-        "slot names granted by the limits whose key starts with this segment, in key order, for the downward API; `sluice.dev/slot-names.gpu` for `gpu:worker-1`",
+        "slot names granted by the limits whose key starts with this segment, in key order, for \
+         the downward API; `sluice.dev/slot-names.gpu` for `gpu:worker-1`",
     ),
     other(
         names::FINALIZER,
@@ -246,7 +251,8 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 18] = [
         names::CONFIRMED_BY,
         &[Controller],
         "`kubelet`",
-        "lets the API server remove `sluice.dev/confirm-end` when the kubelet reports termination, even if no controller is running",
+        "lets the API server remove `sluice.dev/confirm-end` when the kubelet reports \
+         termination, even if no controller is running",
     ),
     other(
         names::PARENT_GENERATION,
@@ -258,7 +264,8 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 18] = [
         names::PARENT_SLOTS,
         "annotation on a worker's limit",
         "integer",
-        "number of slots that the family assigns to this worker; differs from `spec.slots` if a user has changed that field",
+        "number of slots that the family assigns to this worker; differs from `spec.slots` if a \
+         user has changed that field",
     ),
     other(
         names::PARENT_OVERRIDE,

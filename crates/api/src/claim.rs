@@ -80,7 +80,8 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
     namespaced,
     status = "SlotClaimStatus",
     derive = "PartialEq",
-    doc = "SlotClaim is a client's request for slots and locks. The client renews it while working, and sets spec.release when it is done.",
+    doc = "SlotClaim is a client's request for slots and locks. The client renews it while \
+         working, and sets spec.release when it is done.",
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason"),
     printcolumn(name = "Limit", type_ = "string", json_path = ".spec.slots[0].limit"),

@@ -82,8 +82,10 @@ reasons! {
     Ready, false: {
         Recounting: "the controller is counting the pods that are already running",
         TooManyHolders: "more holders were found than the status can list; grants resume when they fit",
-        UnnamedHolders: "the limit has slot names, but some holders have none; grants resume when those holders have finished",
-        NamesMissing: "an older CustomResourceDefinition pruned `spec.slotNames`; apply the manifest again, including `spec.pausedNames`",
+        UnnamedHolders: "the limit has slot names, but some holders have none; grants resume \
+             when those holders have finished",
+        NamesMissing: "an older CustomResourceDefinition pruned `spec.slotNames`; apply the \
+             manifest again, including `spec.pausedNames`",
         SpecInvalid: "the spec is invalid",
         Deleting: "the object is being deleted",
         Quarantined: "the object is quarantined; see the `Quarantined` condition for the cause",
@@ -96,23 +98,27 @@ reasons! {
         NotCounted: "the object does not count holders, because it is a family or is disabled",
     }
     OverCommitted, true: {
-        HoldersKept: "more slots are in use than the limit has, because it was lowered or running pods were found; no pod is \
-                      evicted",
+        HoldersKept: "more slots are in use than the limit has, because it was lowered or \
+             running pods were found; no pod is evicted",
     }
     OverCommitted, false: {
         WithinCapacity: "usage is within capacity",
     }
     Quarantined, true: {
-        SetAside: "an administrator quarantined the object or its family with `sluice.dev/quarantine`; the message gives the reason and how to lift it",
-        NotUnderstood: "the spec or status is invalid, or the status has a newer schema version than the controller supports; see the message",
+        SetAside: "an administrator quarantined the object or its family with \
+             `sluice.dev/quarantine`; the message gives the reason and how to lift it",
+        NotUnderstood: "the spec or status is invalid, or the status has a newer schema version \
+             than the controller supports; see the message",
         WritesRefused: "the API server rejects the controller's writes; see the message for the cause",
     }
     Quarantined, false: {
         Trusted: "no problem found",
     }
     Unguarded, true: {
-        PoliciesMissing: "an admission policy is not in force: pods may run without their slots, and users who can patch pods or claims can change Sluice's state on them",
-        CrdsOutdated: "the CustomResourceDefinitions are older than the controller; the message lists the fields that the API server drops or rejects",
+        PoliciesMissing: "an admission policy is not in force: pods may run without their \
+             slots, and users who can patch pods or claims can change Sluice's state on them",
+        CrdsOutdated: "the CustomResourceDefinitions are older than the controller; the message \
+             lists the fields that the API server drops or rejects",
     }
     Unguarded, false: {
         PoliciesPresent: "the admission policies are in force",

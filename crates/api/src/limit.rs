@@ -53,7 +53,9 @@ pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
     namespaced,
     status = "ConcurrencyLimitStatus",
     derive = "PartialEq",
-    doc = "ConcurrencyLimit is a pool of slots shared by pods. A pod that requests slots is not scheduled until they are granted. Annotations refer to the limit `gpu--worker-1` as `gpu:worker-1`.",
+    doc = "ConcurrencyLimit is a pool of slots shared by pods. A pod that requests slots is not \
+         scheduled until they are granted. Annotations refer to the limit `gpu--worker-1` as \
+         `gpu:worker-1`.",
     scale(
         spec_replicas_path = ".spec.slots",
         status_replicas_path = ".status.slots",

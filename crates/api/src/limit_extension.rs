@@ -81,9 +81,10 @@ pub(crate) fn extend_limit_schema(spec: &mut JSONSchemaProps) {
 
 /// Adds the fields of [`LockSpecExtension`] to the schema of a lock's spec.
 pub(crate) fn extend_lock_schema(spec: &mut JSONSchemaProps) {
-    let description = "Seconds after its grace period at which a pod that is still terminating, as on a lost node, is \
-        presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is \
-        deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`.";
+    let description = "Seconds after its grace period at which a pod that is still terminating, \
+         as on a lost node, is presumed dead and released. The pod may still be running. If \
+         unset, it holds until it terminates or its Node is deleted. Does not apply to whole \
+         Jobs, and is not allowed with `releasePolicy: Confirmed`.";
     let timeout = seconds_schema(description, 0);
     add_field(
         spec,

@@ -32,7 +32,8 @@ use crate::status::LockStatus;
     namespaced,
     status = "LockStatus",
     derive = "PartialEq",
-    doc = "Lock is a lock that one pod holds exclusively or several pods share. Annotations refer to the lock `tag--etl` as `tag:etl`.",
+    doc = "Lock is a lock that one pod holds exclusively or several pods share. Annotations \
+         refer to the lock `tag--etl` as `tag:etl`.",
     printcolumn(name = "In-Use", type_ = "integer", json_path = ".status.inUse"),
     printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),

@@ -74,12 +74,13 @@ pub fn render_reference() -> Result<String, serde_json::Error> {
 
 fn keys() -> String {
     format!(
-        "A key names a limit or a lock. It is one or more segments joined by `:`, such as `gpu` or `gpu:worker-1`. Each \
-         segment matches `{}`. The object's name is the same segments joined by `--` (`gpu--worker-1`) and has at \
-         most {} characters. A key with a namespace prefix, such as `licences/matlab`, refers to an object in that \
-         namespace; otherwise it refers to the pod's namespace. The last segment of a lock's key cannot be `shared` or \
-         `exclusive`. The prefixes `lock/` and `climit/`, and in the CLI `slock/`, select a kind, so they shadow namespaces \
-         of those names.\n",
+        "A key names a limit or a lock. It is one or more segments joined by `:`, such as `gpu` \
+         or `gpu:worker-1`. Each segment matches `{}`. The object's name is the same segments \
+         joined by `--` (`gpu--worker-1`) and has at most {} characters. A key with a namespace \
+         prefix, such as `licences/matlab`, refers to an object in that namespace; otherwise it \
+         refers to the pod's namespace. The last segment of a lock's key cannot be `shared` or \
+         `exclusive`. The prefixes `lock/` and `climit/`, and in the CLI `slock/`, select a \
+         kind, so they shadow namespaces of those names.\n",
         key::SEGMENT_PATTERN,
         key::MAX_NAME_LENGTH,
     )
@@ -87,8 +88,9 @@ fn keys() -> String {
 
 fn annotations() -> String {
     let mut out = format!(
-        "All names start with `sluice.dev/` and are annotations on a pod or whole Job unless noted otherwise. An annotation has at most {} bytes \
-         and {} comma-separated entries. Whitespace around entries is ignored.\n",
+        "All names start with `sluice.dev/` and are annotations on a pod or whole Job unless \
+         noted otherwise. An annotation has at most {} bytes and {} comma-separated entries. \
+         Whitespace around entries is ignored.\n",
         request::MAX_ANNOTATION_BYTES,
         request::MAX_ENTRIES,
     );

@@ -140,7 +140,8 @@ pub const NO_OVERCOMMIT: SchemaRule = SchemaRule {
 /// [`NO_OVERCOMMIT`].
 pub const NO_TWO_EXCLUSIVE: SchemaRule = SchemaRule {
     name: "no-two-exclusive",
-    message: "an exclusive holder must be the only holder, including adopted holders; the lock cannot be granted until it is",
+    message: "an exclusive holder must be the only holder, including adopted holders; the lock \
+         cannot be granted until it is",
     cel: "!has(self.status) || self.status.leases.size() == 0 \
           || self.status.leases.size() + self.status.adopted.size() == 1 \
           || (self.status.leases.all(l, l.mode == 'Shared') && self.status.adopted.all(l, l.mode == 'Shared')) \
@@ -253,8 +254,8 @@ pub const SELECTOR_GIVEN: SchemaRule = SchemaRule {
 /// the server's cost estimator has no size bound for optional values.
 pub const CLAIM_STAYS: SchemaRule = SchemaRule {
     name: "claim-stays",
-    message: "a claim is immutable except for spec.session, spec.renew, spec.release, replacing spec.user, and lowering \
-              spec.copies while it is granted; create a new claim instead",
+    message: "a claim is immutable except for spec.session, spec.renew, spec.release, replacing \
+         spec.user, and lowering spec.copies while it is granted; create a new claim instead",
     cel: "self.spec.slots == oldSelf.spec.slots && self.spec.locks == oldSelf.spec.locks \
           && self.spec.kind == oldSelf.spec.kind && self.spec.ifMissing == oldSelf.spec.ifMissing \
           && self.spec.holder == oldSelf.spec.holder && (self.spec.user != '' || oldSelf.spec.user == '') \
@@ -317,8 +318,9 @@ pub const CLAIM_BACK_OFF: SchemaRule = SchemaRule {
 /// new holder, so it must come with a renewal and precede the release.
 pub const CLAIM_RENEWS_FORWARD: SchemaRule = SchemaRule {
     name: "claim-renews-forward",
-    message: "a change to spec.renew must increase spec.renew.seq by 1 to 1000; spec.session may change only with such a \
-              renewal and not with a release; both are immutable once the claim is released or in a final phase",
+    message: "a change to spec.renew must increase spec.renew.seq by 1 to 1000; spec.session \
+         may change only with such a renewal and not with a release; both are immutable once \
+         the claim is released or in a final phase",
     cel: "(self.spec.renew == oldSelf.spec.renew && self.spec.session == oldSelf.spec.session) \
           || (self.spec.renew.seq > oldSelf.spec.renew.seq && self.spec.renew.seq <= oldSelf.spec.renew.seq + 1000 \
           && !oldSelf.spec.release && (!self.spec.release || self.spec.session == oldSelf.spec.session) \
@@ -335,18 +337,20 @@ pub const CLAIM_RELEASED_FOR_GOOD: SchemaRule = SchemaRule {
 /// Claims: a final phase and the contents of a grant are immutable.
 pub const CLAIM_FINAL: SchemaRule = SchemaRule {
     name: "claim-final",
-    message: "the status of a Denied, TimedOut, Revoked or Released claim is immutable; a Granted claim keeps its grants, \
-              and can only become Revoked or Released or have its allowedCopies lowered",
-    cel: "!has(oldSelf.status) || (has(self.status) && (self.status == oldSelf.status \
-          || oldSelf.status.phase == 'Pending' \
-          || (oldSelf.status.phase == 'Granted' && (self.status.phase in ['Revoked', 'Released'] \
-          || (self.status.phase == 'Granted' && has(self.status.allowedCopies) && self.status.attempt == oldSelf.status.attempt \
-          && (!has(oldSelf.status.allowedCopies) || self.status.allowedCopies <= oldSelf.status.allowedCopies))) \
-          && self.status.grants == oldSelf.status.grants && self.status.?uses == oldSelf.status.?uses \
-          && self.status.?copies == oldSelf.status.?copies \
-          && self.status.?comesBack.?slots == oldSelf.status.?comesBack.?slots \
-          && self.status.?leaseDurationSeconds == oldSelf.status.?leaseDurationSeconds \
-          && self.status.?lockDelaySeconds == oldSelf.status.?lockDelaySeconds)))",
+    message: "the status of a Denied, TimedOut, Revoked or Released claim is immutable; a \
+         Granted claim keeps its grants, and can only become Revoked or Released or have its \
+         allowedCopies lowered",
+    cel: "!has(oldSelf.status) || (has(self.status) && (self.status == oldSelf.status || \
+         oldSelf.status.phase == 'Pending' || (oldSelf.status.phase == 'Granted' && \
+         (self.status.phase in ['Revoked', 'Released'] || (self.status.phase == 'Granted' && \
+         has(self.status.allowedCopies) && self.status.attempt == oldSelf.status.attempt && \
+         (!has(oldSelf.status.allowedCopies) || self.status.allowedCopies <= \
+         oldSelf.status.allowedCopies))) && self.status.grants == oldSelf.status.grants && \
+         self.status.?uses == oldSelf.status.?uses && self.status.?copies == \
+         oldSelf.status.?copies && self.status.?comesBack.?slots == \
+         oldSelf.status.?comesBack.?slots && self.status.?leaseDurationSeconds == \
+         oldSelf.status.?leaseDurationSeconds && self.status.?lockDelaySeconds == \
+         oldSelf.status.?lockDelaySeconds)))",
 };
 
 /// Claims: the attempt never decreases, so an aborted attempt stays aborted.

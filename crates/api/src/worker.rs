@@ -111,12 +111,14 @@ pub fn unmatched_setting<'a>(
     let label = quoted(pod_label);
     if !is_label_key(pod_label) {
         return Some(format!(
-            "spec.perWorker.podLabel {label} is not a valid label key, so no pod has it; use a key such as customer or example.com/worker"
+            "spec.perWorker.podLabel {label} is not a valid label key, so no pod has it; use a \
+             key such as customer or example.com/worker"
         ));
     }
     if NODE_LABELS.iter().any(|it| pod_label.starts_with(it)) {
         return Some(format!(
-            "spec.perWorker.podLabel {label} is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
+            "spec.perWorker.podLabel {label} is a node label, but Sluice reads a pod's labels \
+             before the pod has a node; use a label that you set on the pod"
         ));
     }
     let object_prefix = format!("{family}--");

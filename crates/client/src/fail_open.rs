@@ -107,7 +107,8 @@ fn may_be_superseded(request: &Request) -> bool {
     WARNED.call_once(|| {
         tracing::warn!(
             target: "sluice::client", outage = "ignored",
-            "an only-latest request does not proceed in an outage, because it may be superseded; remove one of the options"
+            "an only-latest request does not proceed in an outage, because it may be \
+             superseded; remove one of the options"
         )
     });
     true

@@ -83,7 +83,8 @@ impl Client {
                 continue;
             }
             if clamped != slots {
-                warn!(target: "sluice::client", "spent: clamped {slots} slots of limit {key} to the maximum of {clamped}");
+                warn!(target: "sluice::client", "spent: clamped {slots} slots of limit {key} to \
+                     the maximum of {clamped}");
             }
             let (limit, now) = (self.key(&key, None), self.engine().now());
             let spend = locked(self.rate_debt()).spend(&limit, clamped, now);
@@ -95,7 +96,8 @@ impl Client {
                 Spend::NewLimit => self.warn_unless_rate_limit(limit),
                 Spend::TooManyLimits => warn!(
                     target: "sluice::client",
-                    "spent: failed to record {slots} slots of limit {key}: too many limits have unsettled debts"
+                    "spent: failed to record {slots} slots of limit {key}: too many limits have \
+                     unsettled debts"
                 ),
             }
         }
@@ -116,7 +118,8 @@ impl Client {
             };
             warn!(
                 target: "sluice::client",
-                "spent: limit {limit} {cause}, so nothing is charged; use the name that you pass to rate_limit"
+                "spent: limit {limit} {cause}, so nothing is charged; use the name that you \
+                 pass to rate_limit"
             );
         });
     }

@@ -114,8 +114,9 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
     if is_unused && !status.missing {
         tracing::warn!(
             target: "sluice::client",
-            "failed to read limit {limit}; refunds reported through `spent` do not lower requests until it can be read. \
-             Check that this account has get permission on the limit"
+            "failed to read limit {limit}; refunds reported through `spent` do not lower \
+             requests until it can be read. Check that this account has get permission on the \
+             limit"
         );
     }
 }

@@ -167,8 +167,8 @@ fn worker_name(
     match label(labels).filter(|value| is_set(value)) {
         Some(value) => validate(&labels.display().to_string(), &value),
         None => Err(WorkerUnknown(format!(
-            "cannot determine the worker name: pass a name, set SLUICE_WORKER or WORKER_ID, or mount the pod's labels at {} \
-             and set the label {}",
+            "cannot determine the worker name: pass a name, set SLUICE_WORKER or WORKER_ID, or \
+             mount the pod's labels at {} and set the label {}",
             labels.display(),
             names::WORKER
         ))),

@@ -143,7 +143,8 @@ impl Backend {
                     && lease < requested
                 {
                     (self.warn)(&format!(
-                        "--lease is lowered from {} s to {} s, the maximum that a requested limit or lock allows (spec.leaseDurationSeconds)",
+                        "--lease is lowered from {} s to {} s, the maximum that a requested \
+                         limit or lock allows (spec.leaseDurationSeconds)",
                         requested.as_secs(),
                         lease.as_secs()
                     ));

@@ -104,7 +104,8 @@ pub(super) fn literal_name_warning(name: &str) -> Option<String> {
     let prefix = name.split_once('/').map(|(prefix, _)| prefix);
     let has_kind = prefix.and_then(kind::parse) == Some(LimitKind::Lock);
     let advice = if resembles_list(name) {
-        "to request several locks, repeat --lock with `sluice run` or `sluice acquire`, and list limits before lock/ with `sluice hold`"
+        "to request several locks, repeat --lock with `sluice run` or `sluice acquire`, and \
+         list limits before lock/ with `sluice hold`"
     } else if has_kind || mode_suffix(name).is_some() {
         "omit lock/, and use --shared to select the mode"
     } else {

@@ -67,7 +67,9 @@ pub(super) async fn warning(server: &Server, request: &ValidatedRequest) -> Opti
             .filter(|_| blocks(&held, mention.amount, capacity))
         {
             return Some(printable(&format!(
-                "this command waits for its own caller, which holds {target} as claim {} ({VARIABLE}). If the caller waits for this command, neither can continue; acquire it in only one of them",
+                "this command waits for its own caller, which holds {target} as claim {} \
+                 ({VARIABLE}). If the caller waits for this command, neither can continue; \
+                 acquire it in only one of them",
                 lease.name
             )));
         }

@@ -92,8 +92,8 @@ impl OutageOptions {
             let longest = Deadlines::longest_grace(lease, lock_delay);
             if period > longest {
                 return Err(CliError::Usage(format!(
-                    "--grace: {} s exceeds the maximum of {} s, which is half the lease plus the lock delay; raise --lease \
-                     or the limit's lockDelaySeconds",
+                    "--grace: {} s exceeds the maximum of {} s, which is half the lease plus \
+                     the lock delay; raise --lease or the limit's lockDelaySeconds",
                     period.as_secs(),
                     longest.as_secs()
                 )));

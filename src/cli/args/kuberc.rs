@@ -46,7 +46,8 @@ fn check_policy_file(plugin: &str, file: &Path, is_named: bool) -> Result<(), Cl
         Err(error) if error.kind() == io::ErrorKind::NotFound && !is_named => return Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(CliError::Usage(format!(
-                "failed to read the policy for credential plugin {plugin}: KUBERC names {}, which does not exist; correct KUBERC, or set it to off",
+                "failed to read the policy for credential plugin {plugin}: KUBERC names {}, \
+                 which does not exist; correct KUBERC, or set it to off",
                 file.display()
             )));
         }

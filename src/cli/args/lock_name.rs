@@ -52,7 +52,8 @@ pub(in crate::cli) async fn resolve(
     match (exists(client, &named).await, reference) {
         (Ok(true), Ok(reference)) if matches!(exists(client, &reference).await, Ok(true)) => {
             Err(CliError::Conflict(format!(
-                "lock {name} is ambiguous: it is the key of {reference}, and the name of a lock that was created on demand; specify `{}` for the first, or `{}` for the second",
+                "lock {name} is ambiguous: it is the key of {reference}, and the name of a lock \
+                 that was created on demand; specify `{}` for the first, or `{}` for the second",
                 target::qualified_args(&reference),
                 target::qualified_args(&named)
             )))

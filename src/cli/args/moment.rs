@@ -32,7 +32,8 @@ pub(in crate::cli) enum Occurrence {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(in crate::cli) enum InvalidMoment {
     #[error(
-        "expected a local time such as 03:00 or \"2026-12-24 03:00\", an RFC 3339 time such as 2026-12-24T03:00:00Z, or an age such as 2h or 1d"
+        "expected a local time such as 03:00 or \"2026-12-24 03:00\", an RFC 3339 time such as \
+         2026-12-24T03:00:00Z, or an age such as 2h or 1d"
     )]
     Syntax,
     #[error(

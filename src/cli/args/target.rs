@@ -58,7 +58,8 @@ pub(in crate::cli) fn parse(
     let bad = |cause: &dyn std::fmt::Display| {
         let text = printable(text);
         CliError::Usage(format!(
-            "invalid limit or lock {text}: {cause}. Specify a key such as matlab, build:worker-1, licences/ansys, or lock/production for a lock"
+            "invalid limit or lock {text}: {cause}. Specify a key such as matlab, \
+             build:worker-1, licences/ansys, or lock/production for a lock"
         ))
     };
     let kind_first = text

@@ -183,7 +183,8 @@ fn warn_if_unsignallable(arguments: &Arguments) {
     let parent = Parent::of(arguments.parent).filter(Parent::is_unsignallable);
     if parent.is_some() && arguments.on_loss != OnLoss::Nothing && !arguments.options.quiet {
         output::print_stderr(format_args!(
-            "{} runs as another user and cannot be stopped by Sluice: if the slots are lost, it keeps running while others hold them",
+            "{} runs as another user and cannot be stopped by Sluice: if the slots are lost, it \
+             keeps running while others hold them",
             Process::describe(arguments.parent)
         ));
     }

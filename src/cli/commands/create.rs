@@ -230,7 +230,8 @@ async fn ensure_not_in_family(server: &Server, target: &LimitKey) -> Result<(), 
         return Ok(());
     };
     Err(CliError::Conflict(format!(
-        "{} is a per-worker limit, and Sluice creates the limit for {} when a pod first needs it; use `{}` to set its slots",
+        "{} is a per-worker limit, and Sluice creates the limit for {} when a pod first needs \
+         it; use `{}` to set its slots",
         family.target,
         family.worker,
         set_slots(target, "N")
@@ -251,14 +252,19 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
         }
         LimitKind::Lock if arguments.until_ready => {
             return Err(format!(
-                "{key} is a lock: --until-ready applies only to limits; to start pods one at a time, create a limit with --slots 1"
+                "{key} is a lock: --until-ready applies only to limits; to start pods one at a \
+                 time, create a limit with --slots 1"
             ));
         }
         LimitKind::Limit
             if arguments.until_ready
                 && arguments.release_policy.as_deref() == Some("Confirmed") =>
         {
-            return Err("--until-ready releases pods that are still running, so it cannot be combined with --release-policy Confirmed".to_owned());
+            return Err(
+                "--until-ready releases pods that are still running, so it cannot be \
+                 combined with --release-policy Confirmed"
+                    .to_owned(),
+            );
         }
         LimitKind::Lock => {
             let only_limits = arguments.slots.is_some()
@@ -269,7 +275,9 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
                 || arguments.reserve_after_seconds.is_some();
             if only_limits {
                 return Err(format!(
-                    "{key} is a lock: --slots, --per-worker, --decay, --sharing, --max-slots-per-namespace and --reserve-after-seconds apply only to limits; remove them, or specify a limit"
+                    "{key} is a lock: --slots, --per-worker, --decay, --sharing, \
+                     --max-slots-per-namespace and --reserve-after-seconds apply only to \
+                     limits; remove them, or specify a limit"
                 ));
             }
         }
@@ -285,7 +293,9 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
                 namespace => format!(" -n {namespace}"),
             };
             return Err(format!(
-                "{key} needs a number of slots: `sluice create {key} --slots N{namespace_flag}`. To create a lock, use `sluice create lock/{key}{namespace_flag}`"
+                "{key} needs a number of slots: `sluice create {key} --slots \
+                 N{namespace_flag}`. To create a lock, use `sluice create \
+                 lock/{key}{namespace_flag}`"
             ));
         }
         LimitKind::Limit => {}

@@ -275,7 +275,9 @@ fn skipped(counts: Counts) -> impl Iterator<Item = String> {
 
 fn no_history(counts: Counts) -> CliError {
     CliError::Missing(format!(
-        "no history found in {} of input, so the holders are unknown; include the leader's whole log (kubectl logs needs --tail=-1 with a selector), and check that the controller is recent enough and that SLUICE_LOG enables {}",
+        "no history found in {} of input, so the holders are unknown; include the leader's \
+         whole log (kubectl logs needs --tail=-1 with a selector), and check that the \
+         controller is recent enough and that SLUICE_LOG enables {}",
         counted(counts.lines, "line"),
         record::TARGET
     ))

@@ -169,7 +169,9 @@ impl Arguments {
             .map_err(|reason| CliError::Usage(format!("invalid claim name {name:?}: {reason}")))?;
         if self.new != NewHoldArgs::default() {
             return Err(CliError::Usage(format!(
-                "cannot extend claim/{}: --reason, --id, --timeout, --worker, --priority, --only-latest, --lock, --create and --shared apply only to a new hold; remove them",
+                "cannot extend claim/{}: --reason, --id, --timeout, --worker, --priority, \
+                 --only-latest, --lock, --create and --shared apply only to a new hold; remove \
+                 them",
                 &*name
             )));
         }

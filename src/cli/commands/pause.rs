@@ -82,7 +82,8 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
         let one = suggest::set_slots(&target, slots);
         let family = qualified_args(&family.target);
         return Err(CliError::Conflict(format!(
-            "{target} is managed by its family, which would revert the change; use `{one}` for this worker, or `sluice {verb} {family}` to {verb} all of its workers"
+            "{target} is managed by its family, which would revert the change; use `{one}` for \
+             this worker, or `sluice {verb} {family}` to {verb} all of its workers"
         )));
     }
     let label = LockNames::of(&target, &object).label(&target);
@@ -95,7 +96,8 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
         (true, "Paused") => format!("{label} is already paused"),
         (true, _) => format!("{label} is already active"),
         (false, "Paused") => format!(
-            "{label} is paused: no new requests are granted, and holders keep their slots ({held} held); to resume, run `sluice resume {}`",
+            "{label} is paused: no new requests are granted, and holders keep their slots \
+             ({held} held); to resume, run `sluice resume {}`",
             qualified_args(&target)
         ),
         (false, _) => format!("{label} is active (was {before})"),

@@ -93,7 +93,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         format!("{changed} released from quarantine, {unchanged} not quarantined")
     } else {
         format!(
-            "{changed} quarantined, {unchanged} already quarantined; nothing is granted until you run the same command with --end"
+            "{changed} quarantined, {unchanged} already quarantined; nothing is granted until \
+             you run the same command with --end"
         )
     })?;
     if failed > 0 {
@@ -188,7 +189,9 @@ async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool,
         Some(Some(object)) => annotate(client, key, &object, None).await,
         Some(None) => Ok(false),
         None => Err(
-            "no controller has observed this quarantine yet (condition Quarantined is not True with reason SetAside), so lifting it now would skip the recount of running pods; check that a controller is running"
+            "no controller has observed this quarantine yet (condition Quarantined is not True \
+             with reason SetAside), so lifting it now would skip the recount of running pods; \
+             check that a controller is running"
                 .to_owned(),
         ),
     }

@@ -108,7 +108,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         if arguments.claim.is_some() && owner::is_inherited(&name) {
             let name: &str = &name;
             output::print_notes(&[format!(
-                "nothing was released: this script only inherited claim {name} from the process that started it; to release it anyway, run `sluice release claim/{name}`"
+                "nothing was released: this script only inherited claim {name} from the process \
+                 that started it; to release it anyway, run `sluice release claim/{name}`"
             )]);
             return Ok(());
         }
@@ -165,7 +166,8 @@ impl Arguments {
                 Err(CliError::Usage(unsupported::release_hint(&target)))
             }
             _ => Err(CliError::Usage(format!(
-                "{key}: to release your own claim, run `sluice release claim/{key}`; to force-release a holder, add --holder, --reason and --force"
+                "{key}: to release your own claim, run `sluice release claim/{key}`; to \
+                 force-release a holder, add --holder, --reason and --force"
             ))),
         }
     }
@@ -281,7 +283,9 @@ async fn missing_force_message(
     };
     let holds = holder.holds.as_deref().unwrap_or("no slots");
     format!(
-        "nothing was released: {holder} holds {holds} of {target}, and its phase is {phase}. After a release, the next holder may start while this one is still running. To release it anyway, add --force"
+        "nothing was released: {holder} holds {holds} of {target}, and its phase is {phase}. \
+         After a release, the next holder may start while this one is still running. To release \
+         it anyway, add --force"
     )
 }
 
@@ -312,7 +316,9 @@ async fn wait(
     });
     free.await?.ok_or_else(|| {
         CliError::Unfinished(format!(
-            "{target}: {holder} still has its slots, because no controller has processed the {annotation} annotation yet. To cancel the release, run `kubectl annotate {}/{} -n {} {annotation}-`",
+            "{target}: {holder} still has its slots, because no controller has processed the \
+             {annotation} annotation yet. To cancel the release, run `kubectl annotate {}/{} -n \
+             {} {annotation}-`",
             kind::short(target.kind),
             target.name,
             target.namespace,
@@ -344,7 +350,9 @@ async fn clean_up_annotation(
         return annotate(server, target, limit_uid, &holder.uid, false).await;
     };
     output::print_line(&format!(
-        "the {word} {reason}. Its uid stays in the {} annotation, so that the {word} is not counted again. Once the {word} has terminated, you can remove the uid with `sluice release {} --holder {} --force --reason …`",
+        "the {word} {reason}. Its uid stays in the {} annotation, so that the {word} is not \
+         counted again. Once the {word} has terminated, you can remove the uid with `sluice \
+         release {} --holder {} --force --reason …`",
         names::RELEASE,
         qualified_args(target),
         holder.uid,

@@ -102,7 +102,8 @@ fn parse_interval(text: &str) -> Result<Duration, CliError> {
 fn print_count(target: &LimitKey, count: Count) -> Result<(), CliError> {
     if count.unidentified > 0 {
         output::print_notes(&[format!(
-            "{} of {target} recorded no host name or address to compare, so the same use may count as both held and outside; upgrade the client",
+            "{} of {target} recorded no host name or address to compare, so the same use may \
+             count as both held and outside; upgrade the client",
             output::format::counted(count.unidentified, "holder")
         )]);
     }
@@ -148,7 +149,8 @@ fn ensure_reportable(target: &LimitKey, object: &DynamicObject) -> Result<(), Cl
     let reason = if target.kind == LimitKind::Lock {
         "is a lock, and locks have no slots"
     } else if object.data["spec"]["slotNames"].is_array() {
-        "has slot names, and a count does not identify the names in use; pause those names with `sluice pause KEY --name NAME` instead"
+        "has slot names, and a count does not identify the names in use; pause those names with \
+         `sluice pause KEY --name NAME` instead"
     } else if limits::is_family(object) {
         "is a per-worker limit; specify a worker, such as build:worker-1"
     } else if object.data["spec"]["decay"].is_object() {

@@ -65,8 +65,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     match bindings::find(&client).await?.first() {
         Some(restored) if started.is_ok() => Err(CliError::Conflict(format!(
-            "failed to switch Sluice off: {} was recreated, so new pods are gated or denied again; suspend the tool that \
-             applies Sluice's manifests, then run this command again",
+            "failed to switch Sluice off: {} was recreated, so new pods are gated or denied \
+             again; suspend the tool that applies Sluice's manifests, then run this command \
+             again",
             restored.name_any()
         ))),
         _ => started,
@@ -101,8 +102,9 @@ async fn still_blocked(client: &Client) -> String {
         Err(error) => printable(&error.to_string()),
     };
     format!(
-        "still limited: scripts and SDK clients ({waiting}). With a controller, set a limit's mode to Disabled to admit \
-         them; without one, only those with --if-unavailable proceed continue"
+        "still limited: scripts and SDK clients ({waiting}). With a controller, set a limit's \
+         mode to Disabled to admit them; without one, only those with --if-unavailable proceed \
+         continue"
     )
 }
 
@@ -110,7 +112,8 @@ async fn still_blocked(client: &Client) -> String {
 fn restore_commands(deleted: &[DynamicObject]) -> BTreeSet<String> {
     let helm = |release: &str, namespace: &str| {
         format!(
-            "`helm upgrade {release} CHART -n {namespace} --reset-then-reuse-values` (with Helm 4, add --force-conflicts)"
+            "`helm upgrade {release} CHART -n {namespace} --reset-then-reuse-values` (with Helm \
+             4, add --force-conflicts)"
         )
     };
     let restore = |object: &DynamicObject| {

@@ -142,8 +142,9 @@ pub(super) async fn start_all(
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
     Err(CliError::Unfinished(format!(
-        "Sluice's gate or finalizer is still on {}; see the errors above. Run the command again, or remove them manually as \
-         a user with the bypass verb on concurrencylimits.sluice.dev",
+        "Sluice's gate or finalizer is still on {}; see the errors above. Run the command \
+         again, or remove them manually as a user with the bypass verb on \
+         concurrencylimits.sluice.dev",
         counted(failed.len(), "object")
     )))
 }

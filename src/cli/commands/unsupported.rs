@@ -44,7 +44,10 @@ pub(in crate::cli) fn release_hint(it: &LimitKey) -> String {
         _ => qualified_args(it),
     };
     format!(
-        "{key} is freed when its holder terminates or releases it; use `sluice holders {key}` to find the holder. If a terminated holder is still counted, use `sluice release {key} --holder NAME --force --reason TEXT`. To release your own claim, use `sluice release claim/NAME`"
+        "{key} is freed when its holder terminates or releases it; use `sluice holders {key}` \
+         to find the holder. If a terminated holder is still counted, use `sluice release {key} \
+         --holder NAME --force --reason TEXT`. To release your own claim, use `sluice release \
+         claim/NAME`"
     )
 }
 

@@ -149,7 +149,8 @@ impl LiveSnapshot {
         drop(cache);
         if visibility.lacks_labels && limits.iter().any(has_namespace_selector) {
             visibility.notes.push(
-                "you do not have permission to read namespace labels, so requests from other namespaces may be missing for limits with a namespace selector"
+                "you do not have permission to read namespace labels, so requests from other \
+                 namespaces may be missing for limits with a namespace selector"
                     .to_owned(),
             );
         }

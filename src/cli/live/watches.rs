@@ -176,7 +176,9 @@ impl Live {
         let own = &self.namespace;
         if limits == ListScope::Nothing {
             return Err(CliError::Missing(format!(
-                "permission denied: cannot list limits cluster-wide or in namespace {own}; use -n to select another namespace, or ask a cluster administrator for the sluice-viewer role in {own}"
+                "permission denied: cannot list limits cluster-wide or in namespace {own}; use \
+                 -n to select another namespace, or ask a cluster administrator for the \
+                 sluice-viewer role in {own}"
             )));
         }
         if limits == ListScope::Namespace {
@@ -191,7 +193,8 @@ impl Live {
         let (only_own, none) = (of(ListScope::Namespace), of(ListScope::Nothing));
         if !only_own.is_empty() {
             let note = format!(
-                "you have permission to list {} only in namespace {own}; those in other namespaces are not shown or counted",
+                "you have permission to list {} only in namespace {own}; those in other \
+                 namespaces are not shown or counted",
                 only_own.join(", ")
             );
             let hidden = if requests.contains(&Some(ListScope::Namespace)) {

@@ -148,7 +148,8 @@ pub(in crate::cli) fn no_leader_message(since: Option<Micros>) -> String {
 /// Formats the warning that no controller serves one or more namespaces.
 pub(in crate::cli) fn unserved_message(namespaces: &str) -> String {
     format!(
-        "no controller serves namespace {namespaces} (see the chart's controller.namespaces), so nothing is granted or counted there"
+        "no controller serves namespace {namespaces} (see the chart's controller.namespaces), \
+         so nothing is granted or counted there"
     )
 }
 
@@ -343,8 +344,11 @@ mod tests {
         assert_eq!(
             controllers.warnings(["a", "b", "d"]),
             [
-                "nothing has been granted since 2026-11-21 10:10:00 UTC because no leader is elected; run `sluice check` to diagnose",
-                "no controller serves namespace d (see the chart's controller.namespaces), so nothing is granted or counted there; run `sluice ungate-all --namespaces d` to start the waiting pods without slots",
+                "nothing has been granted since 2026-11-21 10:10:00 UTC because no leader is \
+                 elected; run `sluice check` to diagnose",
+                "no controller serves namespace d (see the chart's controller.namespaces), so \
+                 nothing is granted or counted there; run `sluice ungate-all --namespaces d` to \
+                 start the waiting pods without slots",
             ]
         );
         // Without permission to list all releases, an unseen one may serve the namespace.

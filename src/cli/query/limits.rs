@@ -149,11 +149,13 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         let typed = format!("{namespace}/{name}");
         if request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
             format!(
-                "this command takes a limit or lock; run `sluice why {typed}` to see what {typed} holds or is waiting for"
+                "this command takes a limit or lock; run `sluice why {typed}` to see what \
+                 {typed} holds or is waiting for"
             )
         } else {
             format!(
-                "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
+                "there is no namespace {namespace}. In a key, the part before / is a namespace; \
+                 to separate words in a name, use - as in {namespace}-{name}"
             )
         }
     } else if let Some(hint) = meant_as_slot_name(server, target).await {
@@ -177,7 +179,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         };
         let short = target.short();
         format!(
-            "run `sluice limits -n {namespace}` to list limits and locks, or `sluice create {short}{slots} -n {namespace}` to create it"
+            "run `sluice limits -n {namespace}` to list limits and locks, or `sluice create \
+             {short}{slots} -n {namespace}` to create it"
         )
     };
     CliError::Missing(format!("{target} does not exist; {remedy}"))
@@ -323,7 +326,8 @@ pub(in crate::cli) fn ensure_names_stored(
         return Ok(());
     }
     Err(CliError::Conflict(format!(
-        "failed to store the names of {target}: the installed CRDs do not support slot names; upgrade Sluice and its CRDs, then run the command again"
+        "failed to store the names of {target}: the installed CRDs do not support slot names; \
+         upgrade Sluice and its CRDs, then run the command again"
     )))
 }
 

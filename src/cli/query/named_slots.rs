@@ -124,7 +124,8 @@ pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
             None => qualified_args(key),
         };
         format!(
-            "{key} pauses {}, which is not one of its names; to remove the entry, run `sluice resume {cli_target} --name {name}`",
+            "{key} pauses {}, which is not one of its names; to remove the entry, run `sluice \
+             resume {cli_target} --name {name}`",
             it.label()
         )
     });
@@ -325,8 +326,10 @@ mod tests {
         assert_eq!(
             notes(&limit(spec, &[])),
             [
-                "limit team/gpu has 3 names but 1 slot, so birch, cedar are unused; to use them, run `sluice set slots gpu 3 -n team`",
-                "limit team/gpu pauses brich, which is not one of its names; to remove the entry, run `sluice resume gpu -n team --name brich`",
+                "limit team/gpu has 3 names but 1 slot, so birch, cedar are unused; to use \
+                 them, run `sluice set slots gpu 3 -n team`",
+                "limit team/gpu pauses brich, which is not one of its names; to remove the \
+                 entry, run `sluice resume gpu -n team --name brich`",
                 "limit team/gpu has paused names: amber (disk full)",
             ]
         );

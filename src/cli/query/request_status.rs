@@ -49,7 +49,9 @@ pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<R
             match overdue_grant_time(snapshot, uid) {
                 Some(since) => RequestStatus {
                     message: format!(
-                        "its slots were recorded at {}, but its gate is still closed; usually an admission policy or webhook is denying updates to it. Check the controller log for details",
+                        "its slots were recorded at {}, but its gate is still closed; usually \
+                         an admission policy or webhook is denying updates to it. Check the \
+                         controller log for details",
                         format::display_time(since)
                     ),
                     ..status

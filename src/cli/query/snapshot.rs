@@ -99,7 +99,9 @@ impl Snapshot {
         let is_uncertain = |it: &RequestInfo| it.raises_priority && !it.view.is_gate_open();
         if requests.iter().any(is_uncertain) {
             visibility.notes.push(
-                "some requests set a higher priority than their PriorityClass (or than 0, for a claim); the order shown ignores this unless you pass the controller's --max-priority"
+                "some requests set a higher priority than their PriorityClass (or than 0, for a \
+                 claim); the order shown ignores this unless you pass the controller's \
+                 --max-priority"
                     .to_owned(),
             );
         }
@@ -290,7 +292,8 @@ async fn read_labels(
     }
     visibility.lacks_labels = found.len() < namespaces.len();
     visibility.notes.push(
-        "you do not have permission to read the labels of all namespaces, so requests from other namespaces may be missing for limits with a namespace selector"
+        "you do not have permission to read the labels of all namespaces, so requests from \
+         other namespaces may be missing for limits with a namespace selector"
             .to_owned(),
     );
     Ok(found)

@@ -157,7 +157,8 @@ impl Priorities {
             failed => {
                 if !std::mem::replace(&mut classes.failed, true) {
                     let why = format!("{failed:?}");
-                    warn!(%why, "failed to list PriorityClasses; Jobs that request slots as a whole will wait with priority 0");
+                    warn!(%why, "failed to list PriorityClasses; Jobs that request slots as a \
+                         whole will wait with priority 0");
                 }
             }
         }

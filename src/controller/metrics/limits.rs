@@ -178,7 +178,8 @@ impl Collector for LimitCollector {
         )?;
         scrape.gauge(
             "waiting",
-            "Pods and claims blocked on this limit or lock. A request for several limits counts only towards the one that blocks it",
+            "Pods and claims blocked on this limit or lock. A request for several limits counts \
+             only towards the one that blocks it",
             |limit| Some(number(limit.waiting)),
         )?;
 
@@ -222,7 +223,8 @@ impl Scrape<'_, '_> {
         });
         self.series(
             "stuck_requests",
-            "Pods and claims that cannot start without action by a user or administrator. Absent if there are none. Namespaces beyond the top 50 are summed as _others",
+            "Pods and claims that cannot start without action by a user or administrator. \
+             Absent if there are none. Namespaces beyond the top 50 are summed as _others",
             stuck,
         )?;
 
@@ -235,7 +237,8 @@ impl Scrape<'_, '_> {
         });
         self.series(
             "slots_held",
-            "Amount held by each namespace, for a limit or lock that serves several. Namespaces beyond the top 50 are summed as _others",
+            "Amount held by each namespace, for a limit or lock that serves several. Namespaces \
+             beyond the top 50 are summed as _others",
             held,
         )
     }

@@ -122,13 +122,16 @@ impl LeftAlone {
                 "the Job has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
             }
             Self::TemplateAsks => {
-                "the Job's pod template requests slots, so each pod acquires its own and the Job's sluice.dev annotations have no effect"
+                "the Job's pod template requests slots, so each pod acquires its own and the \
+                 Job's sluice.dev annotations have no effect"
             }
             Self::Kueue => {
-                "Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to spec.template.metadata.annotations"
+                "Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev \
+                 annotations have no effect: move them to spec.template.metadata.annotations"
             }
             Self::Owned => {
-                "another controller starts this Job, so its sluice.dev annotations have no effect: move them to spec.template.metadata.annotations"
+                "another controller starts this Job, so its sluice.dev annotations have no \
+                 effect: move them to spec.template.metadata.annotations"
             }
         }
     }
@@ -267,7 +270,9 @@ fn inherit_labels(view: &mut RequestView, job: &JobWire) {
     view.worker_labels = super::pod::worker_labels(&view.labels, keys);
 }
 
-const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably: move the annotations to spec.template.metadata";
+const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot request slots as a whole, \
+     because its pods cannot be identified reliably: move the annotations to \
+     spec.template.metadata";
 
 /// Returns the patch operations for a Job, excluding the uid test, or `None` if they are the same
 /// as for a pod.

@@ -166,7 +166,8 @@ fn outside(meta: &MetaWire) -> Result<Option<ExternalUsage>, String> {
     let truncated: String = text.chars().take(QUARANTINE_CHARS_MAX).collect();
     read.map(Some).ok_or_else(|| {
         format!(
-            "invalid {} annotation {truncated:?}: expected a number and a timestamp, such as \"18 2026-12-23T19:30:00Z\"",
+            "invalid {} annotation {truncated:?}: expected a number and a timestamp, such as \
+             \"18 2026-12-23T19:30:00Z\"",
             names::OUTSIDE
         )
     })

@@ -67,7 +67,9 @@ pub(super) fn from_metadata(
     let ask = match spec {
         Ok(Some(spec)) => Ask::Wants(wants(&spec, &namespace)),
         Ok(None) => Ask::Bad(
-            "the object has Sluice's gate or label, but none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits".into(),
+            "the object has Sluice's gate or label, but none of the annotations \
+             sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
+                .into(),
         ),
         Err(bad) => Ask::Bad(bad.to_string().into()),
     };

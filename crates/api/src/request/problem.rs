@@ -62,7 +62,8 @@ pub enum Problem {
     },
     /// A rate limit is also listed in [`names::SLOTS`].
     #[error(
-        "entry {entry}: the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both"
+        "entry {entry}: the limit is also listed in sluice.dev/slots; a pod can either hold its \
+         slots or use it as a rate limit, not both"
     )]
     BothWays {
         /// The entry, quoted.
@@ -94,7 +95,8 @@ pub enum Problem {
     },
     /// The value is not a valid name.
     #[error(
-        "{value} is not a valid name: expected at most {MAX_ONLY_LATEST_LENGTH} characters a-z and 0-9, separated by a single '-' or '.', such as deploy-shop"
+        "{value} is not a valid name: expected at most {MAX_ONLY_LATEST_LENGTH} characters a-z \
+         and 0-9, separated by a single '-' or '.', such as deploy-shop"
     )]
     Name {
         /// The value, quoted.

@@ -73,8 +73,8 @@ macro_rules! is_paused_key {
 /// Limits, on `spec.slotNames`: every entry is a name, or the only entry is a range.
 pub const NAMES_VALID: SchemaRule = SchemaRule {
     name: "names-valid",
-    message: "spec.slotNames must contain names of letters and digits separated by a single '-', '_' or '.', or only one \
-              range without leading zeros, such as 0..3",
+    message: "spec.slotNames must contain names of letters and digits separated by a single \
+         '-', '_' or '.', or only one range without leading zeros, such as 0..3",
     cel: concat!(
         "self.all(n, ",
         is_name!(),
@@ -121,8 +121,8 @@ pub const SLOTS_WITHIN_NAMES: SchemaRule = SchemaRule {
 /// Limits, on the spec: names require that every slot is held and counted.
 pub const NAMES_NEED_HOLDERS: SchemaRule = SchemaRule {
     name: "names-need-holders",
-    message: "spec.slotNames cannot be combined with spec.decay or mode: Disabled, because only held and counted slots have \
-              names; to stop grants, use mode: Paused",
+    message: "spec.slotNames cannot be combined with spec.decay or mode: Disabled, because only \
+         held and counted slots have names; to stop grants, use mode: Paused",
     cel: "!has(self.slotNames) || (!has(self.decay) && self.mode != 'Disabled')",
 };
 
@@ -155,8 +155,8 @@ pub const PAUSED_KEYS_APPLY: SchemaRule = SchemaRule {
 /// Limits: the first key segment of a named limit fits in the key of an annotation.
 pub const NAMED_SEGMENT_FITS: SchemaRule = SchemaRule {
     name: "named-segment-fits",
-    message: "with spec.slotNames, the name must have at most 52 characters before its first '--', because they become part \
-              of the annotation sluice.dev/slot-names.SEGMENT",
+    message: "with spec.slotNames, the name must have at most 52 characters before its first \
+         '--', because they become part of the annotation sluice.dev/slot-names.SEGMENT",
     cel: "!has(self.spec.slotNames) || self.metadata.name.matches('^.{1,52}(--|$)')",
 };
 
@@ -175,8 +175,8 @@ pub const NAMES_NEED_FORMAT: SchemaRule = SchemaRule {
 pub const ONE_LEASE_PER_NAME: SchemaRule = SchemaRule {
     name: "one-lease-per-name",
     message: "a slot name must appear only once in leases",
-    cel: "self.schema < 3 \
-          || self.leases.transformMapEntry(i, l, has(l.slotNames), l.slotNames.transformMapEntry(j, n, {n: i})).size() >= 0",
+    cel: "self.schema < 3 || self.leases.transformMapEntry(i, l, has(l.slotNames), \
+         l.slotNames.transformMapEntry(j, n, {n: i})).size() >= 0",
 };
 
 /// CEL expressions for messages that name the offending entry. The server falls back to the rule's
@@ -206,10 +206,12 @@ pub(super) const MESSAGE_EXPRESSIONS: [(&SchemaRule, &str); 4] = [
         concat!(
             "[",
             name_count!(),
-            "].map(count, self.slots > count \
-             ? 'spec.slots is %d, but spec.slotNames has only %d: add names or lower spec.slots'.format([self.slots, count]) \
-             : 'spec.perWorker.overrides gives worker \"%s\" more slots than the %d in spec.slotNames: add names or lower the override'\
-             .format([self.perWorker.overrides.filter(w, self.perWorker.overrides[w] > count)[0], count]))[0]"
+            "].map(count, self.slots > count ? 'spec.slots is %d, but spec.slotNames has only \
+             %d: add names or lower spec.slots'.format([self.slots, count]) : \
+             'spec.perWorker.overrides gives worker \"%s\" more slots than the %d in \
+             spec.slotNames: add names or lower the \
+             override'.format([self.perWorker.overrides.filter(w, self.perWorker.overrides[w] > \
+             count)[0], count]))[0]"
         ),
     ),
     (

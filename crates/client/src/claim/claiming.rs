@@ -296,7 +296,8 @@ impl Claiming {
                 None if !found.spec.reusable => self.take_over(found, unused, cx),
                 _ if unused => self.send_next(StoreCall::Release(found.at(), found.spec.renew.seq)),
                 _ => Err(self.conflict(
-                    "its name belongs to a process of this pod in another network namespace, which may still be using it",
+                    "its name belongs to a process of this pod in another network namespace, \
+                     which may still be using it",
                 )),
             };
         }

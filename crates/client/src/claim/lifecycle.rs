@@ -592,7 +592,8 @@ impl ClaimLifecycle {
                 detail,
             }),
             phase => Action::Fail(AcquireError::Unavailable(format!(
-                "{request}: the claim became {phase:?} ({reason}) before the slots were acquired: {detail}"
+                "{request}: the claim became {phase:?} ({reason}) before the slots were \
+                 acquired: {detail}"
             ))),
         });
         if matches!(status.phase, ClaimPhase::TimedOut | ClaimPhase::Denied) {

@@ -348,7 +348,8 @@ impl Slots {
             return Err(self);
         };
         if held.hold.continues_on_loss() {
-            tracing::warn!(target: "sluice::client", "on_loss does not apply to a resumed claim; use a longer lease instead");
+            tracing::warn!(target: "sluice::client", "on_loss does not apply to a resumed \
+                 claim; use a longer lease instead");
         }
         held.engine.mark_untouchable(&held.hold.uid());
         held.hold.set_intent(Intent::Detach);

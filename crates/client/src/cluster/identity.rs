@@ -152,7 +152,8 @@ impl Identity {
         match transferred {
             Ok(_) => true,
             Err(error) => {
-                warn!(target: "sluice::client", claim, from = previous.name, to, %error, "failed to transfer claim to the new user name");
+                warn!(target: "sluice::client", claim, from = previous.name, to, %error, "failed to transfer claim to \
+                     the new user name");
                 false
             }
         }
@@ -200,7 +201,8 @@ impl Identity {
         if name == previous.name {
             return Ok(());
         }
-        info!(target: "sluice::client", from = previous.name, to = name, "user name changed after a credential refresh");
+        info!(target: "sluice::client", from = previous.name, to = name, "user name changed after a \
+             credential refresh");
         let client = self.client_of(previous.cached.as_ref());
         let sessions = sessions.join(",");
         let path = format!(
@@ -232,9 +234,11 @@ impl BeforeRenewal for Identity {
             match tokio::time::timeout(TRANSFER_TIMEOUT, transferred).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    warn!(target: "sluice::client", %error, "failed to determine which claims to transfer to the new user name");
+                    warn!(target: "sluice::client", %error, "failed to determine which claims \
+                         to transfer to the new user name");
                 }
-                Err(_) => warn!(target: "sluice::client", "timed out transferring claims to the new user name"),
+                Err(_) => warn!(target: "sluice::client", "timed out transferring claims to the \
+                     new user name"),
             }
         }
         .boxed()

@@ -378,7 +378,8 @@ impl Store for Cluster {
             let accepted = self.create_for(key, "&dryRun=All", limit).await?;
             if accepted.pointer("/spec/slotNames").is_none() {
                 return Err(StoreError::Invalid(format!(
-                    "cannot create limit {key}: the cluster's CRDs do not support slot names; upgrade Sluice and its CRDs"
+                    "cannot create limit {key}: the cluster's CRDs do not support slot names; \
+                     upgrade Sluice and its CRDs"
                 )));
             }
         }

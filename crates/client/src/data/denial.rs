@@ -92,7 +92,8 @@ impl Denial {
                     (names::GROUP, _, "slotclaims") => "the sluice-claimer role",
                     (names::GROUP, "get" | "list" | "watch", _) => "the sluice-viewer role",
                     (names::GROUP, "create", "locks") => {
-                        "permission to create locks.sluice.dev (part of the sluice-admin role), or to create the lock for you"
+                        "permission to create locks.sluice.dev (part of the sluice-admin role), \
+                         or to create the lock for you"
                     }
                     (
                         names::GROUP,
@@ -104,7 +105,8 @@ impl Denial {
                 return Some(format!("ask a cluster administrator for {needed}"));
             }
             Self::Quota => {
-                "wait until the namespace has fewer such objects, or ask a cluster administrator to raise its ResourceQuota"
+                "wait until the namespace has fewer such objects, or ask a cluster \
+                 administrator to raise its ResourceQuota"
             }
             Self::QuotaPending => "retry in a minute, when the quota's usage has been calculated",
             Self::NamespaceTerminating => "use another namespace",

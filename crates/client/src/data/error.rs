@@ -214,7 +214,8 @@ pub enum ReleaseError {
     /// pod-bound claim lasts until the pod terminates, or until the pod's next request for the same
     /// slots takes it over.
     #[error(
-        "the release of claim {claim} was not acknowledged: {detail}; the slots are freed when its lease expires or its pod terminates"
+        "the release of claim {claim} was not acknowledged: {detail}; the slots are freed when \
+         its lease expires or its pod terminates"
     )]
     Unavailable {
         /// Name of the claim.

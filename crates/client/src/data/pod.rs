@@ -49,8 +49,9 @@ pub struct Pod {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "failed to identify the pod: {0} is not set; in the pod's manifest, set SLUICE_POD_NAME and SLUICE_POD_UID with the \
-     downward API (fieldRef metadata.name, metadata.uid), and set SLUICE_CONTAINER to the container's name"
+    "failed to identify the pod: {0} is not set; in the pod's manifest, set SLUICE_POD_NAME and \
+     SLUICE_POD_UID with the downward API (fieldRef metadata.name, metadata.uid), and set \
+     SLUICE_CONTAINER to the container's name"
 )]
 pub struct PodUnknown(&'static str);
 

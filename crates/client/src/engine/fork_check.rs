@@ -12,7 +12,8 @@ pub(super) fn check(owner: u32) -> Result<(), AcquireError> {
         return Ok(());
     }
     Err(AcquireError::Invalid(format!(
-        "this client was created in process {owner} and cannot be used in its forked child {this}; connect a new client after the fork"
+        "this client was created in process {owner} and cannot be used in its forked child \
+         {this}; connect a new client after the fork"
     )))
 }
 

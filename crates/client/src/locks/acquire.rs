@@ -179,10 +179,12 @@ impl Locks {
         let renewed = self.call_store(retry, |_| async move { renewing.renew().await });
         match renewed.await {
             Ok(lease) => Ok(lease.map(|it| self.guard(claim, Tenure::Shared(it), None))),
-            Err(StoreError::Forbidden(why)) => Err(key_holder.failed(AcquireError::Forbidden(format!(
-                "failed to renew the claim that this holder has in another process: {why}; run all processes of a \
-                 holder as the same user"
-            )))),
+            Err(StoreError::Forbidden(why)) => {
+                Err(key_holder.failed(AcquireError::Forbidden(format!(
+                    "failed to renew the claim that this holder has in another process: {why}; run \
+                 all processes of a holder as the same user"
+                ))))
+            }
             Err(error) => Err(unknown(key_holder.key, error)),
         }
     }

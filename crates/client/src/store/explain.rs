@@ -133,8 +133,8 @@ pub(crate) async fn occupant(store: &dyn Store, id: &str) -> Option<String> {
     let claim = read.ok()?.ok()??;
     claim.is_held().then(|| {
         format!(
-            "claim {id} is held by an earlier acquisition with this id, until that releases it or stops renewing it for one \
-             lease; a timeout above the lease takes it over"
+            "claim {id} is held by an earlier acquisition with this id, until that releases it \
+             or stops renewing it for one lease; a timeout above the lease takes it over"
         )
     })
 }

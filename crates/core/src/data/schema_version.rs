@@ -42,6 +42,7 @@ impl LimitState {
 /// Returns the error message for a status with an unsupported schema version.
 pub fn later_format(schema: i64) -> String {
     format!(
-        "written in format {schema} by a newer version of Sluice, but this version only reads up to format {STATUS_SCHEMA}; use the newer version"
+        "written in format {schema} by a newer version of Sluice, but this version only reads \
+         up to format {STATUS_SCHEMA}; use the newer version"
     )
 }

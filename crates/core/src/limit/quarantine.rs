@@ -30,7 +30,8 @@ impl Limit {
         }
 
         if self.suspended {
-            let cause = "the controller detected a reconcile loop on this object. This is a bug in Sluice; the controller will retry within a minute";
+            let cause = "the controller detected a reconcile loop on this object. This is a bug \
+                 in Sluice; the controller will retry within a minute";
             return Some(Quarantine::Invalid(cause.into()));
         }
         if let Parsed::Broken(cause) = &cached.spec {
@@ -113,7 +114,8 @@ impl Limit {
         }
         if self.epoch_implausible {
             return Some(format!(
-                "invalid status.epoch {}: no leader can have reached it; delete and recreate the object, and its running pods will be recounted",
+                "invalid status.epoch {}: no leader can have reached it; delete and recreate \
+                 the object, and its running pods will be recounted",
                 status.epoch.0
             ));
         }

@@ -210,28 +210,34 @@ impl Cause {
                 format!("requested more slots than {limit} has; {REQUEST_FEWER}")
             }
             Self::ExceedsShare(limit) => format!(
-                "requested more slots of {limit} than one namespace may hold; request fewer, or raise spec.maxSlotsPerNamespace, which changes the share of every namespace"
+                "requested more slots of {limit} than one namespace may hold; request fewer, or \
+                 raise spec.maxSlotsPerNamespace, which changes the share of every namespace"
             ),
             Self::NoDecay(limit) => format!(
-                "{limit} has no spec.decay, so its slots would never refill; add spec.decay, or use sluice.dev/slots"
+                "{limit} has no spec.decay, so its slots would never refill; add spec.decay, or \
+                 use sluice.dev/slots"
             ),
             Self::Paused(limit) => format!("{limit} is paused"),
             Self::BackingOff(limit) => {
                 format!("{limit} is suspended until a client's back-off ends")
             }
             Self::NamesPaused(limit) => format!(
-                "requested more slots than {limit} has unpaused names; resume a name, or request fewer"
+                "requested more slots than {limit} has unpaused names; resume a name, or \
+                 request fewer"
             ),
             Self::UnnamedHolders(limit) => format!("{limit} {UNNAMED_HOLDERS}"),
             Self::NamesMissing(limit) => format!("{limit} {NAMES_MISSING}"),
             Self::TooManyNames(limit) => format!(
-                "requested more than {REQUEST_NAMES_MAX} named slots in total, including those of {limit}; request fewer"
+                "requested more than {REQUEST_NAMES_MAX} named slots in total, including those \
+                 of {limit}; request fewer"
             ),
             Self::NamedForPods(limit) => format!(
-                "{limit} has slot names, which a whole Job cannot pass to its pods; move the annotation to spec.template.metadata of the Job"
+                "{limit} has slot names, which a whole Job cannot pass to its pods; move the \
+                 annotation to spec.template.metadata of the Job"
             ),
             Self::StartupForPods(limit) => format!(
-                "{limit} counts pods until they are Ready (spec.startup), and a whole Job has no readiness; move the annotation to spec.template.metadata of the Job"
+                "{limit} counts pods until they are Ready (spec.startup), and a whole Job has \
+                 no readiness; move the annotation to spec.template.metadata of the Job"
             ),
             Self::NamespaceFull(limit) => format!(
                 "this namespace has reached its share of {limit}; see its spec.maxSlotsPerNamespace"
@@ -240,21 +246,35 @@ impl Cause {
                 format!("{limit} does not serve this namespace; see its spec.allowedNamespaces")
             }
             Self::PodsOnly(limit) => format!(
-                "{limit} releases slots only with proof that each pod has terminated (spec.releasePolicy: Confirmed), which a whole Job cannot provide; move the annotation to spec.template.metadata of the Job"
+                "{limit} releases slots only with proof that each pod has terminated \
+                 (spec.releasePolicy: Confirmed), which a whole Job cannot provide; move the \
+                 annotation to spec.template.metadata of the Job"
             ),
             Self::Deleting(limit) => format!("{limit} is being deleted"),
             Self::NotCounted(limit) => {
                 format!("{limit} is new; running pods are being counted")
             }
-            Self::Quarantined(limit) => format!("{limit} is quarantined; see its conditions for the reason"),
+            Self::Quarantined(limit) => format!(
+                "{limit} is quarantined; see its conditions for \
+                 the reason"
+            ),
             Self::LeasesFull(limit) => {
-                format!("{limit} has reached the maximum number of holders that one object can store; split the limit")
+                format!(
+                    "{limit} has reached the maximum number of holders that one object can \
+                     store; split the limit"
+                )
             }
             Self::WorkerUnknown(limit, label, why) => {
-                format!("{limit} has separate slots for each worker, but the pod's label {label} {why}")
+                format!(
+                    "{limit} has separate slots for each worker, but the pod's label \
+                     {label} {why}"
+                )
             }
             Self::TooManyWorkers(limit) => {
-                format!("{limit} has reached its maximum number of workers (spec.perWorker.maxWorkers); wait until one is idle, or raise the maximum")
+                format!(
+                    "{limit} has reached its maximum number of workers \
+                     (spec.perWorker.maxWorkers); wait until one is idle, or raise the maximum"
+                )
             }
             Self::ChildPending(limit) => format!("{limit} is being created"),
             Self::ChildRefused(limit, why) => format!(
@@ -262,15 +282,18 @@ impl Cause {
                 limit.name
             ),
             Self::NameTaken(limit) => format!(
-                "cannot create the limit for this worker: another object is named {}; rename or delete that object",
+                "cannot create the limit for this worker: another object is named {}; rename or \
+                 delete that object",
                 limit.name
             ),
             Self::TooManyRequests => {
-                "this namespace has too many waiting pods and claims, or they name too many limits; this request joins the queue when others have left it"
+                "this namespace has too many waiting pods and claims, or they name too many \
+                 limits; this request joins the queue when others have left it"
                     .to_owned()
             }
             Self::ForeignGate => {
-                "the pod has other scheduling gates; Sluice grants slots once its own gate is the only one left"
+                "the pod has other scheduling gates; Sluice grants slots once its own gate is \
+                 the only one left"
                     .to_owned()
             }
             Self::BadAnnotation(why) => format!("the request is invalid: {why}"),
@@ -279,12 +302,12 @@ impl Cause {
                 format!("the API server rejected the controller's update: {why}")
             }
             Self::TimedOut => "the request timed out".to_owned(),
-            Self::Superseded => {
-                "superseded by a newer request with the same name (annotation sluice.dev/only-latest, or spec.onlyLatest of a claim)"
-                    .to_owned()
-            }
+            Self::Superseded => "superseded by a newer request with the same name (annotation \
+                 sluice.dev/only-latest, or spec.onlyLatest of a claim)"
+                .to_owned(),
             Self::Endless => {
-                "the controller detected a reconcile loop on this object and retries it every minute. This is a bug in Sluice"
+                "the controller detected a reconcile loop on this object and retries it every \
+                 minute. This is a bug in Sluice"
                     .to_owned()
             }
         }

@@ -67,7 +67,9 @@ impl Quarantine {
     pub(crate) fn message(&self) -> Cow<'_, str> {
         match self {
             Self::Manual(reason, key) => format!(
-                "quarantined by an administrator ({reason}). To end the quarantine, run `sluice quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; running pods are counted first",
+                "quarantined by an administrator ({reason}). To end the quarantine, run `sluice \
+                 quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; \
+                 running pods are counted first",
                 key.short(),
                 key.namespace
             )
@@ -133,7 +135,9 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     let (reason, message) = if over {
         (
             "HoldersKept",
-            "more slots are in use than the limit has, because it was lowered or because running pods were adopted; no pod is evicted, and nothing new is granted until enough holders have finished",
+            "more slots are in use than the limit has, because it was lowered or because \
+             running pods were adopted; no pod is evicted, and nothing new is granted until \
+             enough holders have finished",
         )
     } else {
         ("WithinCapacity", "usage is within capacity")
@@ -169,12 +173,16 @@ fn describe_guards(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     }
     let policies = named(inputs.guards_missing).map(|missing| {
         format!(
-            "admission policies are not in force: {missing}; pods may run without their slots, and users with permission to patch pods or claims can change the fields that Sluice manages"
+            "admission policies are not in force: {missing}; pods may run without their slots, \
+             and users with permission to patch pods or claims can change the fields that \
+             Sluice manages"
         )
     });
     let crds = named(inputs.crds_lacking).map(|lacking| {
         format!(
-            "the CustomResourceDefinitions are older than the controller and lack {lacking}; the API server drops or rejects these fields until you apply the CRDs of this version"
+            "the CustomResourceDefinitions are older than the controller and lack {lacking}; \
+             the API server drops or rejects these fields until you apply the CRDs of this \
+             version"
         )
     });
     let (unguarded, reason, message) = match (policies, crds) {
@@ -257,7 +265,8 @@ fn readiness<'a>(
             _ => (
                 false,
                 "Recounting",
-                "running pods are being counted; nothing is granted until the count is complete".into(),
+                "running pods are being counted; nothing is granted until the count is complete"
+                    .into(),
             ),
         },
         Mode::Paused => (
@@ -273,7 +282,9 @@ fn readiness<'a>(
         Mode::Active if next.held() > spec.capacity => (
             true,
             "AboveCapacity",
-            "more slots are in use than the limit has; nothing new is granted until enough holders have finished".into(),
+            "more slots are in use than the limit has; nothing new is granted until enough \
+             holders have finished"
+                .into(),
         ),
         Mode::Active => (
             true,

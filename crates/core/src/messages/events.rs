@@ -102,12 +102,18 @@ impl EventMessage {
     /// Returns the event's message.
     pub(crate) fn note(self) -> String {
         match self {
-            Self::Waiting(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) | Self::UnknownAnnotation(note) | Self::UnmatchedSetting(note) => note,
+            Self::Waiting(_, note)
+            | Self::TimedOut(note)
+            | Self::GaveUp(_, note)
+            | Self::UnknownAnnotation(note)
+            | Self::UnmatchedSetting(note) => note,
             Self::EditReverted(family) => format!(
-                "reverted an edit, because every field except spec.slots follows {family}; edit that limit instead. To pause only this worker, set its spec.slots to 0"
+                "reverted an edit, because every field except spec.slots follows {family}; edit \
+                 that limit instead. To pause only this worker, set its spec.slots to 0"
             ),
             Self::ManyWaiting(key, waiting) => format!(
-                "{waiting} pods and claims are waiting for {key}; events for some of them were suppressed"
+                "{waiting} pods and claims are waiting for {key}; events for some of them were \
+                 suppressed"
             ),
             Self::Granted(kind, seconds) => {
                 let suffix = match kind {
@@ -118,50 +124,65 @@ impl EventMessage {
                 format!("granted after {seconds} s{suffix}")
             }
             Self::AbortRefused(message) => format!(
-                "failed to cancel this grant: the API server rejected the update of sluice.dev/attempt: {message}. Its slots remain allocated until the update succeeds"
+                "failed to cancel this grant: the API server rejected the update of \
+                 sluice.dev/attempt: {message}. Its slots remain allocated until the update \
+                 succeeds"
             ),
             Self::EditedTooLate => {
                 "the request was edited after it was granted; the edit has no effect".to_owned()
             }
             Self::Suspended => {
-                "the Job is suspended but keeps its slots until it finishes; resume it, or delete it to release them"
+                "the Job is suspended but keeps its slots until it finishes; resume it, or \
+                 delete it to release them"
                     .to_owned()
             }
             Self::NoPods => format!(
-                "the Job has its slots, but {NO_PODS}. It keeps its slots until it finishes or is deleted"
+                "the Job has its slots, but {NO_PODS}. It keeps its slots until it finishes or \
+                 is deleted"
             ),
             Self::FailRefused(message) => format!(
-                "the Job timed out waiting for slots, but the API server rejected the patch to mark it failed: {message}. It remains suspended"
+                "the Job timed out waiting for slots, but the API server rejected the patch to \
+                 mark it failed: {message}. It remains suspended"
             ),
             Self::Freed(HolderKind::Claim, holder) => format!(
-                "released the slots of {holder} without a release by the holder: the lease expired, or the claim was revoked or deleted"
+                "released the slots of {holder} without a release by the holder: the lease \
+                 expired, or the claim was revoked or deleted"
             ),
             Self::Freed(HolderKind::Pod | HolderKind::Job, holder) => format!(
-                "released the slots of {holder} without confirmation that the pod terminated: no controller was running at the time, the pod was force-deleted, or its kubelet did not report the termination"
+                "released the slots of {holder} without confirmation that the pod terminated: \
+                 no controller was running at the time, the pod was force-deleted, or its \
+                 kubelet did not report the termination"
             ),
             Self::FreedTerminating(holder) => format!(
-                "released the slots of {holder}, which was still terminating after its grace period and spec.terminatingTimeoutSeconds; it may still be running on its node"
+                "released the slots of {holder}, which was still terminating after its grace \
+                 period and spec.terminatingTimeoutSeconds; it may still be running on its node"
             ),
             Self::StartupTimeout(key, timeout) => format!(
                 "pod was not Ready within {}; released its slots of {key}. The pod was not stopped",
                 duration(timeout)
             ),
             Self::FreedByOperator(holder) => format!(
-                "released the slots of {holder} at an administrator's request (annotation sluice.dev/release)"
+                "released the slots of {holder} at an administrator's request (annotation \
+                 sluice.dev/release)"
             ),
             Self::ImplausibleToken(key, token) => format!(
-                "a running pod has token {} for {key}, which is implausibly high; the pod is counted, but its token is ignored",
+                "a running pod has token {} for {key}, which is implausibly high; the pod is \
+                 counted, but its token is ignored",
                 token.0
             ),
             Self::NameConflict(conflict) => conflict.to_string(),
             Self::GoneWhileHeld(holders) => {
                 let plural = if holders == 1 { "" } else { "s" };
                 format!(
-                "deleted while it had {holders} holder{plural}. Holders keep running, and waiting pods keep waiting. If you recreate it, the running holders are counted before anything is granted"
+                    "deleted while it had {holders} holder{plural}. Holders keep running, and \
+                 waiting pods keep waiting. If you recreate it, the running holders are counted \
+                 before anything is granted"
                 )
             }
             Self::BackupRestored => {
-                "the API server returned an older version than before, so a backup was restored. Running pods are counted before anything is granted".to_owned()
+                "the API server returned an older version than before, so a backup was \
+                 restored. Running pods are counted before anything is granted"
+                    .to_owned()
             }
             Self::Quarantined(why) => {
                 let why = why.message();

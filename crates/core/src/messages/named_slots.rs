@@ -7,10 +7,13 @@ use crate::data::bounds::{PAUSE_REASON_BYTES_MAX, PAUSED_NAMES_LISTED_MAX};
 use crate::data::{Lease, LimitSpec, Name, Units};
 
 /// The consequence of a holder without names, and when it ends.
-pub(super) const UNNAMED_HOLDERS: &str = "has holders without slot names, which may be using any of them; nothing is granted until they finish";
+pub(super) const UNNAMED_HOLDERS: &str = "has holders without slot names, which may be using \
+     any of them; nothing is granted until they finish";
 
 /// The consequence of pruned names, and both ways to recover.
-pub(super) const NAMES_MISSING: &str = "has lost its spec.slotNames, probably in a rollback to older CRDs, so nothing is granted; reapply its manifest, including spec.pausedNames, or delete and recreate it to use it without names";
+pub(super) const NAMES_MISSING: &str = "has lost its spec.slotNames, probably in a rollback to \
+     older CRDs, so nothing is granted; reapply its manifest, including spec.pausedNames, or \
+     delete and recreate it to use it without names";
 
 /// Two holders of one name.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,7 +37,8 @@ impl fmt::Display for NameConflict {
         let (name, [first, second]) = (&self.name, &self.holders);
         write!(
             formatter,
-            "slot {name} is held by both {first} and {second}. Neither is evicted, and the slot is not granted until both have finished; stop one of them if they cannot share it"
+            "slot {name} is held by both {first} and {second}. Neither is evicted, and the slot \
+             is not granted until both have finished; stop one of them if they cannot share it"
         )
     }
 }

@@ -76,7 +76,9 @@ pub fn unread(limit: &str) -> String {
 
 /// The message for a Job that holds slots but never had a pod. Only the Job controller knows the
 /// cause.
-pub const NO_PODS: &str = "Kubernetes has created none of its pods. Run `kubectl describe job` for the cause: a missing ServiceAccount or PriorityClass, an exhausted ResourceQuota, or a policy that denies the pods";
+pub const NO_PODS: &str = "Kubernetes has created none of its pods. Run `kubectl describe job` \
+     for the cause: a missing ServiceAccount or PriorityClass, an exhausted ResourceQuota, or a \
+     policy that denies the pods";
 
 /// Returns whether `reason` is the name of [`Reason::LimitNotFound`].
 pub fn is_missing(reason: &str) -> bool {

@@ -404,7 +404,8 @@ mod tests {
         };
         let nothing =
             "limit ns/matlab does not exist; create it, or run without it (if-missing: Ignore)";
-        let found = "limit ns/matlab does not exist; limit platform/matlab exists and serves this namespace: write platform/matlab to use it";
+        let found = "limit ns/matlab does not exist; limit platform/matlab exists and serves \
+             this namespace: write platform/matlab to use it";
         for (admits, expected) in [
             (Admits::All, found),
             (Admits::Same, nothing),

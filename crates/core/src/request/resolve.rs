@@ -238,7 +238,8 @@ pub(super) fn worker_of(
     let length = family.child(&worker).name.as_str().len();
     if length > OBJECT_NAME_BYTES_MAX {
         return Err(unknown(&format!(
-            "has the value {value:?}, which would make the name of the worker's limit {length} characters long; the maximum is {OBJECT_NAME_BYTES_MAX}"
+            "has the value {value:?}, which would make the name of the worker's limit {length} \
+             characters long; the maximum is {OBJECT_NAME_BYTES_MAX}"
         )));
     }
     Ok(worker)

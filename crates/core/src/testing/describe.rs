@@ -13,7 +13,8 @@ pub fn limit_line(object: &LimitObject) -> String {
         .map(|it| (&it.reason, it.since.0, it.generation))
         .collect();
     format!(
-        "{} {} v{} g{} {:?} of {}{}{}: leases [{}] adopted [{}] waiting {} fenced {} open {} epoch {} batch {} released {:?} set aside {} workers {:?} {conditions:?}",
+        "{} {} v{} g{} {:?} of {}{}{}: leases [{}] adopted [{}] waiting {} fenced {} open {} \
+         epoch {} batch {} released {:?} set aside {} workers {:?} {conditions:?}",
         object.key,
         object.uid,
         object.version.0,

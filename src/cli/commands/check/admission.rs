@@ -13,7 +13,8 @@ use crate::api::names;
 use crate::cli::api_error;
 
 /// Advice for clusters whose API servers cannot reach the webhook at its default address.
-pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
+pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's \
+     webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
 
 /// Checks that a pod that requests slots gets the gate and the label, and that an invalid request is denied.
 pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> [Finding; 2] {
@@ -39,7 +40,8 @@ fn leftover_webhook(release: &Release) -> Finding {
     Finding::failed(
         "admission",
         format!(
-            "pods that request slots are denied by the leftover MutatingWebhookConfiguration {name}, which the controller no longer serves"
+            "pods that request slots are denied by the leftover MutatingWebhookConfiguration \
+             {name}, which the controller no longer serves"
         ),
         format!("run `kubectl delete mutatingwebhookconfiguration {name}`"),
     )
@@ -81,7 +83,8 @@ fn evaluate_gates(
 ) -> Finding {
     let check = "admission";
     let install = format!(
-        "install the chart with admission.policy=auto; without Helm, apply {MANIFEST}, or {LEGACY_MANIFEST} before Kubernetes 1.36"
+        "install the chart with admission.policy=auto; without Helm, apply {MANIFEST}, or \
+         {LEGACY_MANIFEST} before Kubernetes 1.36"
     );
     match response {
         Ok(pod) if is_gated(&pod) => Finding::ok(
@@ -93,7 +96,8 @@ fn evaluate_gates(
         Ok(_) => Finding::failed(
             check,
             format!(
-                "pods that request slots are created without a gate in namespace {namespace} and would start immediately"
+                "pods that request slots are created without a gate in namespace {namespace} \
+                 and would start immediately"
             ),
             install,
         ),
@@ -106,7 +110,9 @@ fn evaluate_gates(
                 check,
                 status.message.clone(),
                 format!(
-                    "pods that request slots are denied until a controller is ready and API servers reach {port} of its pods (NetworkPolicy, firewall); {WEBHOOK_VALUES}"
+                    "pods that request slots are denied until a controller is ready and API \
+                     servers reach {port} of its pods (NetworkPolicy, firewall); \
+                     {WEBHOOK_VALUES}"
                 ),
             )
         }
@@ -198,7 +204,8 @@ mod tests {
 
     fn denied(policy: &str, cause: &str) -> Result<Pod, Error> {
         let message = format!(
-            "pods \"p\" is forbidden: ValidatingAdmissionPolicy '{policy}' with binding '{policy}' denied request: {cause}"
+            "pods \"p\" is forbidden: ValidatingAdmissionPolicy '{policy}' with binding \
+             '{policy}' denied request: {cause}"
         );
         let status = json!({"code": 422, "message": message, "reason": "Invalid"});
         Err(Error::Api(serde_json::from_value(status).unwrap()))

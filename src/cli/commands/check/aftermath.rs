@@ -103,7 +103,8 @@ pub(super) async fn backoffs(context: &CheckContext) -> Option<Finding> {
                 "waiting to retry pods that were denied while the webhook was unreachable: {}",
                 join_truncated(&workloads)
             ),
-            "once a controller is ready, they retry within 17 minutes; for a Deployment, `kubectl rollout restart` skips that delay",
+            "once a controller is ready, they retry within 17 minutes; for a Deployment, \
+             `kubectl rollout restart` skips that delay",
         )
     })
 }

@@ -127,7 +127,8 @@ fn limits(limits: &[LimitObject]) -> Finding {
         ),
         // `--end` has no effect on a quarantine that the controller imposed.
         if limits.iter().any(|it| it.set_aside.is_some()) {
-            "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine"
+            "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n \
+             NAMESPACE --end` to end the quarantine"
         } else {
             "run `sluice get KEY -n NAMESPACE` to see why"
         },
@@ -225,7 +226,8 @@ fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
 /// Reports pods that bypassed admission, separating those that a controller will count from those
 /// that it cannot.
 fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
-    const CAUSE: &str = "they were annotated after their creation, they were created while the admission policies were missing, or their gates were removed";
+    const CAUSE: &str = "they were annotated after their creation, they were created while the \
+         admission policies were missing, or their gates were removed";
     let (mut soon, mut never) = (Vec::new(), Vec::new());
     for pod in pods {
         let name = format!("{}/{}", pod.namespace, pod.name);
@@ -353,7 +355,8 @@ mod tests {
         let finding = bypassed_admission(&snapshot, &views);
         assert_eq!(
             finding.found,
-            "running without slots and cannot be counted as configured: other/b (NamespaceNotAllowed); will be counted within ten minutes: team/a"
+            "running without slots and cannot be counted as configured: other/b \
+             (NamespaceNotAllowed); will be counted within ten minutes: team/a"
         );
         assert!(!finding.remedy.unwrap().contains("ten minutes"));
     }

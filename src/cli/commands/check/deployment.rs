@@ -28,7 +28,8 @@ pub(super) async fn find(
         Some(overlap) => Err(Finding::failed(
             "controller",
             overlap,
-            "install one release per cluster, or set a different controller.namespaces for each release. To check a single release, use --namespace",
+            "install one release per cluster, or set a different controller.namespaces for each \
+             release. To check a single release, use --namespace",
         )),
     }
 }

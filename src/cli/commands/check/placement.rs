@@ -48,7 +48,8 @@ async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<
         Finding::warning(
             CHECK,
             format!(
-                "all replicas of Deployment {namespace}/{name} run on node {node}, so nothing is granted for minutes if it fails"
+                "all replicas of Deployment {namespace}/{name} run on node {node}, so nothing \
+                 is granted for minutes if it fails"
             ),
             format!("spread them with `kubectl rollout restart deployment/{name} -n {namespace}`"),
         )

@@ -199,11 +199,17 @@ fn uncounted(
     let names: Vec<String> = pods
         .map(|(namespace, name)| format!("{namespace}/{name}"))
         .collect();
-    (!names.is_empty()).then(|| Finding::warning(
-        CHECK,
-        format!("pod rule {rule} selects running pods that it does not count: {}", join_truncated(&names)),
-        "they were created before the rule, while Sluice was off, or with spec.nodeName; recreate them to apply the rule",
-    ))
+    (!names.is_empty()).then(|| {
+        Finding::warning(
+            CHECK,
+            format!(
+                "pod rule {rule} selects running pods that it does not count: {}",
+                join_truncated(&names)
+            ),
+            "they were created before the rule, while Sluice was off, or with spec.nodeName; \
+         recreate them to apply the rule",
+        )
+    })
 }
 
 /// Returns the limits and locks of a rule that do not exist. A name without a namespace depends on

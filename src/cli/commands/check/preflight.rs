@@ -105,7 +105,10 @@ pub(super) async fn all(context: &CheckContext, namespace: &str) -> Vec<Finding>
         Ok(GateMechanism::Webhook) => Finding::ok(
             "admission",
             format!(
-                "pods will be gated by a webhook in the controller, because this server does not support mutating admission policies; API servers must be able to reach port 10250 of the controller's pods ({WEBHOOK_VALUES}); without Helm, apply {LEGACY_MANIFEST}"
+                "pods will be gated by a webhook in the controller, because this server does \
+                 not support mutating admission policies; API servers must be able to reach \
+                 port 10250 of the controller's pods ({WEBHOOK_VALUES}); without Helm, apply \
+                 {LEGACY_MANIFEST}"
             ),
         ),
         Err(error) => Finding::from_error("admission", error),

@@ -28,7 +28,8 @@ const TARGETS: [&str; 10] = [
 /// The filter is malformed, or has no directive that applies to this binary.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "invalid {VARIABLE}={text:?}: {entry:?} is neither a log level nor a known module; use off, error, warn, info, debug or trace, or per-module levels such as \"info,sluice=debug\""
+    "invalid {VARIABLE}={text:?}: {entry:?} is neither a log level nor a known module; use off, \
+     error, warn, info, debug or trace, or per-module levels such as \"info,sluice=debug\""
 )]
 pub(super) struct InvalidLogFilter {
     text: String,

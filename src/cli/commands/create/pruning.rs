@@ -42,7 +42,8 @@ pub(super) async fn create(
         Ok(_) => Err(pruned),
         Err(source) => Err(failed(
             format!(
-                "{pruned}. Delete {target} first: it was created without that field, and the attempt to delete it failed"
+                "{pruned}. Delete {target} first: it was created without that field, and the \
+                 attempt to delete it failed"
             ),
             source,
         )),
@@ -58,7 +59,8 @@ fn ensure_stored(
     match fields.find(|(field, _)| has(sent, field) && !has(response, field)) {
         None => Ok(()),
         Some((field, feature)) => Err(CliError::Conflict(format!(
-            "failed to store spec.{field} of {target}: the installed CRDs do not support {feature}; upgrade Sluice and its CRDs, then run the command again"
+            "failed to store spec.{field} of {target}: the installed CRDs do not support \
+             {feature}; upgrade Sluice and its CRDs, then run the command again"
         ))),
     }
 }

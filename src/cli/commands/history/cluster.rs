@@ -99,7 +99,8 @@ async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliEr
     });
     if found.is_empty() {
         Err(CliError::Missing(format!(
-            "no controller pod found in namespace {namespace}; check --context and --controller-namespace, or {ALTERNATIVE}"
+            "no controller pod found in namespace {namespace}; check --context and \
+             --controller-namespace, or {ALTERNATIVE}"
         )))
     } else {
         Ok(found)
@@ -108,7 +109,9 @@ async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliEr
 
 fn denied(namespace: &str) -> CliError {
     CliError::Missing(format!(
-        "permission denied: cannot read the controller's logs in namespace {namespace}; ask a cluster administrator for `list` on pods and `get` on pods/log there, select another namespace with --controller-namespace, or {ALTERNATIVE}"
+        "permission denied: cannot read the controller's logs in namespace {namespace}; ask a \
+         cluster administrator for `list` on pods and `get` on pods/log there, select another \
+         namespace with --controller-namespace, or {ALTERNATIVE}"
     ))
 }
 

@@ -127,7 +127,9 @@ fn coverage(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
 pub(super) fn rotations(coverage: &Coverage, zone: &TimeZone) -> Option<String> {
     let (lines, at) = coverage.truncated_terms().max_by_key(|(_, at)| *at)?;
     Some(format!(
-        "the leader's log lacks {} before {}: the kubelet has rotated it, or the export starts later. The API server serves only the current file; export older history from your log system",
+        "the leader's log lacks {} before {}: the kubelet has rotated it, or the export starts \
+         later. The API server serves only the current file; export older history from your log \
+         system",
         format::counted(lines, "line"),
         full_time(Time(at), zone)
     ))
@@ -164,7 +166,9 @@ fn findings(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
 pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     if view.limits.is_empty() {
         return vec![
-            "The input has no line about the selected limit or lock. A holder from before that period may have held it throughout; `sluice holders` lists the current ones.".to_owned(),
+            "The input has no line about the selected limit or lock. A holder from before that \
+             period may have held it throughout; `sluice holders` lists the current ones."
+                .to_owned(),
         ];
     }
     let unattributed = limits_where(view, |it| it.unattributed > Some(0));

@@ -143,7 +143,8 @@ fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
         );
         (exit::REFUSED, problem)
     } else if !status.is_hold() {
-        let problem = "would not end on time, because the controller does not support holds; upgrade Sluice and its CRDs";
+        let problem = "would not end on time, because the controller does not support holds; \
+             upgrade Sluice and its CRDs";
         (exit::FAILED, problem.to_owned())
     } else if duration.is_zero() {
         let problem = "was not granted before the time of --until";
@@ -164,7 +165,9 @@ pub(super) fn too_long(limit: &str, seconds: u64) -> CliError {
     with_exit_code(
         exit::REFUSED,
         format!(
-            "the hold is too long: {limit} allows at most {seconds} s at a time (spec.leaseDurationSeconds); use --for {seconds}s, and extend the hold before it ends"
+            "the hold is too long: {limit} allows at most {seconds} s at a time \
+             (spec.leaseDurationSeconds); use --for {seconds}s, and extend the hold before it \
+             ends"
         ),
     )
 }
@@ -173,7 +176,8 @@ fn not_found(claims: &Claims, name: &str) -> CliError {
     with_exit_code(
         exit::LOST,
         format!(
-            "claim/{name} does not exist in namespace {}: the hold has ended or was released, or the name is wrong; start a new hold",
+            "claim/{name} does not exist in namespace {}: the hold has ended or was released, \
+             or the name is wrong; start a new hold",
             claims.namespace()
         ),
     )
@@ -186,7 +190,9 @@ async fn other_user(claims: &Claims, claim: &ClaimVersion) -> Option<CliError> {
         with_exit_code(
             exit::REFUSED,
             format!(
-                "cannot extend claim/{}: it belongs to {owner:?}, and you are {user:?}; log in as that user. If each login or CI job has a new user name, use a ServiceAccount token, or on EKS a fixed role_session_name",
+                "cannot extend claim/{}: it belongs to {owner:?}, and you are {user:?}; log in \
+                 as that user. If each login or CI job has a new user name, use a \
+                 ServiceAccount token, or on EKS a fixed role_session_name",
                 claim.name
             ),
         )

@@ -95,7 +95,8 @@ pub(super) fn ensure_same_hold(
     Err(with_exit_code(
         exit::REFUSED,
         format!(
-            "claim/{name} already exists and {difference}; use another --id, or inspect it with `sluice why claim/{name} -n {namespace}`"
+            "claim/{name} already exists and {difference}; use another --id, or inspect it with \
+             `sluice why claim/{name} -n {namespace}`"
         ),
     ))
 }

@@ -525,7 +525,9 @@ async fn not_created(claims: &Claims, error: StoreError) -> CliError {
     let message = if limits::namespace_is_missing(&claims.server, namespace).await {
         limits::no_namespace(namespace).to_string()
     } else {
-        "failed to create a claim: Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster".to_owned()
+        "failed to create a claim: Sluice's CRDs are not installed on this cluster, or \
+         --context selects the wrong cluster"
+            .to_owned()
     };
     with_exit_code(exit::REFUSED, message)
 }

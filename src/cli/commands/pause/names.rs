@@ -143,7 +143,8 @@ impl PauseTarget {
         })?;
         if let (Some(worker), None) = (&self.worker, &self.limit) {
             change.notes.push(format!(
-                "worker {worker} has no limit at the moment, because it is idle or misspelled; the pause applies when it is next used"
+                "worker {worker} has no limit at the moment, because it is idle or misspelled; \
+                 the pause applies when it is next used"
             ));
         }
         Ok(change)
@@ -179,7 +180,8 @@ impl PauseTarget {
                 .push(format!("name {name} of {key} is {state}"));
             if !workers.is_empty() {
                 change.notes.push(format!(
-                    "name {name} is still paused for {}; to resume it there, run `sluice resume {}:WORKER --name {name} -n {}`",
+                    "name {name} is still paused for {}; to resume it there, run `sluice resume \
+                     {}:WORKER --name {name} -n {}`",
                     named_slots::summary(&workers),
                     key.short(),
                     key.namespace

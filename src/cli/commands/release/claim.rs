@@ -43,7 +43,8 @@ pub(super) async fn release(
                 output::print_line(&format!("{label} does not exist"))
             }
             None => Err(CliError::Missing(format!(
-                "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims, or add --ignore-not-found",
+                "{label} does not exist, and may already have been released; use `kubectl get \
+                 slotclaims -n {}` to list claims, or add --ignore-not-found",
                 server.namespace
             ))),
         };
@@ -92,7 +93,8 @@ pub(super) async fn release(
     match free.await? {
         Some(()) => output::print_line(&format!("{label} is released, and its slots are free")),
         None => Err(CliError::Unfinished(format!(
-            "{label} is released, but no controller has freed its slots yet; use `sluice check` to verify that one is running"
+            "{label} is released, but no controller has freed its slots yet; use `sluice check` \
+             to verify that one is running"
         ))),
     }
 }

@@ -54,7 +54,8 @@ enum Problem {
     )]
     Syntax,
     #[error(
-        "expected a host before the count, such as \"desk-1 17\", or \"unknown 17\" for uses that are all outside Sluice"
+        "expected a host before the count, such as \"desk-1 17\", or \"unknown 17\" for uses \
+         that are all outside Sluice"
     )]
     NoHost,
     #[error(

@@ -269,7 +269,8 @@ impl Supervisor {
 /// Explains why `sluice` is still running after its command was killed.
 fn report_survivor(process: i32) {
     output::print_stderr(format_args!(
-        "the command was killed, but its {} is still running; holding the slots until it exits. To stop it, press Ctrl-C or send SIGTERM to sluice",
+        "the command was killed, but its {} is still running; holding the slots until it exits. \
+         To stop it, press Ctrl-C or send SIGTERM to sluice",
         Process::describe(process)
     ));
 }

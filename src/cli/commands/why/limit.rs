@@ -87,7 +87,8 @@ pub(super) async fn run(
         lines.extend(holds::lines(&explanation.holds, now));
         let cli_target = qualified_args(key);
         format!(
-            "{}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue\n",
+            "{}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice \
+             queue {cli_target}` to list the queue\n",
             names.label(key),
             explanation.reason,
             lines.join("\n")

@@ -103,7 +103,10 @@ impl PodFallback {
         let name = &workload.name;
         match self {
             Self::Missing => format!(
-                "{workload} does not exist in namespace {namespace}; run `kubectl get jobs` to list Jobs, or use -n to select another namespace. A deleted Job keeps its slots until its pods have terminated, and is listed by `sluice holders` until then"
+                "{workload} does not exist in namespace {namespace}; run `kubectl get jobs` to \
+                 list Jobs, or use -n to select another namespace. A deleted Job keeps its \
+                 slots until its pods have terminated, and is listed by `sluice holders` until \
+                 then"
             ),
             Self::LeftAlone {
                 why: LeftAlone::AsksNothing | LeftAlone::TemplateAsks,
@@ -123,7 +126,9 @@ impl PodFallback {
                 suspended: true,
                 starter: None,
             } => format!(
-                "{workload} is suspended, and Sluice does not start it: {}. To start it: kubectl patch job {name} -n {namespace} -p '{{\"spec\":{{\"suspend\":false}}}}'",
+                "{workload} is suspended, and Sluice does not start it: {}. To start it: \
+                 kubectl patch job {name} -n {namespace} -p \
+                 '{{\"spec\":{{\"suspend\":false}}}}'",
                 why.sentence()
             ),
             Self::LeftAlone {
@@ -131,7 +136,10 @@ impl PodFallback {
                 ..
             } => format!("{workload} has no pods yet: {}", why.sentence()),
             Self::Unknown | Self::LeftAlone { .. } => format!(
-                "{workload} has no pods in namespace {namespace}; if they are denied, `kubectl get events -n {namespace} --field-selector reason=FailedCreate` has the cause. Otherwise run `kubectl describe` to see why, or use -n to select another namespace"
+                "{workload} has no pods in namespace {namespace}; if they are denied, `kubectl \
+                 get events -n {namespace} --field-selector reason=FailedCreate` has the cause. \
+                 Otherwise run `kubectl describe` to see why, or use -n to select another \
+                 namespace"
             ),
         }
     }
@@ -240,7 +248,8 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
     list_matching(&api, "jobs", ListParams::default(), is_owned, visit).await?;
     let (_, name) = newest.ok_or_else(|| {
         CliError::Missing(format!(
-            "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, or use -n to select another namespace",
+            "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, \
+             or use -n to select another namespace",
             server.namespace
         ))
     })?;
@@ -264,7 +273,9 @@ async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
 fn parse_name(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
     request::parse_name(text).ok_or_else(|| {
         CliError::Usage(format!(
-            "invalid pod, claim or workload {text}: expected NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME; use -n to set the namespace"
+            "invalid pod, claim or workload {text}: expected NAME, pod/NAME, claim/NAME, \
+             job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME; use -n to \
+             set the namespace"
         ))
     })
 }
@@ -338,7 +349,8 @@ async fn find_other(
     if kind.is_none() {
         let hint = find_workload(server, name).await.map(|workload| {
             format!(
-                "no pod or claim {namespace}/{name} was found, but {workload} exists: run `sluice why {} -n {namespace}`",
+                "no pod or claim {namespace}/{name} was found, but {workload} exists: run \
+                 `sluice why {} -n {namespace}`",
                 workload.short()
             )
         });
@@ -372,7 +384,8 @@ async fn find_other(
         return Err(CliError::Missing(message));
     }
     Err(CliError::Missing(format!(
-        "{what} {namespace}/{name} does not exist; run `kubectl get {plural} -n {namespace}` to list them, or use -n to select another namespace{ended}"
+        "{what} {namespace}/{name} does not exist; run `kubectl get {plural} -n {namespace}` to \
+         list them, or use -n to select another namespace{ended}"
     )))
 }
 

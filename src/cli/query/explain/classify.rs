@@ -27,7 +27,9 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let view = &pod.view;
     let requests_nothing = !pod.has_request && view.granted.is_none();
     if requests_nothing && view.is_gate_open() {
-        let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits".to_owned();
+        let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and \
+             sluice.dev/rate-limits"
+            .to_owned();
         if let Some(cause) = &pod.unscheduled {
             text.push_str(&format!("; the pod is unschedulable: {cause}"));
         }
@@ -46,7 +48,9 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         return (
             State::Waiting,
             "NotManaged".into(),
-            "it is suspended but does not have the label sluice.dev/managed: \"true\", so it was either suspended by a user or created before Sluice was installed; resume or recreate it"
+            "it is suspended but does not have the label sluice.dev/managed: \"true\", so it \
+             was either suspended by a user or created before Sluice was installed; resume or \
+             recreate it"
                 .to_owned(),
         );
     }
@@ -54,7 +58,9 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         return (
             State::Waiting,
             "NotManaged".into(),
-            "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\" that controllers use to find pods; a controller adds the label at startup and every ten minutes"
+            "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\" \
+             that controllers use to find pods; a controller adds the label at startup and \
+             every ten minutes"
                 .to_owned(),
         );
     }
@@ -83,7 +89,8 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let adopted = entries.iter().any(|it| it.2);
     if adopted {
         text.push(
-            "it was adopted while running and exceeds the capacity, so nothing more is granted there until it fits"
+            "it was adopted while running and exceeds the capacity, so nothing more is granted \
+             there until it fits"
                 .to_owned(),
         );
     }
@@ -104,17 +111,21 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     for key in &lost {
         text.push(match snapshot.limits.get(*key) {
             _ if !snapshot.has_read(key) => {
-                format!("you do not have permission to read {key}, so it is unknown whether this holder is counted there")
+                format!(
+                    "you do not have permission to read {key}, so it is unknown whether \
+                     this holder is counted there"
+                )
             }
-            None => format!(
-                "{key} no longer exists; if it is recreated, this holder will be counted"
-            ),
+            None => {
+                format!("{key} no longer exists; if it is recreated, this holder will be counted")
+            }
             Some(limit) if limit.released.contains(&pod.view.uid) => {
                 format!("an administrator released its slots of {key} (sluice.dev/release)")
             }
             Some(limit) if is_disabled(limit) => format!("{key} is disabled and counts no holders"),
             Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
-                "{key} does not count it, because it does not serve this namespace (spec.allowedNamespaces)"
+                "{key} does not count it, because it does not serve this namespace \
+                 (spec.allowedNamespaces)"
             ),
             Some(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
                 format!("{key} does not count it, and will not: {cause}")
@@ -143,7 +154,8 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         return (
             State::Held,
             "LimitIgnored".into(),
-            "it holds nothing: the limits and locks that it requests did not exist when it started (sluice.dev/if-missing: Ignore)"
+            "it holds nothing: the limits and locks that it requests did not exist when it \
+             started (sluice.dev/if-missing: Ignore)"
                 .to_owned(),
         );
     }
@@ -179,9 +191,13 @@ fn unserved(snapshot: &Snapshot, namespace: &str) -> Option<String> {
 /// Describes a pod that is running without a grant, including whether it will ever be counted.
 fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
     let bypassed = if pod.is_annotated_later {
-        "it did not wait for its slots, because its annotation was written after it was created. Only new pods wait, so annotate the pod template or manifest and recreate the pod"
+        "it did not wait for its slots, because its annotation was written after it was \
+         created. Only new pods wait, so annotate the pod template or manifest and recreate the \
+         pod"
     } else {
-        "it did not wait for its slots, because its annotation was added after it was created, it was created while the admission policies were missing, or its gate was removed manually"
+        "it did not wait for its slots, because its annotation was added after it was created, \
+         it was created while the admission policies were missing, or its gate was removed \
+         manually"
     };
     let uid = &pod.view.uid;
     if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {
@@ -189,24 +205,28 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
     }
     if let Some(hidden) = unreadable_limit(snapshot, uid) {
         return format!(
-            "{bypassed}. You do not have permission to read {hidden}, so it is unknown whether it is counted there"
+            "{bypassed}. You do not have permission to read {hidden}, so it is unknown whether \
+             it is counted there"
         );
     }
     let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
         (true, None) => format!(
-            "{bypassed}. There is nothing to count: rate limits, startup limits and disabled limits do not track running pods"
+            "{bypassed}. There is nothing to count: rate limits, startup limits and disabled \
+             limits do not track running pods"
         ),
         (false, None) => format!(
-            "{bypassed}. It is not counted yet: the controller finds such pods at startup and every ten minutes"
+            "{bypassed}. It is not counted yet: the controller finds such pods at startup and \
+             every ten minutes"
         ),
         (true, Some(why)) => format!("{bypassed}. It is not counted, and will not be: {why}"),
         (false, Some(why)) => {
             let soon: Vec<String> = uncounted.soon.iter().map(ToString::to_string).collect();
             let soon = soon.join(", ");
             format!(
-                "{bypassed}. A controller will count it in {soon} within ten minutes, but not everywhere: {why}"
+                "{bypassed}. A controller will count it in {soon} within ten minutes, but not \
+                 everywhere: {why}"
             )
         }
     }
@@ -228,7 +248,8 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
         (false, _) => (
             State::Held,
             "NotCounted".into(),
-            "it was granted but is not counted yet. A controller counts such claims at startup and every ten minutes"
+            "it was granted but is not counted yet. A controller counts such claims at startup \
+             and every ten minutes"
                 .to_owned(),
         ),
     }
@@ -303,7 +324,8 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     if lingering.is_empty() {
         let mut text = match unreadable_limit(snapshot, &pod.view.uid) {
             Some(limit) => format!(
-                "it has terminated ({phase}). You do not have permission to read {limit}, so it is unknown whether its slots are free"
+                "it has terminated ({phase}). You do not have permission to read {limit}, so it \
+                 is unknown whether its slots are free"
             ),
             None => format!("it has terminated ({phase}) and holds nothing"),
         };

@@ -100,7 +100,8 @@ impl Explanation {
         let own = own.or_else(|| Some(format!("requested by {}", self.holder.as_ref()?)));
         let rules = self.pod_rules.as_ref().map(|rules| {
             format!(
-                "requested by pod rules: {rules} (a cluster administrator sets them in the chart value admission.podRules)"
+                "requested by pod rules: {rules} (a cluster administrator sets them in the \
+                 chart value admission.podRules)"
             )
         });
         let blocking = holds::lines(&self.holds, now);
@@ -229,7 +230,8 @@ fn own_job_holds(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Opti
             && it.namespace == pod.view.namespace
     })?;
     Some(format!(
-        "the pod's own {job} is a holder until its pods finish, which can deadlock: use separate limits for the Job and its pods"
+        "the pod's own {job} is a holder until its pods finish, which can deadlock: use \
+         separate limits for the Job and its pods"
     ))
 }
 

@@ -179,17 +179,21 @@ impl Rollout {
             let delete = match self.surplus.join(" ") {
                 pods if !pods.is_empty() && replicas <= running => {
                     return Some(format!(
-                        "which is deadlocked, because Kubernetes removes no surplus pod while an earlier one is waiting: run `kubectl delete pod {pods} -n {namespace}`"
+                        "which is deadlocked, because Kubernetes removes no surplus pod while \
+                         an earlier one is waiting: run `kubectl delete pod {pods} -n \
+                         {namespace}`"
                     ));
                 }
                 pods if pods.is_empty() => pods,
                 pods => format!(
-                    " and then, because Kubernetes removes no pod while an earlier one is waiting, `kubectl delete pod {pods} -n {namespace}`"
+                    " and then, because Kubernetes removes no pod while an earlier one is \
+                     waiting, `kubectl delete pod {pods} -n {namespace}`"
                 ),
             };
             return (replicas > running).then(|| {
                 format!(
-                    "which has {replicas} replicas but capacity for only {running}; scale it down: `kubectl scale {}/{} -n {namespace} --replicas={running}`{delete}{}",
+                    "which has {replicas} replicas but capacity for only {running}; scale it \
+                     down: `kubectl scale {}/{} -n {namespace} --replicas={running}`{delete}{}",
                     workload.kind.to_lowercase(),
                     workload.name,
                     slots(replicas)
@@ -214,7 +218,9 @@ impl Rollout {
             ),
         };
         Some(format!(
-            "which keeps them until a new pod is ready: set spec.strategy.rollingUpdate.{settings} (`kubectl patch deployment/{} -n {namespace} -p '{{\"spec\":{{\"strategy\":{{\"rollingUpdate\":{patch}}}}}}}'`){}",
+            "which keeps them until a new pod is ready: set \
+             spec.strategy.rollingUpdate.{settings} (`kubectl patch deployment/{} -n \
+             {namespace} -p '{{\"spec\":{{\"strategy\":{{\"rollingUpdate\":{patch}}}}}}}'`){}",
             workload.name,
             slots(min_available.saturating_add(1))
         ))

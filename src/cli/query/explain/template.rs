@@ -112,7 +112,8 @@ fn of_run(
     let (name, namespace) = (job.name_any(), job.namespace()?);
     Some(Outdated {
         message: format!(
-            "this run has {difference} in the current template of {workload}, which applies only to later runs: delete Job {name}"
+            "this run has {difference} in the current template of {workload}, which applies \
+             only to later runs: delete Job {name}"
         ),
         command: format!("kubectl delete job {name} -n {namespace}"),
     })
@@ -164,7 +165,8 @@ pub(in crate::cli) async fn misplaced(server: &Server, pod: &RequestInfo) -> Opt
     // A Job may request slots as a whole.
     (workload.kind != "Job").then(|| {
         format!(
-            "{workload} has the annotation {key} outside its pod template, where it has no effect: move it to spec.template.metadata.annotations"
+            "{workload} has the annotation {key} outside its pod template, where it has no \
+             effect: move it to spec.template.metadata.annotations"
         )
     })
 }
@@ -247,7 +249,9 @@ mod tests {
             json!({"sluice.dev/worker": "a"});
         assert_eq!(
             of_pod(&pod("gpu"), &set).unwrap().message,
-            "the pod has no sluice.dev/worker, but there is sluice.dev/worker (\"a\") in the current template of StatefulSet db, which does not replace a waiting pod: delete the pod"
+            "the pod has no sluice.dev/worker, but there is sluice.dev/worker (\"a\") in the \
+             current template of StatefulSet db, which does not replace a waiting pod: delete \
+             the pod"
         );
     }
 }

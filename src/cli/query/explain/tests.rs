@@ -367,7 +367,8 @@ fn claim_is_explained_in_every_phase() {
     explanation.assert_status(State::Ended, "MaxHold", "");
     assert_eq!(
         explanation.message,
-        "it has finished (Revoked): it was held too long; its slots of limit team/gpu remain in use until its holder is guaranteed to have noticed (at most 68 s)"
+        "it has finished (Revoked): it was held too long; its slots of limit team/gpu remain in \
+         use until its holder is guaranteed to have noticed (at most 68 s)"
     );
 
     let denied = json!({"phase": "Denied", "reason": "LimitNotFound", "message": "limit team/x does not exist",

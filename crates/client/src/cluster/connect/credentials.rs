@@ -272,7 +272,8 @@ impl Credentials {
         match self.refresh(refresh_lock, true).await {
             Ok(next) => Some(next).filter(|next| next.material != rejected.material),
             Err(error) => {
-                warn!(target: "sluice::client", %error, "the server rejected the credentials, and refreshing them failed");
+                warn!(target: "sluice::client", %error, "the server rejected the credentials, \
+                     and refreshing them failed");
                 None
             }
         }

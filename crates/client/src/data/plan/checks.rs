@@ -91,7 +91,8 @@ pub(super) fn warn_if_rounded(what: &str, time: Option<Duration>) {
     if let Some(time) = time.filter(|time| time.subsec_nanos() > 0) {
         let seconds = whole_seconds(time);
         WARNED.call_once(|| {
-            tracing::warn!(target: "sluice::client", "{what} of {time:?} is rounded up to {seconds} s; use whole seconds");
+            tracing::warn!(target: "sluice::client", "{what} of {time:?} is rounded up to \
+                 {seconds} s; use whole seconds");
         });
     }
 }
@@ -102,8 +103,8 @@ pub(super) fn check_id(id: &str) -> Result<(), AcquireError> {
         Ok(())
     } else {
         Err(invalid(format!(
-            "id {}: must be a valid object name: only a-z, 0-9, '-' and '.', starting and ending with a letter or digit, \
-             at most {MAX_NAME_LENGTH} characters",
+            "id {}: must be a valid object name: only a-z, 0-9, '-' and '.', starting and \
+             ending with a letter or digit, at most {MAX_NAME_LENGTH} characters",
             quoted(id)
         )))
     }

@@ -103,7 +103,8 @@ fn queue_is_listed_in_grant_order() {
     assert_eq!(names, ["b-1", "b-2", "a-4", "a-5", "a-6"]);
     assert_eq!(
         status_message(&harness, "uid-a-5"),
-        "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them from namespaces that hold fewer slots; held in this namespace by a-1, a-2, a-3"
+        "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them \
+         from namespaces that hold fewer slots; held in this namespace by a-1, a-2, a-3"
     );
     assert_eq!(
         status_message(&harness, "uid-b-2"),

@@ -54,7 +54,8 @@ fn ready_pod_releases_only_the_startup_limit() {
     let status = harness.controllers[0].ledger.told(&b, |_| true).unwrap();
     assert_eq!(
         status.message,
-        "limit ns/warmup is full; 1 of 1 slots are held by starting pods, 0 ahead; a pod releases its slots when it is Ready, or after 1m; held in this namespace by a"
+        "limit ns/warmup is full; 1 of 1 slots are held by starting pods, 0 ahead; a pod \
+         releases its slots when it is Ready, or after 1m; held in this namespace by a"
     );
     lines(&mut harness);
     set_ready(&mut harness, &a, true);

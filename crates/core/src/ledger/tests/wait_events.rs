@@ -110,7 +110,8 @@ fn stuck_holder_is_listed_first_and_each_change_is_reported() {
     let expected = [
         "a, b, c, 1 more",
         "d (stuck: cannot pull its image), a, b, 1 more; d is stuck: fix it, or run `kubectl delete pod d -n ns`",
-        "d (stuck: its node is not responding), a, b, 1 more; d is stuck: for the fix, run `sluice why climit/gpu -n ns`",
+        "d (stuck: its node is not responding), a, b, 1 more; d is stuck: for the fix, run \
+         `sluice why climit/gpu -n ns`",
         "a, b, c, 1 more",
     ];
     assert_eq!(named(&harness), expected);
