@@ -60,7 +60,7 @@ impl Scenario {
             let reasons = block
                 .1
                 .iter()
-                .filter_map(|line| line.strip_prefix("tells: "));
+                .filter_map(|line| line.strip_prefix("event: "));
             steps.push(Step {
                 commands,
                 outcome: outcome.clone(),

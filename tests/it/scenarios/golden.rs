@@ -46,7 +46,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
         "a real server needs a policy to deny a patch: `denied.rs`",
     ),
     (
-        "lose-next-answer",
+        "lose-next-response",
         "no response is lost here: `faults/lost_responses.rs` injects that fault",
     ),
 ];

@@ -37,7 +37,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("confirmed", "a pod with our finalizer does not vanish"),
     ("decay", "the refill depends on latencies"),
     ("deny-next-patch", "policies deny by object"),
-    ("lose-next-answer", "responses are lost at random"),
+    ("lose-next-response", "responses are lost at random"),
 ];
 
 /// Reads a scenario file, if the simulation supports it.
@@ -136,7 +136,7 @@ fn execute(sim: &mut Simulation, words: &[&str], ended: &mut BTreeSet<Uid>) -> u
             server.edit_spec(&limit(name), |spec| change(spec, verb, to));
         }
         ["report", name, units] => server.report(&limit(name), units.parse().ok()),
-        ["set-aside", name] => server.set_quarantine(&limit(name), true),
+        ["quarantine", name] => server.set_quarantine(&limit(name), true),
         ["end-quarantine", name] => server.set_quarantine(&limit(name), false),
         ["release", name, holder] => {
             let uid = uid(sim, holder);

@@ -3,7 +3,7 @@
 //!
 //! A block consists of commands, a `----` line, and the resulting writes and events. After an
 //! intentional change in behaviour, regenerate the transcripts with `SLUICE_BLESS=1 cargo test -p
-//! kube-sluice-core golden` and review the diff.
+//! kube-sluice-core testing::scenario` and review the diff.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -77,15 +77,15 @@ impl ScenarioRunner {
                 let units = words[1].parse().ok();
                 self.harness.server.report(&limit(words[0]), units);
             }
-            "set-aside" => self.harness.server.set_quarantine(&limit(words[0]), true),
+            "quarantine" => self.harness.server.set_quarantine(&limit(words[0]), true),
             "end-quarantine" => self.harness.server.set_quarantine(&limit(words[0]), false),
             "pod" | "job" => self.pod(words, verb == "job"),
             "pods-end" => self.harness.server.terminate_orphaned_pods(&uid(words[0])),
             "claim" => self.claim(words),
             "renew" => self.harness.server.renew_claim(&uid(words[0]), 1),
-            "give-back" => self.harness.server.release_claim(&uid(words[0])),
+            "release-claim" => self.harness.server.release_claim(&uid(words[0])),
             "crash" => self.harness.crash(0),
-            "lose-next-answer" => self.harness.lose_next = true,
+            "lose-next-response" => self.harness.lose_next = true,
             "deny-next-patch" => self.harness.deny_next = true,
             "advance" | "nothing" | "queue" => {}
             _ => self.change_pod(verb, words),

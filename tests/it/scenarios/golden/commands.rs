@@ -60,7 +60,7 @@ impl Runner<'_> {
                 self.annotate_limit(limit, names::OUTSIDE, counted.as_deref())
                     .await;
             }
-            ["set-aside", limit] => {
+            ["quarantine", limit] => {
                 self.annotate_limit(limit, names::QUARANTINE, Some("drill"))
                     .await
             }
@@ -68,7 +68,7 @@ impl Runner<'_> {
             ["pod", name, slots, options @ ..] => self.pod(name, slots, options).await,
             ["claim", name, slots, options @ ..] => self.claim(name, slots, options).await,
             ["renew", name] => assert!(home.renew_claim(name, 1).await, "{name} is not renewed"),
-            ["give-back", name] => home.release_claim(name).await,
+            ["release-claim", name] => home.release_claim(name).await,
             [verb, name, rest @ ..] => self.change_pod(verb, name, rest).await,
             _ => panic!("unknown command {words:?}"),
         }

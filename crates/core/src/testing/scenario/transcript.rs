@@ -14,7 +14,7 @@ impl ScenarioRunner {
             self.write_change(&entry.change, out);
         }
         for event in &self.harness.events[self.events_written..] {
-            writeln!(out, "  tells: {event}").unwrap();
+            writeln!(out, "  event: {event}").unwrap();
         }
         self.events_written = self.harness.events.len();
     }
@@ -88,7 +88,7 @@ impl ScenarioRunner {
             if let Some(left) = lease.linger
                 && was.is_some_and(|it| it.linger != lease.linger)
             {
-                parts.push(format!("{} goes in {} s", lease.name, left.0 / 1000));
+                parts.push(format!("{} is released in {} s", lease.name, left.0 / 1000));
             }
         }
         for worker in new.workers.difference(&old.workers) {
@@ -107,7 +107,7 @@ impl ScenarioRunner {
         }
         if old.level != new.level {
             let slots = new.level.map_or(0, Level::slots);
-            parts.push(format!("used up: {slots}"));
+            parts.push(format!("level: {slots}"));
         }
         parts.push(format!("{} in use, {} waiting", new.in_use, new.waiting));
         format!("writes {key}: {}", parts.join("; "))
@@ -124,21 +124,23 @@ impl ScenarioRunner {
                     terms.lock_delay.0 / 1000
                 ),
                 (ClaimPhase::Revoked, _) if is.expired => format!("revokes {name}: expired"),
-                (ClaimPhase::Revoked, _) => format!("revokes {name}: its holder may believe"),
-                (phase, _) => format!("says of {name}: {}", phase.word()),
+                (ClaimPhase::Revoked, _) => {
+                    format!("revokes {name}: its holder may still be running")
+                }
+                (phase, _) => format!("status of {name}: {}", phase.word()),
             };
         }
         if is.seq != was.seq {
             return format!("{name} renews: {}", is.seq);
         }
         if is.release != was.release {
-            return format!("{name} is given back");
+            return format!("{name} is released");
         }
         if is.explained != was.explained {
-            return format!("says on {name} why it waits");
+            return format!("status of {name}: waiting");
         }
         if let Some(reuse) = is.reuse.as_ref().filter(|_| is.reuse != was.reuse) {
-            return format!("asks program {} for {name}", reuse.program);
+            return format!("sends client {} a recall of {name}", reuse.program);
         }
         format!("raises {name} to attempt {:?}", now.attempt)
     }
@@ -146,7 +148,7 @@ impl ScenarioRunner {
     fn pod_line(&mut self, now: &RequestView, before: &RequestView) -> String {
         if let (Some(was), Some(is)) = (&before.claim, &now.claim) {
             if was == is && before.attempt == now.attempt {
-                return format!("says on {} why it waits", now.name);
+                return format!("status of {}: waiting", now.name);
             }
             return self.claim_line(now, was, is);
         }
@@ -166,7 +168,7 @@ impl ScenarioRunner {
             return format!("labels {}", now.name);
         }
         if before.finalizer != now.finalizer {
-            return format!("takes the finalizer off {}", now.name);
+            return format!("removes the finalizer of {}", now.name);
         }
         if before.progress != now.progress {
             return format!("fails {}", now.name);
