@@ -178,6 +178,7 @@ fn documents() -> Vec<PathBuf> {
         "README.md",
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
+        "tests/README.md",
         "CHANGELOG.md",
         "SECURITY.md",
         "crates/bridge/README.md",

@@ -22,7 +22,7 @@
 //! against the etcd history. Tests wait for conditions with a deadline instead of sleeping for a
 //! fixed time.
 //!
-//! A test with `#[ignore = "TIER"]` is not part of `cargo test`; CONTRIBUTING.md lists the tiers.
+//! A test with `#[ignore = "TIER"]` is not part of `cargo test`; tests/README.md lists the tiers.
 #![cfg(test)]
 
 mod autoscaler;
