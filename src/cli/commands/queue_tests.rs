@@ -96,7 +96,7 @@ fn row_names_the_blocking_limit() {
         rows[0].message,
         "limit team/db is full; 1 of 1 slots are held, 0 ahead; held in this namespace by \
          holder; requests of any priority can overtake it in limit team/gpu, because another \
-         limit blocks it; it reserves all its limits once only recent overtakers block it"
+         limit blocks it"
     );
     assert_eq!(rows[0].brief, "limit team/db is full");
     assert_eq!(

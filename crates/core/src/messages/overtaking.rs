@@ -96,13 +96,14 @@ impl fmt::Display for Protection {
         match self {
             Self::Partial(overtaking) => overtaking.fmt(formatter),
             Self::BesideLongRunning(_) => formatter.write_str(
-                "requests of any priority can overtake it while services hold the \
+                "requests of any priority can overtake it while long-running workloads \
+                 hold the \
                      slots that it needs",
             ),
             Self::NotOvertaken(Overtaking { limit, .. }) => write!(
                 formatter,
                 "requests of any priority can overtake it in {limit}, because another limit \
-                 blocks it; it reserves all its limits once only recent overtakers block it"
+                 blocks it"
             ),
             Self::AfterOvertaking => {
                 formatter.write_str("it was overtaken, so it reserves capacity in all its limits")

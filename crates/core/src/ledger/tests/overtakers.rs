@@ -29,8 +29,7 @@ fn blocked_by_a() -> (Harness, Uid, Uid) {
 #[test]
 fn reservation_starts_after_overtaking_and_survives_a_failover() {
     let (mut harness, holder, both) = blocked_by_a();
-    let rule = "can overtake it in limit ns/b, because another limit blocks it; it reserves all \
-         its limits once only recent overtakers block it";
+    let rule = "can overtake it in limit ns/b, because another limit blocks it";
     assert!(message(&harness, &both).ends_with(rule));
     let overtaker = start(&mut harness, "overtaker", "b");
     let late = start(&mut harness, "late", "a");
