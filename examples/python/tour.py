@@ -8,15 +8,16 @@ MATLAB = sluice.concurrency("matlab")  # sends nothing until entered; any thread
 
 
 def simulate() -> None:
-    with MATLAB as slots:  # two at a time, across all pods and processes in the cluster
+    # Two simulations at a time in the cluster, and one writer of this model. Only a single holder can fence.
+    with sluice.concurrency("matlab", lock="model") as slots:
         for epoch in range(3):
             slots.check()  # raises SlotsLost if another holder may have the slots
-            save(epoch, fence=slots.token("matlab"))  # the store rejects tokens below the highest it has seen
+            save(epoch, fence=slots.token("model"))  # the store rejects tokens below the highest it has seen
 
 
 async def solve(question: str) -> str:
     await sluice.arate_limit("llm-calls")  # 5 per second across all processes; sync: sluice.rate_limit(...)
-    async with MATLAB:  # the same object; cancelling the task does not leak slots
+    async with MATLAB:  # cancelling the task does not leak slots
         return question.upper()
 
 
@@ -49,7 +50,8 @@ def save(epoch: int, fence: int | None) -> None:
 
 
 # Local development and tests need no cluster: this defines the same limits in-process.
-with sluice.embedded({"matlab": 2, "db": 2, "llm-calls": "5/s", "customer:*": 1}, locks=["production", "leader"]):
+LOCKS = ["model", "production", "leader"]
+with sluice.embedded({"matlab": 2, "db": 2, "llm-calls": "5/s", "customer:*": 1}, locks=LOCKS):
     simulate()
     print(asyncio.run(solve("hello")), write([1, 2, 3]), deploy(42), be_the_leader(), in_a_task_queue())
     with sluice.concurrency("matlab", 2):

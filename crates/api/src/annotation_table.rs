@@ -166,7 +166,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
     other(
         names::WORKER,
         "label",
-        "one key segment",
+        "any non-empty label value",
         "selects the worker of a family, unless the limit's `perWorker.podLabel` names another label",
     ),
     other(

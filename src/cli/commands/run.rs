@@ -30,7 +30,8 @@ keep running. If CMD is killed by a signal, `sluice` holds the slots until the p
 started have exited, except those in a separate session. Another Ctrl-C or SIGTERM stops them.
 
 If the slots are lost, Sluice sends SIGTERM to CMD and all its descendants, then SIGKILL before
-anyone else can acquire the slots. This works even if `sluice` itself is stopped or killed. On
+the lease expires. After a forced release, the next holder does not wait for that.
+This works even if `sluice` itself is stopped or killed. On
 macOS, Sluice can miss a process whose parent exited within two seconds of starting it, unless
 `ps -E` shows SLUICE_CLAIM in its environment.
 
