@@ -1,5 +1,5 @@
-//! Tests every CRD validation rule against a real API server, on the newest and the oldest
-//! supported version.
+//! Tests every CRD validation rule against a real API server, on the newest version and the oldest
+//! that it can emulate. `tests/testenv/older` covers earlier ones.
 //!
 //! The tests are table-driven, from `tests/cases/crd_rules.yaml`, `name_rules.yaml` and
 //! `claim_rules.yaml`. Each case is a short sequence of writes to one object, and the last write
@@ -20,7 +20,7 @@ use tokio::sync::OnceCell;
 use self::table::{Case, Kind, Verdict, cases, merge, status};
 use crate::support::tools::{self, run_to_exit};
 
-/// Oldest supported version.
+/// The oldest version that the pinned server can emulate.
 const OLDEST: &str = "1.34";
 
 #[tokio::test]

@@ -268,3 +268,24 @@ async fn untrusted_certificate_is_no_outage() {
     );
     fixture.finish().await;
 }
+
+#[tokio::test]
+#[ignore = "full"]
+async fn command_that_proceeded_is_not_counted_after_the_outage() {
+    let fixture = Fixture::with_limit("cli-uncounted", "gpu", 1).await;
+    let proxy = Proxy::to_server(&fixture);
+    fixture.kill_controllers();
+    let line = "run --slots gpu --if-unavailable proceed";
+    let running = start(&proxy, &fixture, line, UNTIL_GO).await;
+
+    fixture.start_controller();
+    fixture.holder("next", "gpu").await;
+    // The client deletes its probe once it has observed the recovery.
+    fixture
+        .eventually("no claims", async || fixture.all_claims().await.is_empty())
+        .await;
+    fixture.used("gpu", 1, 0).await;
+    let (status, _, stderr) = running.unblock_and_wait();
+    assert!(status.success(), "{stderr}");
+    fixture.finish().await;
+}

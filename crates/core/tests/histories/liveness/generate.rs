@@ -62,6 +62,18 @@ impl Generator {
         self.finish()
     }
 
+    /// Requests for a whole limit, which small jobs keep busy.
+    pub(super) fn wide_requests(&mut self) -> Workload {
+        let slots = self.rng.between(2, 6);
+        let limit = self.limit("a", slots, Sharing::FirstCome);
+        self.saturate(limit, ONE, slots);
+        for _ in 0..4 {
+            let arrival = self.rng.roll(self.horizon / 2);
+            self.job(arrival, &[(limit, Amount::Slots(slots as u32))]);
+        }
+        self.finish()
+    }
+
     /// A fair limit with fewer slots than namespaces, one of which has a backlog.
     pub(super) fn backlog(&mut self) -> Workload {
         let slots = self.rng.between(1, 2);

@@ -209,3 +209,16 @@ fn no_request_for_full_families_waits_while_nothing_is_held() {
     };
     assert_holds_except_with(property, LedgerBug::WorkersNeverYield);
 }
+
+#[test]
+fn first_request_for_one_limit_starts_within_one_job() {
+    let mut is_tight = false;
+    for seed in 1..=6 {
+        let mut generator = Generator::new(seed);
+        let workload = generator.wide_requests();
+        let starts = replay(&workload, None);
+        check_waits(&workload, &starts, generator.longest + MINUTE).unwrap();
+        is_tight |= check_waits(&workload, &starts, generator.longest / 2).is_err();
+    }
+    assert!(is_tight, "no request waited for half of the bound");
+}
