@@ -34,6 +34,7 @@ ORDER = [
     "named_slots",
     "startup",
     "old_cluster",
+    "production",
     "nodes",
     "outage",
     "admission",
