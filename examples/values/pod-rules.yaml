@@ -1,5 +1,6 @@
 # Chart values with two pod rules. See docs/pod-rules.md.
 #
+#   kubectl create namespace shared
 #   sluice create shared/movers --slots 4 --allow-namespaces All
 #   sluice create shared/batch --slots 20 --sharing Fair --allow-namespaces example.com/tenant=true
 #   helm upgrade sluice charts/sluice -n sluice-system --reset-then-reuse-values -f examples/values/pod-rules.yaml
