@@ -245,9 +245,7 @@ async fn page_is_accessible_on_small_and_large_screens() {
     let limit = format!("#/limit/{}/houdini", fixture.namespace());
     let pod = format!("#/pod/{}/flood-sim", fixture.namespace());
     if screenshots.is_some() {
-        // The usage chart needs a second sample.
-        browser.run(&format!("location.hash = {limit:?}"));
-        wait_for_text(&fixture, &browser, "figcaption", "of the time").await;
+        vary_usage(&fixture).await;
     }
     for (name, hash, selector, text) in [
         ("limits", "#/", ".trouble", "db-writes does not exist"),
@@ -270,6 +268,8 @@ async fn page_is_accessible_on_small_and_large_screens() {
             );
         }
         if let Some(folder) = &screenshots {
+            let height = browser.run("return document.documentElement.scrollHeight");
+            browser.set_viewport(1120, height.as_u64().unwrap().try_into().unwrap(), false);
             browser.screenshot(&folder.join(format!("{name}.png")));
         }
     }
@@ -305,4 +305,34 @@ async fn requests_without_the_token_are_rejected() {
     }
     assert!(!body.contains(&page.token));
     fixture.finish().await;
+}
+
+/// Changes the queue and the capacity between the samples of the usage charts.
+async fn vary_usage(fixture: &Fixture) {
+    for (step, (slots, arrivals)) in [(4, 3), (6, 5), (10, 4), (14, 1), (14, 3), (8, 5), (6, 2)]
+        .into_iter()
+        .enumerate()
+    {
+        fixture.edit_limit("houdini", json!({"slots": slots})).await;
+        let job = format!("shot-{step}");
+        fixture
+            .job(&job, arrivals, fixture.pod(&job).slots("houdini"))
+            .await;
+        tokio::time::sleep(std::time::Duration::from_secs(31)).await;
+        fixture.kubectl(&format!("delete job {job}"));
+    }
+
+    fixture.edit_limit("houdini", json!({"slots": 4})).await;
+    fixture.kubectl("delete pod flood-sim");
+    fixture.kubectl("delete job frames-0412 --cascade=foreground");
+    fixture
+        .job(
+            "frames-0412",
+            6,
+            fixture.pod("frames-0412").slots("houdini, arnold"),
+        )
+        .await;
+    fixture.pod("flood-sim").slots("houdini=8").create().await;
+    fixture.used("houdini", 4, 7).await;
+    tokio::time::sleep(std::time::Duration::from_secs(31)).await;
 }
