@@ -11,7 +11,7 @@ use super::wait_for_existing;
 use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock};
 use crate::request::Request;
-use crate::store::{Retry, Store};
+use crate::store::{Retry, Store, create_on_demand};
 
 /// How often the locks are created for one acquisition. The controller can delete an idle lock
 /// between the check that it exists and the claim.
@@ -65,7 +65,7 @@ async fn create(
     retry: Retry,
 ) -> Result<(), AcquireError> {
     for lock in locks {
-        lock.create_with(store.as_ref(), retry).await?;
+        create_on_demand(&lock, store.as_ref(), retry).await?;
     }
     Ok(())
 }

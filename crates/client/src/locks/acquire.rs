@@ -12,7 +12,7 @@ use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock, TryAcquireError, whole_seconds};
-use crate::store::{ClaimVersion, Retry, Store, StoreError, create_lock};
+use crate::store::{ClaimVersion, Retry, Store, StoreError, create_lock, create_on_demand};
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 use sluice_api::status::LockMode;
 
@@ -150,7 +150,7 @@ impl Locks {
         let create = |store: Arc<dyn Store>| async move {
             // A reference has no name to record, and neither has a key that exceeds a name's bounds.
             if named.hashed_key().is_some_and(|it| it == lock) {
-                named.create_with(store.as_ref(), retry).await
+                create_on_demand(&named, store.as_ref(), retry).await
             } else {
                 create_lock(store.as_ref(), &lock, &template, retry).await
             }

@@ -20,6 +20,26 @@ pub(crate) async fn create_lock(
     )
 }
 
+/// Creates an on-demand lock unless it exists.
+pub(crate) async fn create_on_demand(
+    lock: &OnDemandLock,
+    store: &dyn Store,
+    retry: Retry,
+) -> Result<(), AcquireError> {
+    let key = lock.key()?;
+    match status(store, &key, retry).await {
+        Ok(status) if status.found.is_none() => {}
+        result => return outcome(&quoted(&lock.name), result.map(drop)),
+    }
+    if key == lock.name {
+        return create_lock(store, &key, &lock.template, retry).await;
+    }
+
+    lock.check_references(store, retry).await?;
+    let create = || store.create_hashed_lock(&key, &lock.name, &lock.template);
+    outcome(&quoted(&lock.name), retry.send(store, create).await)
+}
+
 /// Converts the response to the creation of the lock that messages call `label`.
 fn outcome(label: &str, response: Result<(), StoreError>) -> Result<(), AcquireError> {
     let failed = |why: &str| format!("failed to create missing lock {label}: {why}");
@@ -41,26 +61,7 @@ impl OnDemandLock {
     /// Creates the lock unless it exists, for callers that write their own claims.
     #[doc(hidden)]
     pub async fn create(&self, store: &dyn Store) -> Result<(), AcquireError> {
-        self.create_with(store, Retry::DEFAULT).await
-    }
-
-    pub(crate) async fn create_with(
-        &self,
-        store: &dyn Store,
-        retry: Retry,
-    ) -> Result<(), AcquireError> {
-        let key = self.key()?;
-        match status(store, &key, retry).await {
-            Ok(status) if status.found.is_none() => {}
-            result => return outcome(&quoted(&self.name), result.map(drop)),
-        }
-        if key == self.name {
-            return create_lock(store, &key, &self.template, retry).await;
-        }
-
-        self.check_references(store, retry).await?;
-        let create = || store.create_hashed_lock(&key, &self.name, &self.template);
-        outcome(&quoted(&self.name), retry.send(store, create).await)
+        create_on_demand(self, store, Retry::DEFAULT).await
     }
 
     /// Fails if the name also refers to an existing lock, as in `namespace/key` or a list. The

@@ -39,7 +39,7 @@ use sluice_api::lock::LockSpec;
 pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 // The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
-pub(crate) use create_lock::create_lock;
+pub(crate) use create_lock::{create_lock, create_on_demand};
 pub(crate) use find_lock::find_lock;
 #[doc(hidden)]
 pub use in_process as at_once;
