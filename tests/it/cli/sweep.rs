@@ -244,7 +244,7 @@ fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Fa
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "sweep"]
 async fn commands_survive_any_one_failed_request() {
     let fixture = Fixture::new("cli-sweep").await;
     let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
@@ -284,7 +284,7 @@ async fn commands_survive_any_one_failed_request() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "sweep"]
 async fn commands_survive_slow_writes() {
     let fixture = Fixture::new("cli-slow").await;
     let acquire = format!(
