@@ -22,6 +22,8 @@ pub struct Claim {
     pub ignores_missing: bool,
     /// Whether it requests a rate. Such a claim holds nothing.
     pub rate: bool,
+    /// Whether its client may use it for several acquisitions. For a rate, it is then an allotment.
+    pub is_reusable: bool,
     /// Whether it suspends its limits. Such a claim is granted no slots.
     pub is_back_off: bool,
     /// The request entries with the fewest slots that each accepts.
@@ -106,6 +108,7 @@ impl Claim {
             mentions: claim_mentions(namespace, spec),
             ignores_missing: spec["ifMissing"] == "Ignore",
             rate: spec["kind"] == "RateLimit",
+            is_reusable: spec["reusable"] == true,
             is_back_off: spec["kind"] == "BackOff",
             least: claim_mentions(namespace, &with_min_slots(spec)),
             // A priority above 0 needs the operator's permission, which no test gives.

@@ -203,7 +203,14 @@ fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<S
         {
             return Some(format!("its hold ended {late} s ago, but is still Granted"));
         }
-        let most = claim.expiry_ms() / 1000 + OVERDUE_SECONDS;
+        // A take is never revoked. If its client does not release it, it is deleted like a finished claim.
+        let is_take = claim.rate && !claim.is_reusable;
+        let lifetime = if is_take {
+            assumptions.ended_claims_seconds()
+        } else {
+            claim.expiry_ms() / 1000
+        };
+        let most = lifetime + OVERDUE_SECONDS;
         return (silent > most)
             .then(|| format!("it was not renewed for {silent} s, but is still Granted"));
     }

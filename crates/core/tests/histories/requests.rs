@@ -78,6 +78,7 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
         mentions: mentions(view, false),
         ignores_missing: ignores_missing(view),
         rate: false,
+        is_reusable: claim.reuse.is_some(),
         is_back_off: false,
         least: mentions(view, false),
         priority: view.priority.into(),
