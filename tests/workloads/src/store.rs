@@ -65,6 +65,8 @@ pub(crate) struct Degradation {
 pub(crate) enum Fault {
     /// The response is a 429.
     Throttled,
+    /// The credential plugin fails.
+    NoCredentials,
     /// The response is a 503, or the connection closes before the request is applied.
     NotApplied,
     /// The connection closes after the request is applied.
@@ -156,6 +158,7 @@ impl Connection {
                 why,
                 pause: Duration::from_secs(1),
             }),
+            Fault::NoCredentials => Err(StoreError::NoCredentials(why)),
             Fault::NotApplied => Err(StoreError::Unknown(why)),
             Fault::ResponseLost => {
                 let _ = self.deliver(is_write, handle).await;

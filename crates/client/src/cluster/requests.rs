@@ -115,6 +115,17 @@ mod tests {
     }
 
     #[test]
+    fn failed_credential_refresh_is_transient_but_no_outage() {
+        let error =
+            kube::Error::Service(CredentialsError::new(io::Error::other("plugin failed")).into());
+        assert!(error.is_transient());
+        assert!(matches!(
+            store_error(&error, false),
+            StoreError::NoCredentials(_)
+        ));
+    }
+
+    #[test]
     fn certificate_error_is_not_a_missing_response() {
         let failed = |cause: io::Error| {
             store_error(&kube::Error::Service(io::Error::other(cause).into()), true)

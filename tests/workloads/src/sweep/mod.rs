@@ -20,7 +20,8 @@ use crate::store::{Connection, Fault};
 use crate::workload::{Process, Workload};
 use operations::{Clients, Operation, SECOND};
 
-const FAULTS: [Fault; 5] = [
+const FAULTS: [Fault; 6] = [
+    Fault::NoCredentials,
     Fault::Throttled,
     Fault::NotApplied,
     Fault::ResponseLost,
