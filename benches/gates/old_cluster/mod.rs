@@ -20,6 +20,8 @@ use proxy::{Proxy, Traffic};
 const NAMESPACES: [&str; 4] = ["team-a", "team-b", "team-c", "team-d"];
 /// The namespace of the finished and unrelated pods, and of those that are timed.
 const HOME: &str = "home";
+/// The only user that the admission policies allow to write statuses.
+const CONTROLLER_USER: &str = "system:serviceaccount:sluice-system:sluice";
 /// The chart's memory limit.
 const LIMIT_MIB: f64 = 256.0;
 /// A multiple of the duration of every watch.
@@ -82,8 +84,16 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
 async fn populate(stage: &Stage) -> Result<()> {
     stage.plane.namespace_named(HOME).await?;
     policies::set(stage, HOME, &policies::render(&json!([])).await?, true).await?;
-    let controller =
-        Controller::start(stage, &format!("{HOME},{}", NAMESPACES.join(",")), false).await?;
+    let kubeconfig = stage
+        .plane
+        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
+    let controller = Controller::launch_binary(
+        &binary(),
+        stage,
+        &format!("{HOME},{}", NAMESPACES.join(",")),
+        &["--leader-elect=false"],
+        &[("KUBECONFIG", &kubeconfig.to_string_lossy())],
+    )?;
     for namespace in NAMESPACES {
         stage.plane.namespace_named(namespace).await?;
         stage.create_limit(namespace, 1).await?;
@@ -122,7 +132,13 @@ async fn measure(
         ("unrelated", finished),
         ("waiting", waiting / NAMESPACES.len()),
     ];
-    let proxy = Proxy::start(stage.client.clone(), counts.into(), stage.directory()).await?;
+    let kubeconfig = stage
+        .plane
+        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
+    let upstream = sluice::client::configuration_of(Some(&kubeconfig), None)
+        .await?
+        .try_into()?;
+    let proxy = Proxy::start(upstream, counts.into(), stage.directory()).await?;
     let leader = start_replica(stage, &proxy, "leader").await?;
     eventually("the sweep", async || {
         Ok(proxy.counters().paginated_lists > 0)
