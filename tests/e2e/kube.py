@@ -100,13 +100,21 @@ class Cluster:
         return connection.getresponse()
 
     def _record(self, since: str) -> None:
-        path = f"/api/v1/pods?watch=true&resourceVersion={since}&timeoutSeconds=86400"
-        for line in self._send("GET", path, timeout=None):
-            event = json.loads(line)
-            assert event["type"] != "ERROR", event
-            metadata = event["object"]["metadata"]
-            version = Version(now(), event["type"] == "DELETED", event["object"])
-            self._history[metadata["namespace"], metadata["name"]].append(version)
+        # The API server closes a watch that falls behind, as after the deletion of hundreds of large pods.
+        while True:
+            path = f"/api/v1/pods?watch=true&resourceVersion={since}&timeoutSeconds=86400"
+            try:
+                response = self._send("GET", path, timeout=None)
+            except OSError:
+                # The proxy has exited. Until the suite ends, `history` and `pods` report that.
+                return
+            for line in response:
+                event = json.loads(line)
+                assert event["type"] != "ERROR", event
+                metadata = event["object"]["metadata"]
+                since = metadata["resourceVersion"]
+                version = Version(now(), event["type"] == "DELETED", event["object"])
+                self._history[metadata["namespace"], metadata["name"]].append(version)
 
     def request(self, method: str, path: str, body: Json | None = None) -> Json:
         with self._send(method, path, body) as response:
