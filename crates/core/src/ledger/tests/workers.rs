@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{create, edit, harness_with_specs, is_gate_open, status, terminate};
+use crate::testing::rng::Rng;
 use crate::testing::server::{Change, limit};
 use crate::testing::{claim, limit_spec, pod, set_names};
 use crate::*;
@@ -352,4 +353,24 @@ fn lagging_watch_does_not_resurrect_a_deleted_worker() {
     ledger.handle(now, Command::LimitSeen(worker));
 
     assert_eq!(ledger.context.limits.uid(&key), None);
+}
+
+/// The seeds vary whether the watch event or the response reports the worker's creation first.
+#[test]
+fn try_once_claim_is_granted_by_a_new_worker() {
+    for seed in 0..40 {
+        let mut harness = family(1);
+        harness.rng = Rng::new(seed);
+        let mut view = claim("once", "gpu:w");
+        if let Ask::Wants(wants) = &mut view.ask {
+            wants.timeout = Some(Span(0));
+        }
+        let once = create(&mut harness, view);
+        while harness.step() {
+            harness.advance(100);
+        }
+
+        harness.settle(5);
+        assert!(harness.server.pods[&once].granted.is_some(), "seed {seed}");
+    }
 }
