@@ -68,6 +68,10 @@ impl Context {
             return Some(Cause::Quarantined(key.clone()));
         }
         let spec = limit.spec()?;
+        // The family recreates a worker that it is deleting, if a request waits for it.
+        if limit.is_being_rewritten() && key.parent().is_some() {
+            return Some(Cause::ChildPending(key.clone()));
+        }
         if limit.is_deleting() || limit.is_being_rewritten() {
             return Some(Cause::Deleting(key.clone()));
         }

@@ -12,7 +12,7 @@ use crate::data::bounds::{
     RECOUNT_TIMEOUT_GRACE, TRY_ONCE_RECALL_TIMEOUT,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
-use crate::limit::{Limit, RecountPhase};
+use crate::limit::RecountPhase;
 use crate::messages::{Cause, EventMessage, WaitMessage, timed_out};
 use crate::queue::{Context, RecallRequester};
 
@@ -71,11 +71,6 @@ impl Request {
             // for other requests. A pass tries only the head of each queue.
             Some(Cause::Reserved(_)) => {
                 !self.claim.tried && !context.queues.is_behind_blocked(&self.queue_state)
-            }
-            // A worker grants again once the ledger's own create, update or delete has its response.
-            Some(Cause::Deleting(key)) => {
-                let limit = context.limits.get(&key);
-                key.parent().is_some() && limit.is_some_and(Limit::is_being_rewritten)
             }
             // Only the write that ends the back-off is outstanding.
             Some(Cause::BackingOff(key)) => {
