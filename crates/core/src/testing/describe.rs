@@ -14,7 +14,7 @@ pub fn limit_line(object: &LimitObject) -> String {
         .collect();
     format!(
         "{} {} v{} g{} {:?} of {}{}{}: leases [{}] adopted [{}] waiting {} fenced {} open {} \
-         epoch {} batch {} released {:?} set aside {} workers {:?} {conditions:?}",
+         epoch {} batch {} released {:?} quarantined {} workers {:?} {conditions:?}",
         object.key,
         object.uid,
         object.version.0,
