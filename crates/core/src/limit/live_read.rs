@@ -44,6 +44,8 @@ pub(super) struct LiveRead {
     /// Requests waiting for the in-flight read.
     started_for: BTreeSet<Uid>,
     is_in_flight: bool,
+    /// Whether a deletion was observed after the read started.
+    is_outdated: bool,
     /// The cached version when the read started. If the read finds nothing, an object may still
     /// have been created since.
     base: Option<(Uid, Version)>,
@@ -55,6 +57,11 @@ impl LiveRead {
     pub(super) fn clear_waiters(&mut self) {
         self.wanted_by.clear();
         self.started_for.clear();
+    }
+
+    /// Records a deletion, which the response to a read in flight may predate.
+    pub(super) fn on_deleted(&mut self) {
+        self.is_outdated = self.is_in_flight;
     }
 
     pub(super) fn is_in_flight(&self) -> bool {
@@ -103,6 +110,7 @@ impl Limit {
             wanted_by: BTreeSet::new(),
             started_for: std::mem::take(&mut self.read.wanted_by),
             is_in_flight: true,
+            is_outdated: false,
             base: cached.map(|cached| (cached.uid.clone(), cached.version)),
         };
         true
@@ -111,6 +119,7 @@ impl Limit {
     /// Handles the response to a live read and returns what it proves.
     pub(crate) fn on_read(&mut self, found: Found<Box<LimitObject>>, now: Tick) -> ReadResult {
         self.read.is_in_flight = false;
+        let is_outdated = std::mem::take(&mut self.read.is_outdated);
         let base = self.read.base.take();
         let waiters = std::mem::take(&mut self.read.started_for);
         let known = self
@@ -118,7 +127,7 @@ impl Limit {
             .as_ref()
             .map(|cached| (&cached.uid, cached.version));
         match found {
-            Found::Present(object) => {
+            Found::Present(object) if !is_outdated => {
                 let older = base.is_some_and(|(_, version)| object.version < version);
                 if older || self.is_contradicted_by(&object) {
                     self.read.wanted_by.extend(waiters);
@@ -132,7 +141,7 @@ impl Limit {
             }
             // An update arrived after the read started, so the response may refer to a previous
             // incarnation.
-            Found::Absent => {
+            Found::Present(_) | Found::Absent => {
                 self.mark_stale(StaleReason::ReadInconclusive);
                 self.read.wanted_by.extend(waiters);
                 ReadResult::Inconclusive

@@ -202,6 +202,8 @@ impl Limit {
             ..LimitDelta::default()
         };
         self.reset_incarnation(&mut delta);
+        self.read.on_deleted();
+        self.worker.on_deleted();
         let cached = self.cached.take();
         delta.manual_quarantine = cached.is_some_and(|cached| cached.set_aside.is_some());
 

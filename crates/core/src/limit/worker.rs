@@ -8,13 +8,17 @@ use super::names::constrain_worker_spec;
 use std::sync::Arc;
 
 use super::{ChildAction, DesiredWorker, Limit, StaleReason};
-use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Owner, Span, Tick, Uid, Units, Version};
+use crate::data::{
+    ChildOutcome, ChildWrite, FamilyRef, Found, LimitObject, Owner, Span, Tick, Uid, Units, Version,
+};
 
 /// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct WorkerState {
     /// Whether a create, update or delete is in flight.
     pub(super) is_being_written: bool,
+    /// Whether a deletion was observed after that write started.
+    is_write_outdated: bool,
     /// The incarnation that is being deleted.
     deleting: Option<Uid>,
     /// Whether a live read found no object, and none has been observed since.
@@ -30,6 +34,13 @@ pub(super) struct WorkerState {
     pub(super) family_quarantine: Option<Arc<str>>,
     /// Whether the family has or had slot names.
     pub(super) family_has_names: bool,
+}
+
+impl WorkerState {
+    /// Records a deletion, which the response to a write in flight may predate.
+    pub(super) fn on_deleted(&mut self) {
+        self.is_write_outdated = self.is_being_written;
+    }
 }
 
 impl Limit {
@@ -267,29 +278,33 @@ impl Limit {
         }))
     }
 
-    /// Handles the response to a create, update or delete. Returns `true` if the cached object was
-    /// deleted.
-    pub(crate) fn on_worker_written(&mut self, outcome: &ChildOutcome, now: Tick) -> bool {
+    /// Handles the response to a create, update or delete, and returns what it proves about the
+    /// object.
+    pub(crate) fn on_worker_written(
+        &mut self,
+        outcome: ChildOutcome,
+        now: Tick,
+    ) -> Found<Box<LimitObject>> {
         self.worker.is_being_written = false;
+        let is_outdated = std::mem::take(&mut self.worker.is_write_outdated);
         let deleted = self.worker.deleting.take();
+        let cached = self.cached.as_ref().map(|cached| &cached.uid);
         match outcome {
-            ChildOutcome::Written(_) => false,
-            // If the uids differ, the watch has already delivered the deletion, and possibly a new
-            // incarnation.
-            ChildOutcome::Deleted => {
-                self.cached.as_ref().map(|cached| &cached.uid) == deleted.as_ref()
-            }
+            ChildOutcome::Written(object) if !is_outdated => return Found::Present(object),
+            ChildOutcome::Written(_) => self.mark_stale(StaleReason::OutcomeUnknown),
+            ChildOutcome::Deleted if cached == deleted.as_ref() => return Found::Absent,
+            // The watch has already delivered the deletion, and possibly a new incarnation.
+            ChildOutcome::Deleted => {}
             ChildOutcome::Unknown => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
                 self.write.on_timeout(&self.key.name, now);
-                false
             }
             ChildOutcome::Doubtful(message) => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
-                self.write.on_rejected(&self.key.name, message, now);
-                false
+                self.write.on_rejected(&self.key.name, &message, now);
             }
         }
+        Found::Unknown
     }
 }
 

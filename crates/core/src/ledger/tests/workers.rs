@@ -355,6 +355,45 @@ fn lagging_watch_does_not_resurrect_a_deleted_worker() {
     assert_eq!(ledger.context.limits.uid(&key), None);
 }
 
+#[test]
+fn response_that_predates_an_observed_deletion_is_ignored() {
+    let key = limit("gpu--w");
+    for is_read in [true, false] {
+        let mut harness = family(1);
+        submit(&mut harness, "w", 0);
+        let trigger = if is_read {
+            let worker = harness.controllers[0].ledger.context.limits.get_mut(&key);
+            worker
+                .unwrap()
+                .mark_stale(crate::limit::StaleReason::Conflict);
+            harness.controllers[0].ledger.work_queue.write(&key);
+            Command::Tick
+        } else {
+            edit(&mut harness, "gpu", |spec| spec.capacity = 5);
+            Command::LimitSeen(Box::new(harness.server.limits[&limit("gpu")].clone()))
+        };
+        let ledger = &mut harness.controllers[0].ledger;
+        let now = ledger.context.now;
+        ledger.handle(now, trigger);
+        let late = loop {
+            let effect = ledger.poll_effect().expect("no request for the worker");
+            match harness.server.execute(&effect) {
+                Some(late @ (Command::ChildWritten { .. } | Command::LimitRead { .. })) => {
+                    break late;
+                }
+                Some(response) => ledger.handle(now, response),
+                None => {}
+            }
+        };
+
+        let last = Box::new(harness.server.limits[&key].clone());
+        ledger.handle(now, Command::LimitDeleted(last));
+        ledger.handle(now, late);
+
+        assert_eq!(ledger.context.limits.uid(&key), None, "read: {is_read}");
+    }
+}
+
 /// The seeds vary whether the watch event or the response reports the worker's creation first.
 #[test]
 fn try_once_claim_is_granted_by_a_new_worker() {
