@@ -1,7 +1,8 @@
 //! Tests that the policies do not interfere with the built-in Kubernetes controllers.
 
+use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Api, DeleteParams, ListParams, PropagationPolicy};
+use kube::api::{Api, DeleteParams, ListParams};
 use serde_json::json;
 
 use super::cluster::{PolicyCluster, policy_cluster, workload};
@@ -19,6 +20,38 @@ impl PolicyCluster {
             pods.pop().ok_or_else(|| "no pod".to_owned())
         })
         .await
+    }
+
+    /// Creates a ReplicaSet, and returns the name of its pod once the controller manager has observed
+    /// it. The garbage collector deletes, rather than orphans, a pod that it observes too late.
+    async fn create_replica_set(&self) -> String {
+        let pod = self.create_workload("ReplicaSet").await;
+        eventually("the ReplicaSet to count its pod", async || {
+            let set = self.replica_sets().get("work").await;
+            match set.map_err(|error| error.to_string())?.status {
+                Some(status) if status.replicas == 1 => Ok(()),
+                status => Err(format!("{status:?}")),
+            }
+        })
+        .await;
+        pod.metadata.name.unwrap()
+    }
+
+    /// Deletes the ReplicaSet, and waits until the garbage collector has removed its finalizer.
+    async fn delete_replica_set(&self, params: &DeleteParams) {
+        self.replica_sets().delete("work", params).await.unwrap();
+        eventually("the ReplicaSet to be deleted", async || {
+            match self.replica_sets().get_opt("work").await {
+                Ok(None) => Ok(()),
+                Ok(Some(set)) => Err(format!("{:?}", set.metadata.finalizers)),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+        .await;
+    }
+
+    fn replica_sets(&self) -> Api<ReplicaSet> {
+        Api::namespaced(self.plane.client(), &self.namespace)
     }
 
     async fn all_pods(&self) -> Result<Vec<Pod>, String> {
@@ -51,42 +84,27 @@ async fn pods_of_every_workload_are_gated() {
 
 #[tokio::test]
 #[ignore = "full"]
-async fn garbage_collector_orphans_and_deletes_pods() {
+async fn garbage_collector_orphans_pods() {
+    let cluster = policy_cluster("orphan").await;
+    let pod = cluster.create_replica_set().await;
+
+    cluster.delete_replica_set(&DeleteParams::orphan()).await;
+
+    let orphan = cluster.pods().get(&pod).await.unwrap();
+    assert_eq!(orphan.metadata.owner_references, None);
+    assert!(orphan.is_gated());
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn garbage_collector_deletes_pods() {
     let cluster = policy_cluster("garbage").await;
-    let sets: Api<k8s_openapi::api::apps::v1::ReplicaSet> =
-        Api::namespaced(cluster.plane.client(), &cluster.namespace);
-    let pod = cluster.create_workload("ReplicaSet").await;
-    let name = pod.metadata.name.unwrap();
-    let orphan = DeleteParams {
-        propagation_policy: Some(PropagationPolicy::Orphan),
-        ..DeleteParams::default()
-    };
-    sets.delete("work", &orphan).await.unwrap();
-    eventually("the pod to be orphaned", async || {
-        let pod = cluster.pods().get(&name).await;
-        let owners = pod
-            .map_err(|error| error.to_string())?
-            .metadata
-            .owner_references;
-        owners.map_or(Ok(()), |owners| Err(format!("{owners:?}")))
-    })
-    .await;
-    let deleted = cluster.pods().delete(&name, &DeleteParams::default()).await;
-    deleted.unwrap();
-    eventually("the ReplicaSet to be deleted", async || {
-        match sets.get_opt("work").await {
-            Ok(None) => Ok(()),
-            other => Err(format!(
-                "{:?}",
-                other.map(|set| set.map(|set| set.metadata.finalizers))
-            )),
-        }
-    })
-    .await;
-    cluster.create_workload("ReplicaSet").await;
-    sets.delete("work", &DeleteParams::foreground())
-        .await
-        .unwrap();
+    cluster.create_replica_set().await;
+
+    cluster
+        .delete_replica_set(&DeleteParams::foreground())
+        .await;
+
     pods_are_gone(&cluster).await;
 }
 
