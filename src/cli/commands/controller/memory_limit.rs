@@ -13,7 +13,7 @@ const LIMIT_BYTES_MAX: u64 = 1 << 60;
 /// The part of the limit that the controller plans to use.
 const USABLE_PERCENT: u64 = 85;
 /// Memory reserved for the rest of the controller: code, connections, limits and lists in progress.
-const RESERVED_BYTES: u64 = 48 * 1024 * 1024;
+const RESERVED_BYTES: u64 = 56 * 1024 * 1024;
 
 /// Disables transparent huge pages, which inflate the heap on nodes that always supply them. Child
 /// processes inherit the setting, so only the controller uses it.
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn request_budget_reserves_process_overhead() {
-        assert_eq!(request_budget("268435456\n"), Some(173_670));
+        assert_eq!(request_budget("268435456\n"), Some(165_478));
         assert_eq!(request_budget("9223372036854771712\n"), None);
         assert_eq!(request_budget("1048576"), Some(0));
         assert_eq!(request_budget("max\n"), None);
