@@ -1,4 +1,4 @@
-//! Part (r): the cost of an idle controller, whose watches reconnect every few seconds.
+//! Part (r): the cost of an idle controller, whose watches reconnect periodically.
 
 use std::time::Duration;
 
@@ -7,23 +7,40 @@ use super::controller::Controller;
 use super::report::Report;
 use super::stage::Stage;
 
-const DURATION: Duration = Duration::from_secs(25);
+/// The measured interval. The API server counts a watch when it ends, so the interval must span the
+/// end of every watch.
+#[derive(Clone, Copy)]
+struct Window {
+    delay: Duration,
+    duration: Duration,
+}
+
+/// For watches that last about 8 s.
+const SHORT: Window = Window {
+    delay: Duration::from_secs(9),
+    duration: Duration::from_secs(25),
+};
+/// For the watches of 50 namespaces, which last 219 to 281 s.
+const LONG: Window = Window {
+    delay: Duration::from_secs(40),
+    duration: Duration::from_secs(250),
+};
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let mut namespaces = Vec::new();
     for _ in 0..50 {
         namespaces.push(stage.plane.namespace("idle").await?);
     }
-    let [baseline, ..] = measure(stage, None).await?;
+    let [baseline, ..] = measure(stage, None, SHORT).await?;
     report
         .about("(r) no controller: ")
         .note("API server CPU", baseline * 100.0, "%");
     // A cluster-wide controller has as many watches as one that serves a single namespace.
-    for count in [1, namespaces.len()] {
+    for (count, window) in [(1, SHORT), (namespaces.len(), LONG)] {
         let flags = ["--leader-elect=false"];
         let controller = Controller::launch(stage, &namespaces[..count].join(","), &flags)?;
         controller.ready().await?;
-        let [server, own, watches] = measure(stage, Some(&controller)).await?;
+        let [server, own, watches] = measure(stage, Some(&controller), window).await?;
         let mut report = report.about(format!("(r) {count} namespaces: "));
         report.note("API server CPU", server * 100.0, "%");
         report.note(
@@ -39,7 +56,11 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Returns the CPU seconds of the API server and the controller, and the watches, per second.
-async fn measure(stage: &Stage, controller: Option<&Controller>) -> Result<[f64; 3]> {
+async fn measure(
+    stage: &Stage,
+    controller: Option<&Controller>,
+    window: Window,
+) -> Result<[f64; 3]> {
     let watches = async || -> Result<f64> {
         let requests = stage.plane.api_requests().await?.into_iter();
         Ok(requests
@@ -53,16 +74,15 @@ async fn measure(stage: &Stage, controller: Option<&Controller>) -> Result<[f64;
             controller.map_or(Ok(0.0), Controller::cpu_seconds)?,
         ])
     };
-    // The first watches end only after their timeout.
-    tokio::time::sleep(Duration::from_secs(9)).await;
+    tokio::time::sleep(window.delay).await;
     // Reading the metrics costs CPU time, so it stays outside the measured interval.
     let (count, before) = (watches().await?, cpu()?);
-    tokio::time::sleep(DURATION).await;
+    tokio::time::sleep(window.duration).await;
     let after = cpu()?;
     let totals = [
         after[0] - before[0],
         after[1] - before[1],
         watches().await? - count,
     ];
-    Ok(totals.map(|it| it / DURATION.as_secs_f64()))
+    Ok(totals.map(|it| it / window.duration.as_secs_f64()))
 }
