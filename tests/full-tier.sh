@@ -9,10 +9,13 @@ optimised_test() {
   cargo test --config tests/optimised.toml --workspace "$@"
 }
 
-# Runs the unit tests and the suites. Optimising the unit tests would take longer than it saves.
+# Cargo options for the unit tests. Optimising them would usually take longer than it saves.
+unit_options=()
+
+# Runs the unit tests and the suites.
 all_tests() {
   local status=0
-  cargo test --workspace --exclude=sluice-{fuzz,models,python,sim,workloads} --lib --no-fail-fast "$@" || status=$?
+  cargo test "${unit_options[@]}" --workspace --exclude=sluice-{fuzz,models,python,sim,workloads} --lib --no-fail-fast "$@" || status=$?
   optimised_test --test '*' --no-fail-fast "$@" || status=$?
   return "$status"
 }
