@@ -40,6 +40,8 @@ pub(super) struct Faults {
     pub(super) requests: Vec<String>,
     /// The index in `requests` of the one request that fails, and its fault.
     pub(super) once: Option<(usize, Fault)>,
+    /// Whether a request with [`Fault::Late`] has been received, but has no response yet.
+    pub(super) is_late_request_pending: bool,
     /// The delay before each write of any kind. A write whose client disconnects is cancelled.
     pub(super) write_delay: Duration,
 }
@@ -154,7 +156,10 @@ async fn forward(
                 .unwrap());
         }
         Some(Fault::ClosedBefore) => return Err(io::Error::other("request dropped on purpose")),
-        Some(Fault::Late) => tokio::time::sleep(Duration::from_millis(1_200)).await,
+        Some(Fault::Late) => {
+            faults().is_late_request_pending = true;
+            tokio::time::sleep(Duration::from_millis(1_200)).await;
+        }
         Some(Fault::ClosedAfter) | None => {}
     }
 
@@ -171,7 +176,11 @@ async fn forward(
         index.map(|index| lose.remove(index)).is_some()
     };
 
-    let mut response = http_client::stream(upstream, request).await?;
+    let response = http_client::stream(upstream, request).await;
+    if fault == Some(Fault::Late) {
+        faults().is_late_request_pending = false;
+    }
+    let mut response = response?;
     if loses_response || fault == Some(Fault::ClosedAfter) {
         return Err(io::Error::other("response dropped on purpose"));
     }

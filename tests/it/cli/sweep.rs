@@ -2,6 +2,9 @@
 //!
 //! The commands and the lock manager use the real transport. `tests/workloads/src/sweep` covers all
 //! operations of the SDK in virtual time.
+//!
+//! The sweep assumes that a late create arrives while its client is running, or while the lock is
+//! still busy. `create_delivered_after_exit_expires` violates that assumption.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
@@ -9,13 +12,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
-use sluice::api::claim::ClaimKind;
+use sluice::api::claim::{ClaimKind, ClaimPhase};
 use sluice::client::{Client, LockManager as _, configuration_of};
 
 use super::hold::outcome;
 use super::http_proxy::{Fault, Faults, HttpProxy};
 use super::run::send;
-use crate::support::Fixture;
+use crate::support::{Fixture, phase_of};
 
 const FAULTS: [Fault; 5] = [
     Fault::Status(429),
@@ -24,7 +27,7 @@ const FAULTS: [Fault; 5] = [
     Fault::ClosedAfter,
     Fault::Late,
 ];
-/// How long work lasts. A create that is delivered after its process has exited holds for a lease.
+/// How long work lasts, which is long enough for a late request to arrive.
 const WORK: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
@@ -125,6 +128,9 @@ impl Run<'_> {
                     124,
                 )
                 .await;
+                // This command does no work, so it can exit before its late create arrives.
+                self.late_request_delivered().await;
+                self.only_blocker_remains().await;
                 self.direct("release claim/NAME").await;
             }
             Operation::Acquire => {
@@ -135,13 +141,13 @@ impl Run<'_> {
                     0,
                 )
                 .await;
-                tokio::time::sleep(WORK).await;
+                self.work().await;
                 self.release_only_claim().await;
             }
             Operation::Hold => {
                 self.disturbed("hold -q lock/NAME --create --for 1h --timeout 0", 0)
                     .await;
-                tokio::time::sleep(WORK).await;
+                self.work().await;
                 self.release_only_claim().await;
             }
             Operation::Extend => {
@@ -164,8 +170,27 @@ impl Run<'_> {
         self.nothing_remains().await;
     }
 
+    async fn work(&self) {
+        tokio::time::sleep(WORK).await;
+        self.late_request_delivered().await;
+    }
+
+    async fn late_request_delivered(&self) {
+        let is_delivered = async || !self.proxy.faults().is_late_request_pending;
+        self.fixture
+            .eventually("the late request to be delivered", is_delivered)
+            .await;
+    }
+
+    async fn only_blocker_remains(&self) {
+        let what = format!("the waiting claim of {} to end", self.name);
+        let is_alone = async || self.open_claims().await == [self.name.as_str()];
+        self.fixture.within(30, &what, is_alone).await;
+    }
+
     /// The deadline is shorter than a lease, so an expiry does not count as a release.
     async fn nothing_remains(&self) {
+        self.late_request_delivered().await;
         let what = format!("the claims of {} to be released", self.name);
         self.fixture
             .within(30, &what, async || self.open_claims().await.is_empty())
@@ -176,7 +201,7 @@ impl Run<'_> {
         let spec = json!({"slots": 2, "decay": {"slots": 1, "perSeconds": 86_400}});
         self.fixture.limit_with(&self.name, spec).await;
         self.disturbed("rate-limit -q NAME", 0).await;
-        tokio::time::sleep(WORK).await;
+        self.work().await;
         // This fails if the first call was charged twice.
         self.direct("rate-limit NAME --timeout 0").await;
     }
@@ -202,8 +227,21 @@ impl Run<'_> {
         );
         assert_eq!(locks.holder(name).await.expect(name).as_deref(), Some("a"));
         locks.release(name, "a").await.expect(name);
-        tokio::time::sleep(WORK).await;
+        self.work().await;
         self.nothing_remains().await;
+    }
+
+    /// Delivers the create of a try-once command after its process has exited.
+    async fn create_after_exit(&self) {
+        self.proxy.faults().stall = Some("POST");
+        let line = format!("lock {} --timeout 0 --lease 15s -- true", self.name);
+        let mut command = tokio::process::Command::from(self.proxy.sluice(self.fixture, &line));
+        let mut child = command.kill_on_drop(true).spawn().unwrap();
+        self.fixture
+            .eventually("the create", async || self.proxy.faults().stalled > 0)
+            .await;
+        child.kill().await.unwrap();
+        self.proxy.faults().stall = None;
     }
 
     /// Terminates a command while it is waiting.
@@ -226,9 +264,7 @@ impl Run<'_> {
             .await;
         send("-TERM", child.id().unwrap());
         assert_eq!(child.wait().await.unwrap().signal(), Some(15), "{line}");
-        self.fixture
-            .within(30, line, async || self.open_claims().await.len() == 1)
-            .await;
+        self.only_blocker_remains().await;
         self.release_only_claim().await;
     }
 }
@@ -311,5 +347,37 @@ async fn commands_survive_slow_writes() {
         let cancel = async |(index, line)| slow(index, "cancelled").cancel(line).await;
         join_all(waiting.into_iter().enumerate().map(cancel)).await;
     }
+    fixture.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "sweep"]
+async fn create_delivered_after_exit_expires() {
+    let fixture = Fixture::new("cli-late").await;
+    let proxy = HttpProxy::start(&fixture);
+    let any_claim_is = async |phase| {
+        let claims = fixture.all_claims().await;
+        claims.iter().any(|it| phase_of(it) == phase)
+    };
+
+    let free = start(&fixture, &proxy, "free", Faults::default());
+    fixture.lock("free").await;
+    free.create_after_exit().await;
+    fixture
+        .eventually("the grant", async || {
+            any_claim_is(ClaimPhase::Granted).await
+        })
+        .await;
+    free.direct("lock NAME --timeout 60s -- true").await;
+
+    let busy = start(&fixture, &proxy, "busy", Faults::default());
+    busy.block().await;
+    busy.create_after_exit().await;
+    fixture
+        .eventually("the timeout", async || {
+            any_claim_is(ClaimPhase::TimedOut).await
+        })
+        .await;
+    busy.release_only_claim().await;
     fixture.finish().await;
 }
