@@ -188,8 +188,8 @@ impl WebhookRelease {
             .arg("check")
             .env("KUBECONFIG", self.plane.kubeconfig());
         let (code, stdout, _) = run_to_exit(&mut check);
-        let mut admission = stdout.lines().filter(|it| it.contains(" admission "));
-        let line = admission.next().unwrap();
+        let is_admission = |line: &&str| line.split_whitespace().nth(1) == Some("admission");
+        let line = stdout.lines().find(is_admission).unwrap();
         assert!(
             line.starts_with("FAILED") && line.contains("port 10250"),
             "{stdout}"
