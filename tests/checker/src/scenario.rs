@@ -214,7 +214,7 @@ impl Outcome {
                 return;
             }
             ["revokes", name, ..] => (name, "Revoked"),
-            ["says", "of", name, _, phase] => (name, phase),
+            ["status", "of", name, _, phase] if phase != "waiting" => (name, phase),
             _ => return,
         };
         self.claims.insert(phase.0.to_owned(), phase.1.to_owned());
@@ -253,5 +253,22 @@ impl Held {
         if self.in_use == 0 {
             self.holders.clear();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only the long tier runs scenarios with claims, so a reworded transcript would otherwise go unnoticed.
+    #[test]
+    fn reads_claim_phases_and_events_from_a_transcript() {
+        let text = include_str!("../../scenarios/29-claim-denied.txt");
+        let step = &Scenario::read("denied", text).steps[0];
+
+        let phases: Vec<&String> = step.outcome.claims.values().collect();
+        assert_eq!(phases, ["Denied", "Denied", "Pending", "Pending"]);
+        let reasons: Vec<&String> = step.reasons.iter().collect();
+        assert_eq!(reasons, ["ExceedsLimit", "LimitNotFound"]);
     }
 }
