@@ -15,7 +15,7 @@ use serde_json::json;
 use sluice::api::names;
 
 use super::audit::Permissions;
-use super::helm::RELEASE;
+use super::helm::{RELEASE, eventually};
 use super::helm_cluster::{api, requesting_pod};
 use super::rbac;
 use super::running_release::{HIGH_UNGATE_LIMIT, RunningRelease};
@@ -43,12 +43,14 @@ async fn cluster_wide() {
     release.missing_policy_is_reported().await;
     release.upgrade_preserves_holders_and_waiters().await;
     release.fixture.quiescent().await;
-    release.assert_all_permissions_used(&[
-        &rbac::SERVED,
-        &rbac::CLUSTER_WIDE,
-        &rbac::CLUSTER_SCOPED,
-        &rbac::LEADER_ELECTION,
-    ]);
+    release
+        .assert_all_permissions_used(&[
+            &rbac::SERVED,
+            &rbac::CLUSTER_WIDE,
+            &rbac::CLUSTER_SCOPED,
+            &rbac::LEADER_ELECTION,
+        ])
+        .await;
     release.uninstall_leaves_no_waiting_pods().await;
 }
 
@@ -60,11 +62,13 @@ async fn in_listed_namespaces() {
     scenarios::all(&release.fixture, &release.audit).await;
     release.create_holders_and_waiters().await;
     release.fixture.quiescent().await;
-    release.assert_all_permissions_used(&[
-        &rbac::SERVED,
-        &rbac::CLUSTER_SCOPED,
-        &rbac::LEADER_ELECTION,
-    ]);
+    release
+        .assert_all_permissions_used(&[
+            &rbac::SERVED,
+            &rbac::CLUSTER_SCOPED,
+            &rbac::LEADER_ELECTION,
+        ])
+        .await;
     release.uninstall_leaves_no_waiting_pods().await;
 }
 
@@ -245,12 +249,23 @@ impl RunningRelease {
     }
 
     /// Asserts that the controller has used every permission that it has, and that none of its requests was denied.
-    fn assert_all_permissions_used(&self, granted: &[&[&str]]) {
-        self.audit.assert_nothing_denied(RELEASE);
-        let (mut used, granted) = (self.audit.used_by(RELEASE), without_resource_names(granted));
+    async fn assert_all_permissions_used(&self, granted: &[&[&str]]) {
+        let granted = without_resource_names(granted);
         let rarely_used = without_resource_names(&[&rbac::RARELY_USED]);
-        used.extend(rarely_used.intersection(&granted).cloned());
-        assert_eq!(used, granted);
+        // A new controller polls the policies until their watches have started, which can take half a minute.
+        eventually("every permission to be used", async || {
+            self.audit.assert_nothing_denied(RELEASE);
+            let mut used = self.audit.used_by(RELEASE);
+            used.extend(rarely_used.intersection(&granted).cloned());
+            if used == granted {
+                return Ok(());
+            }
+            let difference = &used ^ &granted;
+            Err(format!(
+                "used and granted permissions differ in {difference:?}"
+            ))
+        })
+        .await;
     }
 
     /// Users keep creating pods during the uninstall. Afterwards, no pod has Sluice's gate or finalizer.
