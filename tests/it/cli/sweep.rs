@@ -75,6 +75,17 @@ impl Run<'_> {
         assert_eq!(code, Some(expected), "{line}: {stderr}{requests:#?}");
     }
 
+    /// Starts a command through the proxy.
+    fn spawn(&self, line: &str) -> tokio::process::Child {
+        let line = line.replace("NAME", &self.name);
+        tokio::process::Command::from(self.proxy.sluice(self.fixture, &line))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap()
+    }
+
     async fn direct(&self, line: &str) {
         let line = line.replace("NAME", &self.name);
         let (code, stderr) = outcome(self.fixture.sluice_here(&line)).await;
@@ -234,9 +245,7 @@ impl Run<'_> {
     /// Delivers the create of a try-once command after its process has exited.
     async fn create_after_exit(&self) {
         self.proxy.faults().stall = Some("POST");
-        let line = format!("lock {} --timeout 0 --lease 15s -- true", self.name);
-        let mut command = tokio::process::Command::from(self.proxy.sluice(self.fixture, &line));
-        let mut child = command.kill_on_drop(true).spawn().unwrap();
+        let mut child = self.spawn("lock NAME --timeout 0 --lease 15s -- true");
         self.fixture
             .eventually("the create", async || self.proxy.faults().stalled > 0)
             .await;
@@ -247,16 +256,7 @@ impl Run<'_> {
     /// Terminates a command while it is waiting.
     async fn cancel(&self, line: &str) {
         self.block().await;
-        let mut command = tokio::process::Command::from(
-            self.proxy
-                .sluice(self.fixture, &line.replace("NAME", &self.name)),
-        );
-        let mut child = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
+        let mut child = self.spawn(line);
         self.fixture
             .eventually("a waiting claim", async || {
                 self.open_claims().await.len() == 2
