@@ -143,11 +143,11 @@ pub(super) async fn list_enforced(client: &kube::Client) -> Result<Vec<Object>, 
     let api = |kind: &str| api::<DynamicObject>(client, kind);
     let mut found = Vec::new();
     for kind in POLICY_KINDS {
-        let policies = match api(kind).list_metadata(&params).await.map_err(failure) {
+        let policies = match api(kind).list_metadata(&params).await {
             Ok(policies) => policies,
             // Older servers do not have mutating policies.
-            Err(Failure::NotFound(_)) => continue,
-            Err(failure) => return Err(failure),
+            Err(kube::Error::Api(status)) if status.code == 404 => continue,
+            Err(error) => return Err(failure(error)),
         };
         let names = policies.items.into_iter().filter_map(|it| it.metadata.name);
         let names: BTreeSet<String> = names.collect();

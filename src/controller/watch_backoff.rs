@@ -99,7 +99,10 @@ mod tests {
     use super::*;
 
     fn failed_with(code: u16) -> watcher::Result<Event<()>> {
-        let status = json!({"code": code, "details": {"retryAfterSeconds": 7}});
+        let mut status = json!({"code": code});
+        if code == 429 {
+            status["details"] = json!({"retryAfterSeconds": 7});
+        }
         let status = serde_json::from_value(status).unwrap();
         Err(Error::InitialListFailed(kube::Error::Api(status)))
     }
