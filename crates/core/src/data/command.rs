@@ -42,6 +42,21 @@ pub enum Command {
         /// The listed requests. A missing request may be deleted, which a live read must confirm.
         present: BTreeSet<Uid>,
     },
+    /// A relist that ran beside the watch is complete. It may omit finished requests, so no recount
+    /// reuses it. Its items were delivered as [`Command::RequestRelisted`].
+    RequestsAudited {
+        /// The kind that was listed.
+        kind: HolderKind,
+        /// The namespace that was listed, or `None` for all namespaces.
+        scope: Option<Name>,
+        /// The requests that the list or, meanwhile, the watch delivered. The others are read live.
+        present: BTreeSet<Uid>,
+    },
+    /// A sweep found a request that lacks our label, and that the watch therefore does not cover.
+    RequestFound(Box<RequestView>),
+    /// Requests a list of all requests for a new leader. It repairs the events that this process
+    /// missed as a follower, and the recounts of new limits reuse it.
+    RefreshRequests,
     /// The watch delivered a namespace or its deletion.
     NamespaceSeen {
         /// The name of the namespace.

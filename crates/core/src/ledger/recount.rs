@@ -36,6 +36,9 @@ use crate::limit::{Limit, RecountPhase, WritePurpose};
 use crate::request::Request;
 
 mod lists;
+mod refresh;
+
+use refresh::Refresh;
 
 /// The state shared by all recounts in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -67,6 +70,8 @@ pub(super) struct Recounts {
     /// Waiting claims that were deleted after the in-flight list started. The list may still
     /// include them.
     deleted_claims: BTreeSet<Uid>,
+    /// A new leader's list, from its request until it is complete.
+    refresh: Option<Refresh>,
 }
 
 /// A consistent list that has been processed.
@@ -136,7 +141,12 @@ impl Ledger {
             }
             RecountPhase::Listing(_) => return Some(WritePurpose::Plain),
             RecountPhase::Needed => match self.list_freshness(key, limit) {
-                ListFreshness::Stale => return Some(WritePurpose::Floor),
+                ListFreshness::Stale => {
+                    if let Some(refresh) = &mut self.recounts.refresh {
+                        refresh.on_new_limit(key, limit);
+                    }
+                    return Some(WritePurpose::Floor);
+                }
                 ListFreshness::AwaitingWatch(until) => {
                     self.work_queue.wake(until, Timer::Limit(key.clone()));
                     return None;

@@ -138,6 +138,19 @@ impl Ledger {
         }
     }
 
+    /// Handles an unlabelled request from a sweep. It is polled until it has the label.
+    pub(super) fn on_request_found(&mut self, view: Box<RequestView>) {
+        let uid = view.uid.clone();
+        if self.is_known(&uid) {
+            return;
+        }
+
+        self.observe_request(view);
+        if let Some(request) = self.requests.get_mut(&uid) {
+            request.verify_presence(self.context.now.tick);
+        }
+    }
+
     /// Handles a request that has disappeared from a watch. `view` is its last observed state.
     pub(super) fn on_request_vanished(&mut self, view: Box<RequestView>) {
         let uid = view.uid.clone();
@@ -166,10 +179,26 @@ impl Ledger {
         present: &BTreeSet<Uid>,
     ) {
         for (uid, request) in &mut self.requests {
-            let view = request.view();
-            let in_scope = scope.is_none_or(|scope| view.namespace == *scope);
-            let missing = view.kind() == kind && in_scope && !present.contains(uid);
+            let missing = is_listed_by(request.view(), kind, scope) && !present.contains(uid);
             if missing && request.on_missing_from_list(self.context.now.tick) {
+                self.work_queue.request(uid);
+            }
+        }
+    }
+
+    /// Handles the end of a relist that ran beside the watch. The watch still covers the requests
+    /// that `present` lacks, so one live read of each is enough.
+    pub(super) fn on_requests_audited(
+        &mut self,
+        kind: HolderKind,
+        scope: Option<&Name>,
+        present: &BTreeSet<Uid>,
+    ) {
+        for (uid, request) in &mut self.requests {
+            if is_listed_by(request.view(), kind, scope)
+                && !present.contains(uid)
+                && request.verify_presence(self.context.now.tick)
+            {
                 self.work_queue.request(uid);
             }
         }
@@ -271,6 +300,11 @@ impl Ledger {
             }
         }
     }
+}
+
+/// Returns `true` if a list of this kind and namespace covers the request.
+fn is_listed_by(view: &RequestView, kind: HolderKind, scope: Option<&Name>) -> bool {
+    view.kind() == kind && scope.is_none_or(|scope| view.namespace == *scope)
 }
 
 #[cfg(test)]

@@ -307,9 +307,10 @@ impl Request {
 
     /// Returns `true` if a follower may forget the request. Pods with our finalizer and finished
     /// claims are retained, because a leader must remove the finalizer and eventually delete the
-    /// claim.
+    /// claim. So are requests that a sweep found, because a leader must count them.
     pub(crate) fn can_forget(&self) -> bool {
-        self.is_finished() || self.is_unwatched() && self.held.is_empty()
+        let has_left_watch = self.is_unwatched() && !self.presence.is_only_listed();
+        self.is_finished() || has_left_watch && self.held.is_empty()
     }
 
     /// Returns `true` if the request has terminated, has no lease, and needs no cleanup.

@@ -67,6 +67,17 @@ impl Request {
         self.live_read.schedule(now.after(RECHECK_EVERY));
     }
 
+    /// Schedules one live read at `at`, because a list suggests that the watch has missed an event.
+    /// Returns `false` if the request is already being polled, or is gone.
+    pub(crate) fn verify_presence(&mut self, at: Tick) -> bool {
+        if self.is_unwatched() || !self.presence.may_exist() {
+            return false;
+        }
+        self.presence.mark_listed();
+        self.live_read.schedule(at);
+        true
+    }
+
     /// Handles the request leaving the watch. `last` is the last version that the watch delivered.
     pub(crate) fn on_left_watch(&mut self, last: Version, now: Tick) {
         self.presence.on_deleted_event(last, self.view.version);

@@ -19,9 +19,7 @@ impl Ledger {
         let Some(CompletedList { at, changed }) = &self.recounts.last_list else {
             return ListFreshness::Stale;
         };
-        let family = key.parent().map(|(family, _)| family);
-        let mut keys = [Some(key), family.as_ref()].into_iter().flatten();
-        if limit.was_ever_written() || keys.any(|key| changed.contains(key)) {
+        if limit.was_ever_written() || has_changed(changed, key) {
             return ListFreshness::Stale;
         }
 
@@ -48,6 +46,7 @@ impl Ledger {
         // The failed list may have been for requests that the memory quota had rejected.
         let mut wanted = self.take_relist_needed() || self.recounts.list_failures > 0;
         let recounts = &mut self.recounts;
+        wanted |= recounts.refresh.is_some();
         recounts.throttled_until.retain(|_, until| *until > now);
         let ticket = recounts.tickets.saturating_add(1);
         for key in std::mem::take(&mut recounts.list_wanted) {
@@ -71,6 +70,9 @@ impl Ledger {
             recounts.listing = Some(ticket);
             recounts.list_started = now;
             recounts.changed = Some(BTreeSet::new());
+            if let Some(refresh) = &mut recounts.refresh {
+                refresh.on_list_started(self.requests.keys());
+            }
             self.work_queue.effect(Effect::ListRequests { ticket });
         }
         wanted
@@ -79,8 +81,15 @@ impl Ledger {
     /// Handles one listed request. It is a real version even if the list later fails, so it needs
     /// no buffering.
     pub(crate) fn on_list_item(&mut self, ticket: u64, view: Box<RequestView>) {
+        if self.recounts.listing != Some(ticket) {
+            return;
+        }
+        if let Some(refresh) = &mut self.recounts.refresh {
+            refresh.on_listed(&view.uid);
+        }
+
         let is_deleted = !view.is_gate_open() && self.recounts.deleted_claims.contains(&view.uid);
-        if self.recounts.listing == Some(ticket) && !is_deleted {
+        if !is_deleted {
             self.on_request_listed(view);
         }
     }
@@ -101,7 +110,7 @@ impl Ledger {
         let limits = &self.context.limits;
         let is_listed = |limit: &Limit| *limit.recount() == RecountPhase::Listing(ticket);
         let counting = self.recounts.counting.iter();
-        let keys: Vec<LimitKey> = counting
+        let mut keys: Vec<LimitKey> = counting
             .filter(|key| limits.get(key).is_some_and(is_listed))
             .cloned()
             .collect();
@@ -111,7 +120,11 @@ impl Ledger {
         }
 
         self.recounts.list_failures = 0;
-        self.throttle_lists();
+        match self.recounts.refresh.take_if(|it| it.has_started()) {
+            Some(refresh) => keys.extend(self.finish_refresh(refresh)),
+            None => self.throttle_lists(),
+        }
+
         let at = self.context.now.tick;
         let changed = self.recounts.changed.take();
         self.recounts.last_list = changed.map(|changed| CompletedList { at, changed });
@@ -149,4 +162,10 @@ impl Ledger {
             }
         }
     }
+}
+
+/// Returns `true` if `changed` contains the limit or its family.
+pub(super) fn has_changed(changed: &BTreeSet<LimitKey>, key: &LimitKey) -> bool {
+    let family = key.parent().map(|(family, _)| family);
+    changed.contains(key) || family.is_some_and(|family| changed.contains(&family))
 }

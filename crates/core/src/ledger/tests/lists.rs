@@ -145,3 +145,115 @@ fn recount_voids_a_grant_to_a_namespace_that_is_no_longer_admitted() {
 
     assert!(harness.server.pods[&foreign.uid].attempt > foreign.attempt);
 }
+
+fn handle(harness: &mut Harness, command: Command) {
+    let ledger = &mut harness.controllers[0].ledger;
+    ledger.handle(ledger.context.now, command);
+}
+
+/// Removes a pod from the server without a watch event.
+fn lose_deletion(harness: &mut Harness, uid: &Uid) {
+    harness.server.pods.remove(uid).unwrap();
+}
+
+#[test]
+fn new_leaders_list_repairs_lost_events_and_is_reused() {
+    let mut harness = Harness::new(1, 0, 1);
+    handle(&mut harness, Command::RefreshRequests);
+    harness.settle(1);
+    create(&mut harness, "gpu");
+    assert_eq!(harness.lists, 1);
+
+    let deleted = holder(&mut harness, "deleted", "gpu=1");
+    lose_deletion(&mut harness, &deleted);
+    let missed = harness.server.put_pod(pod("missed", "gpu=1")).uid;
+    harness.server.log.pop();
+    harness.settle(120);
+    assert_eq!(holders(&harness, "gpu"), ["deleted"]);
+
+    handle(&mut harness, Command::RefreshRequests);
+    harness.settle(120);
+    assert!(is_gate_open(&harness, &missed));
+}
+
+#[test]
+fn only_a_limit_with_a_new_name_shares_a_new_leaders_list() {
+    for is_recreated in [false, true] {
+        let mut server = Server::default();
+        let mut delivered = 0;
+        let mut ledger = follower();
+        if is_recreated {
+            server.create_limit(limit("gpu"), limit_spec(1));
+        }
+        ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
+        ledger.handle(Now::default(), Command::RefreshRequests);
+        let listed = until_listed(&mut ledger, &mut server, &mut delivered).unwrap();
+
+        server.delete_limit(&limit("gpu"));
+        server.create_limit(limit("gpu"), limit_spec(1));
+        let waiting = server.put_pod(pod("waiting", "gpu=1")).uid;
+        assert!(until_listed(&mut ledger, &mut server, &mut delivered).is_none());
+        assert!(!server.pods[&waiting].is_gate_open());
+
+        ledger.handle(Now::default(), listed);
+        let second_list = until_listed(&mut ledger, &mut server, &mut delivered);
+        assert_eq!(second_list.is_some(), is_recreated);
+        assert_eq!(server.pods[&waiting].is_gate_open(), !is_recreated);
+    }
+}
+
+#[test]
+fn pod_that_an_audit_lacks_is_read_once() {
+    let mut harness = Harness::new(1, 0, 1);
+    harness.server.create_limit(limit("gpu"), limit_spec(2));
+    holder(&mut harness, "runs", "gpu=1");
+    let deleted = holder(&mut harness, "deleted", "gpu=1");
+    lose_deletion(&mut harness, &deleted);
+
+    harness.traffic = Some(Vec::new());
+    let audited = Command::RequestsAudited {
+        kind: HolderKind::Pod,
+        scope: None,
+        present: [].into(),
+    };
+    handle(&mut harness, audited);
+    harness.settle(120);
+    assert_eq!(holders(&harness, "gpu"), ["runs"]);
+
+    let traffic = harness.traffic.iter().flatten();
+    let reads = traffic.filter(|it| matches!(it, Effect::ReadRequest { .. }));
+    assert_eq!(reads.count(), 2);
+}
+
+#[test]
+fn pod_that_a_follower_found_is_counted_before_the_first_grant() {
+    for is_patchable in [true, false] {
+        let mut harness = harness();
+        create(&mut harness, "gpu");
+        harness.controllers.clear();
+        let mut bypassed = pod("bypassed", "gpu=1");
+        bypassed.gates.ours = None;
+        bypassed.managed = false;
+        let bypassed = harness.server.put_pod(bypassed);
+        if !is_patchable {
+            harness.unpatchable.push(bypassed.uid.clone());
+        }
+
+        let mut ledger = follower();
+        let now = Now {
+            tick: Tick(harness.tick),
+            server: harness.server.clock,
+        };
+        ledger.handle(now, Command::RequestFound(Box::new(bypassed.clone())));
+        assert_eq!(ledger.poll_effect(), None);
+        let mut controller = harness.start();
+        controller.ledger = ledger;
+        let waiting = harness.server.put_pod(pod("waiting", "gpu=1")).uid;
+        harness.wake(controller);
+
+        harness.settle(30);
+        assert!(!is_gate_open(&harness, &waiting));
+        assert_eq!(holders(&harness, "gpu"), ["bypassed"]);
+        assert_eq!(harness.server.pods[&bypassed.uid].managed, is_patchable);
+    }
+}
