@@ -2,6 +2,9 @@
 
 use std::error::Error;
 
+use kube::core::Status;
+
+use crate::api::names;
 use crate::client::Denial;
 
 /// Returns `true` if the API server responded with 403 Forbidden.
@@ -31,26 +34,31 @@ pub(super) fn describe(error: &kube::Error) -> String {
     }
     let hint = match status.code {
         401 => "; log in again, or select another context with --context",
-        // The second form is returned when the whole API group is missing.
-        404 if message.contains("could not find the requested resource")
-            || message.contains("404 page not found") =>
-        {
-            "; Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster"
-        }
-        // The message already names the missing namespace.
-        404 if status
-            .details
-            .as_ref()
-            .is_some_and(|it| it.kind == "namespaces") =>
-        {
-            "; check -n, and the part of a key before /, which is a namespace: within a name, use - instead"
-        }
+        404 => not_found_hint(status),
         409 if !status.is_already_exists() => {
             "; the object was modified concurrently: check it, then run the command again"
         }
         _ => "",
     };
     format!("{message}{hint}")
+}
+
+/// Returns the advice for a 404, which depends on the object that it names.
+fn not_found_hint(status: &Status) -> &'static str {
+    let details = status.details.as_ref();
+    if details.is_some_and(|it| it.kind == "namespaces") {
+        return "; check -n, and the part of a key before /, which is a namespace: within a name, use - instead";
+    }
+
+    let name = details.map_or("", |it| it.name.as_str());
+    if name.is_empty() {
+        "; Sluice's CRDs are not installed on this cluster, or --context selects the wrong \
+         cluster, or a proxy has no route to it"
+    } else if name.ends_with(&format!(".{}", names::GROUP)) {
+        "; Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster"
+    } else {
+        ""
+    }
 }
 
 /// Formats an error and its sources, skipping duplicates.

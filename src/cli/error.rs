@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use kube::api::{Api, DynamicObject};
+
+use crate::apiserver;
 use crate::cli::api_error;
 use crate::cli::exit;
 use crate::client::store::Retryable;
@@ -137,9 +140,12 @@ impl CliError {
         matches!(self, Self::Server { source, .. } if api_error::is_forbidden(source))
     }
 
-    /// Returns `true` if the object or its resource type does not exist.
-    pub(super) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Server { source: kube::Error::Api(status), .. } if status.code == 404)
+    /// Returns `true` if the request failed because the server does not serve the kind of `api`.
+    pub(super) async fn is_unserved(&self, api: &Api<DynamicObject>) -> bool {
+        let Self::Server { source, .. } = self else {
+            return false;
+        };
+        apiserver::is_unserved(&api.clone().into_client(), api.resource_url(), source).await
     }
 }
 

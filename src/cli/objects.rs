@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::apiserver;
 use crate::cli::error::{CliError, failed};
 use crate::controller::page;
 use crate::controller::translate::{MetaOnly, MetaWire};
@@ -101,12 +102,10 @@ fn list_failed(what: &str, source: kube::Error) -> CliError {
 /// Applies a JSON patch to an object. Succeeds if the object no longer exists.
 pub(super) async fn patch_json<K>(api: &Api<K>, name: &str, operations: Value) -> kube::Result<()>
 where
-    K: Clone + DeserializeOwned + Debug,
+    K: Resource + Clone + DeserializeOwned + Debug,
 {
     let operations = serde_json::from_value(operations).map_err(kube::Error::SerdeError)?;
     let patch = Patch::Json::<()>(operations);
-    match api.patch(name, &PatchParams::default(), &patch).await {
-        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-        patched => patched.map(|_| ()),
-    }
+    let patched = api.patch(name, &PatchParams::default(), &patch).await;
+    apiserver::optional(api, name, patched).await.map(drop)
 }

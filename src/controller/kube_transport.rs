@@ -11,6 +11,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::Method;
 use kube::api::{ApiResource, DynamicObject};
+use kube::core::TypeMeta;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 use serde::Serialize;
@@ -27,8 +28,8 @@ use super::transport::{
     Subresource, Transport, Watched,
 };
 use super::wire::{
-    after_retry_delay, collection, event_manifest, failure, is_out_of_service, lease, lease_events,
-    limit_kind, namespace, path, resource, watched, within,
+    collection, event_manifest, failure, is_out_of_service, lease, lease_events, limit_kind,
+    namespace, path, resource, wait_for_retry, watched, within,
 };
 use super::{lists, metadata, policy_check, wire};
 use crate::api::{names, served};
@@ -82,7 +83,10 @@ impl KubeTransport {
     ) -> Result<T, Failure> {
         match self.send(method, path, body).await? {
             Ok(response) => Ok(response),
-            Err(error) => Err(after_retry_delay(error).await),
+            Err(error) => {
+                wait_for_retry(&error).await;
+                Err(failure(error))
+            }
         }
     }
 
@@ -106,7 +110,7 @@ impl KubeTransport {
         path: &str,
         body: Option<&B>,
     ) -> Result<Object, Failure> {
-        Ok(match kind {
+        let object = match kind {
             Kind::Limit | Kind::Lock => {
                 let wire: LimitWire = self.call(method, path, body).await?;
                 Object::Limit(Box::new(translate::limit_of(limit_kind(kind), wire)))
@@ -131,7 +135,8 @@ impl KubeTransport {
                 let _: IgnoredAny = self.call(method, path, body).await?;
                 Object::Other
             }
-        })
+        };
+        wire::identified(object)
     }
 
     /// Deletes an object, with its uid and version as preconditions.
@@ -143,7 +148,7 @@ impl KubeTransport {
         });
         let method = Method::DELETE;
         let body = Some(&options);
-        let _: IgnoredAny = self.call(method, &path(at), body).await?;
+        let _: TypeMeta = self.call(method, &path(at), body).await?;
         Ok(())
     }
 

@@ -18,7 +18,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum backoff after a 403, which persists until an operator changes a role.
 const FORBIDDEN_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-/// Backoff range after a 429 without a delay in its body. kube drops the `Retry-After` header.
+/// Backoff range after a 429 without a `Retry-After`.
 const THROTTLED_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(16));
 /// A watch that reports no error for this long has recovered, even if it has no events.
 const RESET_AFTER: Duration = Duration::from_secs(5);

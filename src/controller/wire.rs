@@ -241,17 +241,47 @@ pub(super) fn failure(error: kube::Error) -> Failure {
     }
 }
 
-/// Like [`failure`], but first waits for the server's `Retry-After` delay.
+/// Waits for the `Retry-After` delay of an error, if it has one.
 ///
 /// The request holds its in-flight permit while waiting, which reduces the load on the server.
-pub(super) async fn after_retry_delay(error: kube::Error) -> Failure {
-    if let kube::Error::Api(status) = &error
+pub(super) async fn wait_for_retry(error: &kube::Error) {
+    if let kube::Error::Api(status) = error
         && let Some(delay) = retry_after(status)
     {
         // `Retry-After` is in whole seconds; jitter avoids a thundering herd.
         tokio::time::sleep(delay.mul_f64(1.0 + fastrand::f64() / 4.0)).await;
     }
-    failure(error)
+}
+
+/// Classifies the error of a list, after its `Retry-After` delay.
+///
+/// A caller may skip a kind that the controller does not have permission to list. So a list is
+/// [`Failure::Refused`] only by the API server's authorizer, whose response names the kind.
+pub(super) async fn after_retry_delay(error: kube::Error) -> Failure {
+    wait_for_retry(&error).await;
+    let is_denied = matches!(&error, kube::Error::Api(status)
+        if status.code == 403 && status.details.as_ref().is_some_and(|it| !it.kind.is_empty()));
+    match failure(error) {
+        Failure::Refused(message) if !is_denied => Failure::Unknown(message),
+        failure => failure,
+    }
+}
+
+/// Rejects an object without a UID. Any JSON document parses as one, such as a proxy's login
+/// prompt, and the ledger would take it for a replacement of the object that it requested.
+pub(super) fn identified(object: Object) -> Result<Object, Failure> {
+    let uid = match &object {
+        Object::Limit(limit) => &limit.uid,
+        Object::Request(view) => &view.uid,
+        Object::Namespace(..) | Object::Node { .. } | Object::Policy(_) | Object::Other => {
+            return Ok(object);
+        }
+    };
+    if uid.as_str().is_empty() {
+        let why = "the response is not a Kubernetes object";
+        return Err(Failure::Unknown(why.to_owned()));
+    }
+    Ok(object)
 }
 
 #[cfg(test)]

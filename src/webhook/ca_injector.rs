@@ -19,6 +19,7 @@ use super::Settings;
 use super::ca_bundle::{self, BundleEntry};
 use super::certificate::Certificate;
 use super::server::Identity;
+use crate::apiserver;
 use crate::client::ServerClock;
 
 /// Interval between checks that the certificate is still in `caBundle`.
@@ -132,8 +133,8 @@ impl CaInjector {
     ) -> InjectionState {
         let name = &self.settings.configuration;
         match self.write(entry).await {
-            Ok(state) => state,
-            Err(InjectError::Server(kube::Error::Api(status))) if status.is_not_found() => {
+            Ok(Some(state)) => state,
+            Ok(None) => {
                 if previous != Some(InjectionState::Unconfigured) {
                     info!(%name, "MutatingWebhookConfiguration not found; the webhook gates no \
                          pods until it is created");
@@ -156,20 +157,23 @@ impl CaInjector {
         }
     }
 
-    async fn write(&self, entry: &BundleEntry) -> Result<InjectionState, InjectError> {
-        let found = self.configuration().await?;
+    /// Returns `None` if the configuration does not exist.
+    async fn write(&self, entry: &BundleEntry) -> Result<Option<InjectionState>, InjectError> {
+        let Some(found) = self.configuration().await? else {
+            return Ok(None);
+        };
         let webhooks = found.webhooks.iter().flatten();
         let bundles: Vec<(&str, String)> = webhooks
             .map(|it| (it.name.as_str(), text(&it.client_config.ca_bundle)))
             .collect();
         // The chart installs an empty configuration together with the mutating policies.
         if bundles.is_empty() {
-            return Ok(InjectionState::Unconfigured);
+            return Ok(Some(InjectionState::Unconfigured));
         }
         let all: String = bundles.iter().map(|(_, bundle)| bundle.as_str()).collect();
         let wanted = ca_bundle::merge(&all, entry, self.now());
         if bundles.iter().all(|(_, bundle)| *bundle == wanted) {
-            return Ok(InjectionState::Published);
+            return Ok(Some(InjectionState::Published));
         }
         let bundle = k8s_openapi::ByteString(wanted.into_bytes());
         let webhooks = bundles
@@ -184,12 +188,12 @@ impl CaInjector {
         let patched = api.patch(&self.settings.configuration, &params, &patch);
         tokio::time::timeout(REQUEST_TIMEOUT, patched).await??;
         info!(name = %self.settings.configuration, "wrote the webhook certificate to caBundle");
-        Ok(InjectionState::Published)
+        Ok(Some(InjectionState::Published))
     }
 
-    async fn configuration(&self) -> Result<MutatingWebhookConfiguration, InjectError> {
+    async fn configuration(&self) -> Result<Option<MutatingWebhookConfiguration>, InjectError> {
         let api = self.api();
-        let found = api.get(&self.settings.configuration);
+        let found = apiserver::get_opt(&api, &self.settings.configuration);
         Ok(tokio::time::timeout(REQUEST_TIMEOUT, found).await??)
     }
 

@@ -210,6 +210,22 @@ fn modules_import_only_lower_layers() {
     }
 }
 
+/// kube's helpers take any 404 for a missing object, including a proxy's.
+#[test]
+fn only_one_module_decides_absence() {
+    for folder in ["src", "crates/client/src"] {
+        let (parent, name) = folder.rsplit_once('/').unwrap_or(("", folder));
+        for (path, code) in module(&repository().join(parent), name) {
+            for pattern in [".get_opt(", ".get_metadata_opt(", "status.is_not_found()"] {
+                assert!(
+                    !code.contains(pattern),
+                    "{path} calls {pattern}; use apiserver::get_opt or apiserver::optional"
+                );
+            }
+        }
+    }
+}
+
 #[test]
 fn ledger_folders_use_absolute_paths() {
     let (folder, order) = LAYERS[1];

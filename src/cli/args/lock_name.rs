@@ -9,6 +9,7 @@ use kube::api::{Api, DynamicObject};
 
 use super::{kind, target};
 use crate::api::key::{Key, quoted};
+use crate::apiserver;
 use crate::cli::error::{CliError, failed};
 use crate::client::OnDemandLock;
 use crate::ledger::{LimitKey, LimitKind};
@@ -73,7 +74,7 @@ async fn exists(client: &Client, key: &LimitKey) -> Result<bool, CliError> {
     let resource = kind::resource(key.kind);
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), key.namespace.as_str(), &resource);
-    let found = api.get_opt(key.name.as_str()).await;
+    let found = apiserver::get_opt(&api, key.name.as_str()).await;
     let found = found.map_err(|source| failed(format!("failed to read {key}"), source))?;
     Ok(found.is_some())
 }

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Namespace as NamespaceObject;
 use kube::{Api, Client};
 
 use crate::api::key::is_subdomain;
+use crate::apiserver;
 use crate::cli::api_error::is_forbidden;
 use crate::cli::error::{CliError, failed};
 
@@ -104,7 +105,8 @@ pub(in crate::cli) async fn namespaces_exist(
 ) -> Result<(), CliError> {
     let api: Api<NamespaceObject> = Api::all(client.clone());
     for name in names.iter().map(|it| &**it) {
-        match api.get_metadata_opt(name).await {
+        let found = api.get_metadata(name).await;
+        match apiserver::optional(&api, name, found).await {
             Ok(Some(_)) => {}
             Ok(None) => {
                 return Err(CliError::Missing(format!(

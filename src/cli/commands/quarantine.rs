@@ -15,6 +15,7 @@ use serde_json::json;
 
 use crate::api::conditions::{ConditionReason, ConditionType};
 use crate::api::names;
+use crate::apiserver;
 use crate::cli::api_error;
 use crate::cli::args::seconds;
 use crate::cli::args::{Connection, Namespace, namespaces_exist};
@@ -178,7 +179,7 @@ async fn quarantine(
 async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool, String> {
     let api = limits::api(client, key);
     let observed = poll::poll_until(deadline, async || {
-        let found = api.get_opt(key.name.as_str()).await;
+        let found = apiserver::get_opt(&api, key.name.as_str()).await;
         let found = found.map_err(|error| api_error::describe(&error))?;
         Ok::<_, String>(match found.filter(is_quarantined) {
             Some(object) => is_observed(&object).then_some(Some(object)),
@@ -204,9 +205,9 @@ async fn annotate(
     value: Option<&str>,
 ) -> Result<bool, String> {
     let patch = json!({"metadata": {"annotations": {(names::QUARANTINE): value}}});
-    match limits::merge_in(client, key, object, patch).await {
-        Ok(_) => Ok(true),
-        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(false),
+    let patched = limits::merge_in(client, key, object, patch).await;
+    match apiserver::optional(&limits::api(client, key), key.name.as_str(), patched).await {
+        Ok(patched) => Ok(patched.is_some()),
         Err(error) => Err(api_error::describe(&error)),
     }
 }

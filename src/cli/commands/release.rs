@@ -17,6 +17,7 @@ use clap::builder::NonEmptyStringValueParser;
 use kube::api::DynamicObject;
 
 use crate::api::names;
+use crate::apiserver;
 use crate::cli::acquisition::warnings;
 use crate::cli::args::kind;
 use crate::cli::args::lock_name;
@@ -338,7 +339,7 @@ async fn clean_up_annotation(
         "" => None,
         name => {
             let api = request::api(&server.client, holder.kind, Some(holder.namespace.as_str()));
-            match api.get_opt(name).await {
+            match apiserver::get_opt(&api, name).await {
                 Err(_) => Some("could not be read"),
                 Ok(found) => found
                     .is_some_and(|it| may_be_recounted(holder.kind, &it, &holder.uid))

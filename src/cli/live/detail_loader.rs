@@ -17,6 +17,7 @@ use super::cache::{ObjectCache, ObjectKey};
 use super::live_snapshot::LiveSnapshot;
 use super::views::Route;
 use super::watches::Live;
+use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::query::events::{self, EventSummary};
 use crate::cli::query::explain::advice::Advice;
@@ -209,7 +210,10 @@ impl Live {
     async fn read_unmanaged(&self, key: &ObjectKey) {
         let api = request::api(&self.client, HolderKind::Pod, Some(key.0.as_str()));
         // A pod that cannot be read is treated as deleted. The view's message mentions both cases.
-        let found = api.get_opt(key.1.as_str()).await.ok().flatten();
+        let found = apiserver::get_opt(&api, key.1.as_str())
+            .await
+            .ok()
+            .flatten();
         match found {
             Some(pod) => self.store_unmanaged(vec![pod]),
             None => self.update_cache(|cache| cache.details.unmanaged.remove(key).is_some()),

@@ -118,9 +118,10 @@ impl Live {
             jobs::classes(&live.client),
             live.can_list(&NAMESPACES, None),
         );
+        let claim_api = connection::api(&live.client, &CLAIMS.1(), None);
         let claims = match claims {
             // An installation without the CRD has no claims.
-            Err(error) if error.is_not_found() => None,
+            Err(error) if error.is_unserved(&claim_api).await => None,
             list_scope => Some(list_scope?),
         };
         let (limits, pods, jobs) = (limits?, pods?, jobs?);

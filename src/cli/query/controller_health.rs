@@ -16,6 +16,7 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kube::core::GroupVersionKind;
 
+use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::output::format;
 use crate::client::ServerClock;
@@ -188,7 +189,7 @@ async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Opt
     let kind = GroupVersionKind::gvk("coordination.k8s.io", "v1", "Lease");
     let resource = ApiResource::from_gvk(&kind);
     let leases: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
-    let lease = leases.get_opt(name).await?;
+    let lease = apiserver::get_opt(&leases, name).await?;
     let lease = lease.and_then(|it| serde_json::to_value(it).ok());
     Ok(lease
         .and_then(|it| election::read(it).ok())

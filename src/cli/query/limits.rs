@@ -13,6 +13,7 @@ use super::lock_names::LockNames;
 use super::request;
 use super::workload::Workload;
 use crate::api::ConcurrencyLimitSpec;
+use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::error::{CliError, failed};
@@ -124,7 +125,7 @@ pub(in crate::cli) async fn find(
     target: &LimitKey,
 ) -> Result<Option<DynamicObject>, CliError> {
     let api = api(&server.client, target);
-    let found = api.get_opt(target.name.as_str()).await;
+    let found = apiserver::get_opt(&api, target.name.as_str()).await;
     found.map_err(|source| failed(format!("failed to read {target}"), source))
 }
 
@@ -224,7 +225,7 @@ async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<L
     let mut labels = BTreeMap::new();
     if found.iter().any(has_namespace_selector) {
         let namespaces: Api<Namespace> = Api::all(server.client.clone());
-        let namespace = namespaces.get_opt(own).await.ok().flatten();
+        let namespace = apiserver::get_opt(&namespaces, own).await.ok().flatten();
         let read = namespace.map(|it| translate::label_map(it.metadata.labels));
         labels.extend(read.map(|read| (own.into(), read)));
     }
@@ -255,7 +256,7 @@ pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
 /// Returns whether a namespace is known not to exist.
 pub(in crate::cli) async fn namespace_is_missing(server: &Server, name: &str) -> bool {
     let namespaces: Api<Namespace> = Api::all(server.client.clone());
-    matches!(namespaces.get_opt(name).await, Ok(None))
+    matches!(apiserver::get_opt(&namespaces, name).await, Ok(None))
 }
 
 /// Applies a merge patch to a limit or lock. A UID precondition makes it fail if the object was

@@ -14,6 +14,7 @@ use super::health::Health;
 use super::workload::Workload;
 use super::{claims, jobs, pods};
 use crate::api::{SlotClaim, names};
+use crate::apiserver;
 use crate::cli::api_error;
 use crate::cli::args::connection;
 use crate::cli::args::kind::matches_kind;
@@ -144,7 +145,7 @@ pub(in crate::cli) async fn lookup_with_failure(
     let rest: Vec<(Uid, (Name, Name))> = rest.collect();
     let reads = rest.into_iter().map(|(uid, (namespace, name))| async move {
         let api = api(client, kind, Some(namespace.as_str()));
-        let object = api.get_opt(name.as_str()).await?;
+        let object = apiserver::get_opt(&api, name.as_str()).await?;
         let read = object.and_then(|it| read(kind, &it).ok());
         let read = read.filter(|it| it.view.uid == uid);
         Ok::<_, ReadFailure>((uid, read))

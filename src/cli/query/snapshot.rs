@@ -17,6 +17,7 @@ use super::lock_names::LockNames;
 use super::request::RequestInfo;
 use super::waiting::{HiddenRequests, Reader};
 use super::{events, limits};
+use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
@@ -285,7 +286,7 @@ async fn read_labels(
     let mut found = Labels::new();
     for name in namespaces {
         // A Role in a namespace is enough to read that namespace's labels.
-        if let Ok(Some(namespace)) = api.get_opt(name).await {
+        if let Ok(Some(namespace)) = apiserver::get_opt(&api, name).await {
             let labels = label_map(namespace.metadata.labels);
             found.push((name.as_str().into(), labels));
         }

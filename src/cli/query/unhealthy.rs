@@ -14,6 +14,7 @@ use kube::api::{Api, ApiResource, DynamicObject};
 use super::health::{self, Problem, Severity};
 use super::request::{self, HolderInfo, ObjectKeys, READS_MAX, ReadFailure};
 use super::{job_health, limits, pods, rows};
+use crate::apiserver;
 use crate::controller::translate;
 use crate::ledger::{
     End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Span, Stall, Uid,
@@ -278,7 +279,8 @@ async fn remove_released(
         tokio::time::sleep(RELEASED_WITHIN).await;
     }
     for key in keys.into_iter().take(REREADS_MAX) {
-        let Ok(object) = limits::api(client, &key).get_opt(key.name.as_str()).await else {
+        let Ok(object) = apiserver::get_opt(&limits::api(client, &key), key.name.as_str()).await
+        else {
             continue;
         };
         let limit = object.map(|it| translate::limit(key.kind, it));

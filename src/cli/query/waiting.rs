@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::request::RequestInfo;
+use super::request::{self, RequestInfo};
 use super::snapshot::Visibility;
 use super::{claims, jobs, pods};
 use crate::cli::args::Server;
@@ -50,9 +50,10 @@ impl Reader<'_> {
                 "this server does not serve the Job API",
             ),
         ] {
+            let api = request::api(&self.server.client, kind, None);
             match self.read(kind, plural, visibility).await {
                 Ok(more) => found.extend(more),
-                Err(error) if error.is_not_found() => {
+                Err(error) if error.is_unserved(&api).await => {
                     let note = format!("{not_found_note}, so there are no {plural}");
                     visibility.notes.push(note);
                 }
@@ -138,6 +139,8 @@ mod tests {
                     404,
                     json!({"kind": "Status", "code": 404, "message": "not found"}),
                 )
+            } else if request.uri().query().is_none() {
+                (200, json!({"kind": "APIResourceList", "resources": []}))
             } else {
                 (200, json!({"metadata": {}, "items": []}))
             };

@@ -224,7 +224,7 @@ impl Claiming {
                 Err(StoreError::NotFound(_) | StoreError::Refused(_)),
             )
             | (_, Ok(_)) => self.back_off(cx),
-            (_, Err(error @ StoreError::Unknown(_))) => {
+            (_, Err(error)) if error.is_outage() => {
                 self.in_doubt |= matches!(request, StoreCall::Create(_));
                 self.retry(&error, cx)
             }
@@ -480,9 +480,10 @@ impl Claiming {
                 request: description.clone(),
                 detail: advice::not_found(&why),
             },
-            StoreError::Exists(why) | StoreError::Unknown(why) | StoreError::Busy { why, .. } => {
-                self.unavailable(&why)
-            }
+            StoreError::Exists(why)
+            | StoreError::Unknown(why)
+            | StoreError::Unavailable { why, .. }
+            | StoreError::Busy { why, .. } => self.unavailable(&why),
         }
     }
 

@@ -65,7 +65,7 @@ pub(super) fn on_response(
         (StoreCall::Read, Err(_)) => false,
         (_, Err(error)) => {
             lease.on_failure(cx.now, cx.jitter);
-            let in_doubt = matches!(error, StoreError::Unknown(_) | StoreError::Busy { .. });
+            let in_doubt = error.is_outage() || matches!(error, StoreError::Busy { .. });
             match request {
                 StoreCall::Renew(_, renewal) if !in_doubt => {
                     lease.on_rejected(renewal.seq);

@@ -182,7 +182,7 @@ impl ClaimLifecycle {
                 if let Err(error) = &response {
                     self.retry_after = (cx.now, error.pause());
                     // One failure is retried even after a short timeout.
-                    if self.is_unreachable && matches!(error, StoreError::Unknown(_)) {
+                    if self.is_unreachable && error.is_outage() {
                         self.mark_blocked();
                     }
                 }
@@ -312,7 +312,7 @@ impl ClaimLifecycle {
         cx: &EventContext,
     ) -> Option<LifecycleState> {
         let outlasts_outage = self.is_requeueing && self.is_wanted();
-        let is_unreachable = matches!(response, Err(StoreError::Unknown(_)));
+        let is_unreachable = response.as_ref().is_err_and(StoreError::is_outage);
         let was_unreachable = std::mem::replace(&mut self.is_unreachable, is_unreachable);
         let may_requeue = self.may_requeue_unused();
         match &mut self.state {

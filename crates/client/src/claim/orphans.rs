@@ -127,7 +127,7 @@ async fn search(engine: &Arc<Engine>, name: &str) {
             Ok(None) if timed_out => return,
             Err(why) if timed_out => {
                 // An outage affects every call, so one warning is enough.
-                if !matches!(why, StoreError::Unknown(_)) || engine.health.take_warning() {
+                if !why.is_outage() || engine.health.take_warning() {
                     warn_unreleased(name, &why.to_string());
                 }
                 return;

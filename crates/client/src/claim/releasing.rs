@@ -88,7 +88,7 @@ impl Releasing {
         outlasts_outage: bool,
         cx: &EventContext,
     ) -> Option<Result<(), String>> {
-        if outlasts_outage && matches!(response, Err(StoreError::Unknown(_))) {
+        if outlasts_outage && response.as_ref().is_err_and(StoreError::is_outage) {
             self.budget.0 = cx.now;
         }
         let message = match (self.rejection.take(), response) {
@@ -103,7 +103,14 @@ impl Releasing {
             {
                 return Some(Ok(()));
             }
-            (None, Err(StoreError::Unknown(message) | StoreError::Busy { why: message, .. }))
+            (
+                None,
+                Err(
+                    StoreError::Unknown(message)
+                    | StoreError::Unavailable { why: message, .. }
+                    | StoreError::Busy { why: message, .. },
+                ),
+            )
             | (Some(message), _) => message,
             (None, Err(error)) => {
                 self.rejection = Some(error.to_string());

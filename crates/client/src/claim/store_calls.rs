@@ -38,7 +38,7 @@ pub(super) async fn send(
     }
     let response = with_timeout(timeout, call_store(engine, name, plan, request)).await;
 
-    let is_unknown = matches!(response, Err(StoreError::Unknown(_)));
+    let is_unknown = response.as_ref().is_err_and(StoreError::is_outage);
     engine.responsiveness().on_request_finished(!is_unknown);
     if is_create {
         engine.responsiveness().on_create_finished(sent.elapsed());

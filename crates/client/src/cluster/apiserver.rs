@@ -3,8 +3,11 @@
 //!
 //! Every write must be safe to repeat, because the transport hedges it. An error is never retried here.
 
+mod absence;
+
 use std::time::Duration;
 
+use http::response::Parts;
 use http::{Method, Response};
 use kube::Client;
 use kube::client::Body;
@@ -12,6 +15,8 @@ use kube::core::Status;
 use kube::core::response::StatusDetails;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+pub use absence::{get_opt, is_unserved, optional, verify};
 
 /// Media type of API objects.
 pub const JSON: &str = "application/json";
@@ -28,7 +33,7 @@ const RETRY_AFTER_MAX_SECONDS: u32 = 60;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Repeatable;
 
-/// Sends one request and decodes the response.
+/// Sends one request and decodes the response. A 404 is [verified](verify).
 pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
     client: &Client,
     method: Method,
@@ -36,7 +41,11 @@ pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
     content_type: &str,
     body: Option<&B>,
 ) -> kube::Result<T> {
-    read(send(client, method, path, content_type, body).await?).await
+    match read(send(client, method, path, content_type, body).await?).await {
+        Ok(response) => Ok(response),
+        // Boxed, so that discovery does not enlarge the future of every request.
+        Err(error) => Err(Box::pin(verify(client, path, error)).await),
+    }
 }
 
 /// Sends one request and returns the response without reading its body.
@@ -67,30 +76,36 @@ pub(super) async fn send<B: Serialize + ?Sized>(
 pub(super) async fn read<T: DeserializeOwned>(response: Response<Body>) -> kube::Result<T> {
     let (parts, body) = response.into_parts();
     let body = body.collect_bytes().await?;
-    if !parts.status.is_client_error() && !parts.status.is_server_error() {
-        return parse(&body).map_err(kube::Error::SerdeError);
+    if !parts.status.is_success() {
+        return Err(response_error(&parts, &body));
     }
+    parse(&body).map_err(kube::Error::SerdeError)
+}
+
+/// Converts an unsuccessful response to an error.
+pub(super) fn response_error(parts: &Parts, body: &[u8]) -> kube::Error {
     // Proxies and overloaded servers respond in plain text.
-    let plain = |_| Status::failure(String::from_utf8_lossy(&body).trim(), "");
-    let mut status = serde_json::from_slice(&body).unwrap_or_else(plain);
-    if status.code == 0 {
-        status.code = parts.status.as_u16();
-    }
+    let plain = |_| Status::failure(String::from_utf8_lossy(body).trim(), "");
+    let mut status = serde_json::from_slice(body).unwrap_or_else(plain);
+    status.code = parts.status.as_u16();
+
     let seconds = parts.headers.get(http::header::RETRY_AFTER);
-    let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
-    if let Some(seconds) = seconds {
-        let none = || StatusDetails {
-            name: String::new(),
-            group: String::new(),
-            kind: String::new(),
-            uid: String::new(),
-            causes: Vec::new(),
-            retry_after_seconds: seconds,
-        };
-        let details = status.details.get_or_insert_with(none);
+    if let Some(seconds) = seconds.and_then(|it| it.to_str().ok()?.parse().ok()) {
+        let details = status.details.get_or_insert_with(empty_details);
         details.retry_after_seconds = seconds;
     }
-    Err(kube::Error::Api(status.boxed()))
+    kube::Error::Api(status.boxed())
+}
+
+fn empty_details() -> StatusDetails {
+    StatusDetails {
+        name: String::new(),
+        group: String::new(),
+        kind: String::new(),
+        uid: String::new(),
+        causes: Vec::new(),
+        retry_after_seconds: 0,
+    }
 }
 
 /// Parses JSON. Validating UTF-8 once up front is faster than validating each string.
@@ -102,17 +117,18 @@ pub fn parse<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
     }
 }
 
-/// Returns how long to wait before the next request if the server responded with 429 (overloaded).
+/// Returns how long to wait before the next request: after any 429, and after a 5xx that requests a
+/// delay.
 ///
-/// The server rejects such a request without processing it, and increases the delay if the client
-/// retries too early.
+/// An overloaded server increases the delay if the client retries too early.
 pub fn retry_after(status: &Status) -> Option<Duration> {
     let requested = status
         .details
         .as_ref()
         .map_or(0, |it| it.retry_after_seconds);
     let seconds = requested.clamp(1, RETRY_AFTER_MAX_SECONDS);
-    (status.code == 429).then(|| Duration::from_secs(seconds.into()))
+    let applies = status.code == 429 || (status.code >= 500 && requested > 0);
+    applies.then(|| Duration::from_secs(seconds.into()))
 }
 
 /// The classification of a failed request. Only with [`Outcome::Unknown`] may the request have been
@@ -149,7 +165,9 @@ pub(super) fn classify(error: &kube::Error) -> (Outcome, String) {
     };
     let outcome = match status.code {
         401 | 403 => Outcome::Forbidden,
-        404 => Outcome::NotFound,
+        404 if absence::named_object(status).is_some() => Outcome::NotFound,
+        // A proxy without a route, unless `verify` shows otherwise.
+        404 => Outcome::Unknown,
         409 if status.reason == "AlreadyExists" => Outcome::Exists,
         409 => Outcome::Conflict,
         422 => Outcome::Invalid,
@@ -175,7 +193,7 @@ mod tests {
             (400, "BadRequest", Outcome::Rejected),
             (401, "Unauthorized", Outcome::Forbidden),
             (403, "Forbidden", Outcome::Forbidden),
-            (404, "NotFound", Outcome::NotFound),
+            (404, "NotFound", Outcome::Unknown),
             (408, "Timeout", Outcome::Unknown),
             (409, "AlreadyExists", Outcome::Exists),
             (409, "Conflict", Outcome::Conflict),
@@ -229,9 +247,12 @@ mod tests {
                 "from a proxy",
                 Outcome::Unknown,
                 "from a proxy",
-                None,
+                Some(5),
             ),
-            (404, "", "{}", Outcome::NotFound, "", None),
+            (503, "", plain, Outcome::Unknown, plain, None),
+            (403, "5", plain, Outcome::Forbidden, plain, None),
+            (302, "", "{}", Outcome::Unknown, "", None),
+            (404, "", "{}", Outcome::Unknown, "", None),
         ] {
             let found = rejected(code, after, body).await;
             assert_eq!(

@@ -260,5 +260,5 @@ async fn query_user_name(client: &Client) -> Result<String, StoreError> {
     let response: Value = call(client, Method::POST, path, JSON, Some(&review)).await?;
     let name = response["status"]["userInfo"]["username"].as_str();
     let name = name.filter(|name| !name.is_empty()).map(str::to_owned);
-    name.ok_or_else(|| StoreError::Refused("the server did not report a user name".to_owned()))
+    name.ok_or_else(|| StoreError::Unknown("the server did not report a user name".to_owned()))
 }

@@ -10,6 +10,7 @@ use sluice_api::names;
 use sluice_api::status::{self, HolderKind, Lease, LedgerStatus};
 use sluice_core::{Level, NAMES_SCHEMA};
 
+use super::apiserver::get_opt;
 use super::requests::store_error;
 use crate::convert::limit_spec;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
@@ -33,7 +34,7 @@ pub(crate) async fn status(
     let name = key.key.object_name();
     let read = if wanted.lock {
         let locks: Api<Lock> = Api::namespaced(client.clone(), namespace);
-        locks.get_opt(&name).await.map(|lock| {
+        get_opt(&locks, &name).await.map(|lock| {
             let lock = lock?;
             let status = lock.status.unwrap_or_default();
             Some(Found {
@@ -43,7 +44,7 @@ pub(crate) async fn status(
         })
     } else {
         let limits: Api<ConcurrencyLimit> = Api::namespaced(client.clone(), namespace);
-        limits.get_opt(&name).await.map(|limit| {
+        get_opt(&limits, &name).await.map(|limit| {
             let limit = limit?;
             let status = limit.status.unwrap_or_default();
             let slots = Some(i64::from(limit.spec.slots));

@@ -31,9 +31,9 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use http::Method;
 use k8s_openapi::jiff::Timestamp;
-use kube::core::ObjectList;
+use kube::core::{ObjectList, TypeMeta};
 use kube::{Api, Client, Config, Resource as _};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
@@ -171,7 +171,13 @@ impl Cluster {
             self.warnings.log(priority, response.headers());
             apiserver::read(response).await
         };
-        created.await.map_err(|error| store_error(&error, true))
+        let error = match created.await {
+            Ok(claim) => return Ok(claim),
+            Err(error) => error,
+        };
+
+        let error = apiserver::verify(&self.client, &path, error).await;
+        Err(store_error(&error, true))
     }
 
     /// Creates the limit or lock with this key. `build` constructs the object from its name, and
@@ -353,7 +359,7 @@ impl Store for Cluster {
         let options =
             json!({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": uid}});
         let path = self.claim(name);
-        let _: IgnoredAny = call(&self.client, Method::DELETE, &path, JSON, Some(&options)).await?;
+        let _: TypeMeta = call(&self.client, Method::DELETE, &path, JSON, Some(&options)).await?;
         Ok(())
     }
 

@@ -53,7 +53,13 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
             why: message,
             pause: delay.unwrap_or_default(),
         },
-        Outcome::Unknown => StoreError::Unknown(message),
+        Outcome::Unknown => match delay {
+            Some(pause) => StoreError::Unavailable {
+                why: message,
+                pause,
+            },
+            None => StoreError::Unknown(message),
+        },
     }
 }
 
@@ -104,7 +110,7 @@ mod tests {
             (422, "Invalid", true, StoreError::Invalid(m())),
             (422, "Invalid", false, StoreError::Refused(m())),
             (403, "Forbidden", false, StoreError::Forbidden(m())),
-            (404, "NotFound", false, StoreError::NotFound(m())),
+            (404, "NotFound", false, StoreError::Unknown(m())),
             (429, "TooManyRequests", true, busy),
             (500, "InternalError", true, StoreError::Unknown(m())),
             (504, "Timeout", false, StoreError::Unknown(m())),
@@ -112,6 +118,15 @@ mod tests {
         for (code, reason, creates, expected) in table {
             assert_eq!(store_error(&api(code, reason), creates), expected, "{code}");
         }
+    }
+
+    #[test]
+    fn server_error_with_a_delay_is_an_outage_and_delays_the_retry() {
+        let status = json!({"code": 503, "details": {"retryAfterSeconds": 5}});
+        let error = kube::Error::Api(serde_json::from_value(status).unwrap());
+        let error = store_error(&error, false);
+        assert!(error.is_outage());
+        assert_eq!(error.retry_after(), Some(Duration::from_secs(5)));
     }
 
     #[test]

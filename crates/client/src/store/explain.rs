@@ -119,7 +119,7 @@ async fn outage(
     let is_read = |it: &LimitStatus| it.missing || it.found.is_some();
     let why = match &state.failure {
         _ if reported.is_some() => return None,
-        Some(StoreError::Unknown(why)) => why.clone(),
+        Some(StoreError::Unknown(why) | StoreError::Unavailable { why, .. }) => why.clone(),
         Some(error) => return Some(error.to_string()),
         None if state.limits.iter().any(is_read) => return None,
         None => check_responds(store, "", false).await.err()?,
@@ -202,7 +202,7 @@ pub(crate) async fn check_responds(
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
     match tokio::time::timeout(timeout, Retry::IMMEDIATE.run(|| store.get(claim))).await {
-        Ok(Err(StoreError::Unknown(why))) => Err(why),
+        Ok(Err(StoreError::Unknown(why) | StoreError::Unavailable { why, .. })) => Err(why),
         Ok(_) => Ok(()),
         Err(_) => Err("request timed out".to_owned()),
     }

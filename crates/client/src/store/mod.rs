@@ -90,9 +90,22 @@ pub enum StoreError {
     /// be.
     #[error("no response: {0}")]
     Unknown(String),
+    /// Like [`StoreError::Unknown`], for a 5xx response with `Retry-After`.
+    #[error("the server is unavailable: {why}")]
+    Unavailable {
+        /// The server's message.
+        why: String,
+        /// How long to wait before the next request.
+        pause: Duration,
+    },
 }
 
 impl StoreError {
+    /// Returns whether the server is out of reach or failing. The request may have been applied.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unknown(_) | Self::Unavailable { .. })
+    }
+
     /// Returns the delay that the server requested before the next request, or zero.
     pub(crate) fn pause(&self) -> Duration {
         self.retry_after().unwrap_or_default()

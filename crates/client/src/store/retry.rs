@@ -34,7 +34,7 @@ pub trait Retryable {
 impl Retryable for StoreError {
     fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Busy { pause, .. } => Some(*pause),
+            Self::Busy { pause, .. } | Self::Unavailable { pause, .. } => Some(*pause),
             Self::Unknown(_) | Self::NoCredentials(_) => Some(Duration::ZERO),
             Self::Exists(_)
             | Self::NotFound(_)

@@ -8,6 +8,7 @@ use kube::api::{Api, ListParams};
 
 use super::{CheckContext, Finding};
 use crate::api::{self, names, served};
+use crate::apiserver;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
@@ -35,7 +36,7 @@ pub(super) async fn crds(context: &CheckContext) -> Finding {
     let mut missing = Vec::new();
     for ours in api::all_crds() {
         let name = ours.name_any();
-        let found = match crds.get_opt(&name).await {
+        let found = match apiserver::get_opt(&crds, &name).await {
             Ok(Some(found)) => found,
             Ok(None) => {
                 let remedy = "install the chart with crds.install=true";

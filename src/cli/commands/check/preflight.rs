@@ -8,6 +8,7 @@ use kube::{Client, Error};
 use super::admission::WEBHOOK_VALUES;
 use super::rbac::attributes;
 use super::{CheckContext, Finding};
+use crate::apiserver;
 use crate::cli::error::{CliError, failed};
 
 /// The minimum supported Kubernetes version, as (major, minor).
@@ -123,8 +124,9 @@ pub(super) async fn all(context: &CheckContext, namespace: &str) -> Vec<Finding>
 async fn gate_mechanism(client: &Client) -> Result<GateMechanism, Error> {
     for version in ["v1", "v1beta1"] {
         let group = format!("{ADMISSION}/{version}");
+        let path = format!("/apis/{group}/mutatingadmissionpolicies");
         match client.list_api_group_resources(&group).await {
-            Err(Error::Api(status)) if status.code == 404 => {}
+            Err(error) if apiserver::is_unserved(client, &path, &error).await => {}
             listed => {
                 let mut kinds = listed?.resources.into_iter().map(|it| it.kind);
                 if kinds.any(|it| it == "MutatingAdmissionPolicy") {

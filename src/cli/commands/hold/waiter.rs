@@ -379,7 +379,7 @@ impl<'a> Waiter<'a> {
         waited: Duration,
     ) -> CliError {
         let probe = Retry::IMMEDIATE.send(&claims.store, || claims.store.get(&self.name));
-        if matches!(probe.await, Err(StoreError::Unknown(_))) {
+        if probe.await.is_err_and(|error| error.is_outage()) {
             let message = format!("failed to hold {request}: the API server is not responding");
             return with_exit_code(exit::FAILED, message);
         }
@@ -516,18 +516,19 @@ async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliEr
 
 async fn not_created(claims: &Claims, error: StoreError) -> CliError {
     let namespace = claims.namespace();
-    if !matches!(error, StoreError::NotFound(_)) {
+    let StoreError::NotFound(why) = error else {
         return failed(
             &format!("failed to create a claim in namespace {namespace}"),
             error,
         );
-    }
+    };
     let message = if limits::namespace_is_missing(&claims.server, namespace).await {
         limits::no_namespace(namespace).to_string()
     } else {
-        "failed to create a claim: Sluice's CRDs are not installed on this cluster, or \
+        format!(
+            "failed to create a claim: {why}; Sluice's CRDs are not installed on this cluster, or \
          --context selects the wrong cluster"
-            .to_owned()
+        )
     };
     with_exit_code(exit::REFUSED, message)
 }

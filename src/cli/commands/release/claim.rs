@@ -5,6 +5,7 @@ use std::time::Instant;
 use kube::api::{Api, DynamicObject};
 use serde_json::json;
 
+use crate::apiserver;
 use crate::cli::args::target::qualified_args;
 use crate::cli::args::{ObjectName, Server};
 use crate::cli::commands::acquire::release_notice;
@@ -65,11 +66,9 @@ pub(super) async fn release(
         return output::print_line(&format!("{label} has already finished ({})", read.phase));
     }
     let released = poll::retry(deadline, async || {
-        match patch_json(&api, name, operations.clone()).await {
-            // An earlier attempt was applied, and the controller has deleted the claim.
-            Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-            result => result.map_err(|source| failed(format!("failed to release {label}"), source)),
-        }
+        // This also succeeds if the controller has deleted the claim after an earlier attempt.
+        let patched = patch_json(&api, name, operations.clone()).await;
+        patched.map_err(|source| failed(format!("failed to release {label}"), source))
     });
     match released.await {
         Ok(()) => {}
@@ -165,6 +164,6 @@ async fn find(
     name: &str,
     label: &str,
 ) -> Result<Option<DynamicObject>, CliError> {
-    let found = api.get_opt(name).await;
+    let found = apiserver::get_opt(api, name).await;
     found.map_err(|source| failed(format!("failed to read {label}"), source))
 }

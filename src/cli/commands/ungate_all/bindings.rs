@@ -2,9 +2,10 @@
 
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams};
 use kube::core::{ApiResource, GroupVersionKind};
-use kube::{Client, Error, ResourceExt as _};
+use kube::{Client, ResourceExt as _};
 
 use super::POLICY_LAG;
+use crate::apiserver;
 use crate::cli::args::ObjectName;
 use crate::cli::error::{CliError, failed};
 use crate::cli::output;
@@ -65,12 +66,13 @@ pub(in crate::cli) async fn find(client: &Client) -> Result<Vec<DynamicObject>, 
         } else {
             "-gate"
         };
-        match api(client, version, kind).list(&ours).await {
+        let api = api(client, version, kind);
+        match api.list(&ours).await {
             Ok(list) => found.extend(
                 list.into_iter()
                     .filter(|it| it.name_any().ends_with(suffix)),
             ),
-            Err(Error::Api(status)) if status.code == 404 => {}
+            Err(error) if apiserver::is_unserved(client, api.resource_url(), &error).await => {}
             Err(source) => return Err(failed(format!("failed to list {kind}s"), source)),
         }
     }
@@ -85,10 +87,10 @@ fn api(client: &Client, version: &str, kind: &str) -> Api<DynamicObject> {
 /// Deletes an object. Returns `true` if it existed.
 async fn delete(client: &Client, version: &str, kind: &str, name: &str) -> Result<bool, CliError> {
     let api = api(client, version, kind);
-    match api.delete(name, &DeleteParams::default()).await {
-        Ok(_) => Ok(true),
-        // The object may not exist, and on some clusters its kind does not exist either.
-        Err(Error::Api(status)) if status.is_not_found() => Ok(false),
+    let deleted = api.delete(name, &DeleteParams::default()).await;
+    match apiserver::optional(&api, name, deleted).await {
+        Ok(deleted) => Ok(deleted.is_some()),
+        Err(error) if apiserver::is_unserved(client, api.resource_url(), &error).await => Ok(false),
         Err(source) => Err(failed(format!("failed to delete {kind} {name}"), source)),
     }
 }

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, ListParams};
 
+use crate::apiserver;
 use crate::cli::args::{Server, kind, target};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_as, list_matching};
@@ -152,8 +153,7 @@ async fn read_job(
     priority_max: Option<i32>,
 ) -> Result<RequestInfo, PodFallback> {
     let found = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
-    let found = found
-        .get_opt(name)
+    let found = apiserver::get_opt(&found, name)
         .await
         .map_err(|_| PodFallback::Unknown)?;
     let object = found.ok_or(PodFallback::Missing)?;
@@ -302,14 +302,14 @@ async fn read_named(
     }
     if kind != Some(HolderKind::Pod) {
         let api = request::api(&server.client, HolderKind::Claim, Some(namespace));
-        match api.get_opt(name).await {
+        match apiserver::get_opt(&api, name).await {
             Ok(Some(object)) => return Ok(Some(claims::read(object, priority_max))),
             Ok(None) => {}
             Err(source) => {
                 let what = format!("failed to read claim {namespace}/{name}");
                 let error = failed(what, source);
                 // A server without the CRD has no claims.
-                if kind.is_some() || !error.is_not_found() {
+                if kind.is_some() || !error.is_unserved(&api).await {
                     read_error.get_or_insert(error);
                 }
             }
@@ -397,7 +397,7 @@ async fn read_pod(
     let namespace = &server.namespace;
     let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
     let read_error = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
-    let found = api.get_opt(name).await.map_err(read_error)?;
+    let found = apiserver::get_opt(&api, name).await.map_err(read_error)?;
     let read = found.map(|object| pods::read(&object, priority_max));
     let invalid = |why| CliError::Unfinished(format!("pod {namespace}/{name} is invalid: {why}"));
     read.transpose().map_err(invalid)

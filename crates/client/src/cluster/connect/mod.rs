@@ -23,11 +23,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::StatusCode;
+use http::header::RETRY_AFTER;
+use http_body_util::BodyExt as _;
 use kube::{Client, Config};
 
-use super::ServerClock;
+use super::{ServerClock, apiserver};
 use crate::data::ConnectError;
 pub(crate) use auth_client::AuthClient;
+use auth_client::HttpResponse;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials};
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
@@ -128,8 +132,21 @@ pub(crate) fn open(
         async move {
             let response = auth.send(request).await?;
             listener.observe(response.headers());
-            Ok::<_, tower::BoxError>(response)
+            retain_retry_after(response).await
         }
     });
     Ok((Client::new(service, namespace), clock, auth))
+}
+
+/// Converts a response that requests a delay to an error, because kube would drop the header.
+async fn retain_retry_after(response: HttpResponse) -> Result<HttpResponse, tower::BoxError> {
+    let status = response.status();
+    let is_retried = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
+    if !is_retried || !response.headers().contains_key(RETRY_AFTER) {
+        return Ok(response);
+    }
+
+    let (parts, body) = response.into_parts();
+    let body = body.collect().await?.to_bytes();
+    Err(apiserver::response_error(&parts, &body).into())
 }

@@ -72,7 +72,7 @@ impl HealthMonitor {
 impl Engine {
     /// Records the outcome of a request to the API server.
     pub(crate) fn record_request<T>(&self, result: &Result<T, StoreError>) {
-        let has_response = !matches!(result, Err(StoreError::Unknown(_)));
+        let has_response = !result.as_ref().is_err_and(StoreError::is_outage);
         self.health
             .state()
             .on_request(has_response, self.now().monotonic);
@@ -262,7 +262,8 @@ async fn poll_until_response(
         match response {
             Ok(true) => return Ok(()),
             Ok(false) => *locked(observed) = Observation::Pending,
-            Err(StoreError::Unknown(_)) => *locked(observed) = Observation::Failed,
+            // The probe ignores the `Retry-After` of a 5xx, or it could not time an outage.
+            Err(error) if error.is_outage() => *locked(observed) = Observation::Failed,
             Err(error @ StoreError::Busy { .. }) => return Err(error),
             Err(error) if rejections == REJECTIONS_MAX => return Err(error),
             Err(_) => {
