@@ -98,7 +98,12 @@ impl KubeTransport {
     ) -> Result<kube::Result<T>, Failure> {
         let is_patch = method == Method::PATCH;
         let content_type = if is_patch { JSON_PATCH } else { JSON };
-        let request = apiserver::call(&self.client, method, path, content_type, body);
+        // The admission guards recognize the controller's writes by this parameter.
+        let path = match method {
+            Method::GET | Method::DELETE => path.to_owned(),
+            _ => format!("{path}?fieldManager={}", names::FIELD_MANAGER),
+        };
+        let request = apiserver::call(&self.client, method, &path, content_type, body);
         within(REQUEST_TIMEOUT, request).await
     }
 
