@@ -25,6 +25,15 @@ pub enum Command {
         /// confirm.
         objects: Vec<LimitObject>,
     },
+    /// A periodic list of all limits or all locks has confirmed that their watch lost no event.
+    LimitsAudited {
+        /// The kind that was listed.
+        kind: LimitKind,
+        /// The namespace that was listed, or `None` for all namespaces.
+        scope: Option<Name>,
+        /// The objects that exist according to the events delivered so far.
+        present: BTreeSet<LimitKey>,
+    },
     /// The watch delivered a version of a request.
     RequestSeen(Box<RequestView>),
     /// A request left the watch in this state. This does not prove deletion, because a user may

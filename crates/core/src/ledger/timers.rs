@@ -21,7 +21,7 @@ pub(super) enum Timer {
     Level(LimitKey),
     /// Run a queue pass for a limit, because a reservation may have ended.
     Reservation(LimitKey),
-    /// Check that a limit still exists, unless the watch has delivered it.
+    /// Read a limit again, unless the watch has reported its creation or deletion.
     Unwatched(LimitKey),
     /// Report why a request is waiting, if needed.
     WaitEvent(Uid),

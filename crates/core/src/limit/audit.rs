@@ -34,7 +34,7 @@ impl Limit {
     /// Checks that the usage totals match the durable, queued and in-flight leases.
     fn audit_usage(&self, violations: &mut Vec<Violation>) {
         let key = &self.key;
-        let Some(status) = self.cached.as_ref().and_then(|cached| cached.status.read()) else {
+        let Some(status) = self.object().and_then(|cached| cached.status.read()) else {
             return;
         };
 
@@ -131,7 +131,7 @@ impl Limit {
 
     /// Checks that an in-flight write with grants stays within the capacity.
     fn audit_write(&self, violations: &mut Vec<Violation>) {
-        let Some(cached) = &self.cached else {
+        let Some(cached) = self.object() else {
             return;
         };
         let Some(in_flight) = self.write.in_flight() else {
@@ -222,7 +222,7 @@ impl Limit {
     /// Checks that an in-flight write gives each granted slot a name that is in service, is not
     /// paused, and is in no other entry.
     fn audit_assigned_names(&self, violations: &mut Vec<Violation>) {
-        let Some(cached) = &self.cached else {
+        let Some(cached) = self.object() else {
             return;
         };
         let Some(in_flight) = self.write.in_flight() else {
@@ -263,7 +263,7 @@ impl Limit {
     /// Checks that the holder index matches the status.
     fn audit_index(&self, violations: &mut Vec<Violation>) {
         let key = &self.key;
-        let Some(status) = self.cached.as_ref().and_then(|cached| cached.status.read()) else {
+        let Some(status) = self.object().and_then(|cached| cached.status.read()) else {
             return;
         };
 

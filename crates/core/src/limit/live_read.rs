@@ -7,8 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Limit, ReadResult};
-use crate::data::{Found, LimitObject, Tick, Uid, Version};
+use super::observed::Ticket;
+use super::{Limit, Observation, ReadResult, Verdict};
+use crate::data::{Found, LimitObject, Tick, Uid};
 
 /// The reason why the cached version of a limit or lock may be stale.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,14 +20,12 @@ pub(crate) enum StaleReason {
     NotFound,
     /// A write failed validation, so the spec may have changed.
     Invalid,
-    /// Only a response has delivered the object, which may have been deleted since.
-    Unwatched,
     /// The outcome of a write is unknown.
     OutcomeUnknown,
-    /// The last live read got no response, or an update arrived while it was in flight.
-    ReadInconclusive,
-    /// A list disagrees with the cache: a backup was restored, or a response overtook the list.
-    ListMismatch,
+    /// The last live read got no response.
+    ReadFailed,
+    /// An observation contradicts the cache, or the watch has not confirmed a response in time.
+    Disputed,
     /// A pod's grant record names a lease that is newer than the cached status.
     NewerGrantRecord,
     /// A worker limit refers to a newer generation of its family than the cached one.
@@ -43,12 +42,14 @@ pub(super) struct LiveRead {
     wanted_by: BTreeSet<Uid>,
     /// Requests waiting for the in-flight read.
     started_for: BTreeSet<Uid>,
-    is_in_flight: bool,
-    /// Whether a deletion was observed after the read started.
-    is_outdated: bool,
-    /// The cached version when the read started. If the read finds nothing, an object may still
-    /// have been created since.
-    base: Option<(Uid, Version)>,
+    in_flight: Option<InFlightRead>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct InFlightRead {
+    ticket: Ticket,
+    /// Whether the read must decide a [dispute](StaleReason::Disputed).
+    is_disputed: bool,
 }
 
 impl LiveRead {
@@ -59,13 +60,13 @@ impl LiveRead {
         self.started_for.clear();
     }
 
-    /// Records a deletion, which the response to a read in flight may predate.
-    pub(super) fn on_deleted(&mut self) {
-        self.is_outdated = self.is_in_flight;
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.in_flight.is_some()
     }
 
-    pub(super) fn is_in_flight(&self) -> bool {
-        self.is_in_flight
+    /// Returns `true` if the next read must decide a [dispute](StaleReason::Disputed).
+    pub(super) fn is_disputed(&self) -> bool {
+        self.stale == Some(StaleReason::Disputed)
     }
 
     pub(super) fn is_needed(&self) -> bool {
@@ -79,9 +80,14 @@ impl Limit {
         self.read.stale.get_or_insert(reason);
     }
 
+    /// Forces a live read, which is retried until it succeeds even if no object is cached.
+    pub(crate) fn mark_disputed(&mut self) {
+        self.read.stale = Some(StaleReason::Disputed);
+    }
+
     /// Like [`mark_stale`](Self::mark_stale), but does nothing if a read is in flight.
     pub(crate) fn mark_stale_unless_reading(&mut self, reason: StaleReason) {
-        if !self.read.is_in_flight {
+        if !self.read.is_in_flight() {
             self.mark_stale(reason);
         }
     }
@@ -101,78 +107,60 @@ impl Limit {
     /// Starts a live read if one is needed. Returns `true` if it was started.
     pub(crate) fn start_read(&mut self) -> bool {
         let needed = self.read.stale.is_some() || !self.read.wanted_by.is_empty();
-        if !needed || self.read.is_in_flight {
+        if !needed || self.read.is_in_flight() {
             return false;
         }
-        let cached = self.cached.as_ref();
+
+        let in_flight = InFlightRead {
+            ticket: self.observed.ticket(),
+            is_disputed: self.read.is_disputed(),
+        };
         self.read = LiveRead {
             stale: None,
             wanted_by: BTreeSet::new(),
             started_for: std::mem::take(&mut self.read.wanted_by),
-            is_in_flight: true,
-            is_outdated: false,
-            base: cached.map(|cached| (cached.uid.clone(), cached.version)),
+            in_flight: Some(in_flight),
         };
         true
     }
 
     /// Handles the response to a live read and returns what it proves.
     pub(crate) fn on_read(&mut self, found: Found<Box<LimitObject>>, now: Tick) -> ReadResult {
-        self.read.is_in_flight = false;
-        let is_outdated = std::mem::take(&mut self.read.is_outdated);
-        let base = self.read.base.take();
+        let read = self.read.in_flight.take().unwrap_or_default();
         let waiters = std::mem::take(&mut self.read.started_for);
-        let known = self
-            .cached
-            .as_ref()
-            .map(|cached| (&cached.uid, cached.version));
-        match found {
-            Found::Present(object) if !is_outdated => {
-                let older = base.is_some_and(|(_, version)| object.version < version);
-                if older || self.is_contradicted_by(&object) {
-                    self.read.wanted_by.extend(waiters);
-                    ReadResult::Restored(object)
-                } else {
-                    ReadResult::Present(object, waiters)
+        let is_confirmed =
+            |verdict: &Verdict| !matches!(verdict, Verdict::ReadAgain | Verdict::Restore(..));
+
+        let verdict = match found {
+            Found::Present(object) => {
+                let verdict = self.judge(Observation::Read(read.ticket, (*object).clone()), now);
+                if is_confirmed(&verdict) {
+                    return ReadResult::Present(object, verdict, waiters);
                 }
+                verdict
             }
-            Found::Absent if known == base.as_ref().map(|(uid, version)| (uid, *version)) => {
-                ReadResult::Absent(waiters)
-            }
-            // An update arrived after the read started, so the response may refer to a previous
-            // incarnation.
-            Found::Present(_) | Found::Absent => {
-                self.mark_stale(StaleReason::ReadInconclusive);
-                self.read.wanted_by.extend(waiters);
-                ReadResult::Inconclusive
+            Found::Absent => {
+                let verdict = self.judge(Observation::Absent(read.ticket), now);
+                if is_confirmed(&verdict) {
+                    return ReadResult::Absent(verdict, waiters);
+                }
+                verdict
             }
             Found::Unknown => {
-                if self.cached.is_some() || self.write.in_flight().is_some() {
-                    self.mark_stale(StaleReason::ReadInconclusive);
-                }
-                self.read.wanted_by.extend(waiters);
-                self.write.on_timeout(&self.key.name, now);
-                ReadResult::Inconclusive
+                self.on_read_failed(read, now);
+                Verdict::Ignore
             }
-        }
+        };
+        self.read.wanted_by.extend(waiters);
+        ReadResult::Unconfirmed(verdict)
     }
 
-    /// Returns `true` if `object` has the cached version number but different contents, which means
-    /// that a backup was restored and the number was reused.
-    fn is_contradicted_by(&self, object: &LimitObject) -> bool {
-        let cached = self.cached.as_ref();
-        cached.is_some_and(|cached| cached.version == object.version && cached != object)
-    }
-
-    /// Checks a listed version against the cache. If it is older or contradicts the cache, forces a
-    /// live read and returns `true`.
-    pub(crate) fn check_listed(&mut self, object: &LimitObject) -> bool {
-        let cached = self.cached.as_ref();
-        let older = cached.is_some_and(|cached| object.version < cached.version);
-        let is_stale = older || self.is_contradicted_by(object);
-        if is_stale {
-            self.mark_stale(StaleReason::ListMismatch);
+    fn on_read_failed(&mut self, read: InFlightRead, now: Tick) {
+        if read.is_disputed {
+            self.mark_disputed();
+        } else if self.exists() {
+            self.mark_stale(StaleReason::ReadFailed);
         }
-        is_stale
+        self.write.on_timeout(&self.key.name, now);
     }
 }

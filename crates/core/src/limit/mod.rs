@@ -13,6 +13,7 @@
 //! | `write_outcome.rs` | handling the outcome of a write |
 //! | `write_state.rs` | the write in flight, backoff and batch size |
 //! | `live_read.rs` | when a live read is needed |
+//! | `observed.rs` | which observation is current |
 //! | `observe.rs` | applying a new version |
 //! | `rate.rs` | refilling the slots of a rate limit |
 //! | `names.rs` | which slot names are free, and assigning them |
@@ -43,6 +44,7 @@ mod live_read;
 mod name_usage;
 mod names;
 mod observe;
+mod observed;
 mod quarantine;
 mod rate;
 mod settling;
@@ -59,6 +61,7 @@ mod write_urgency;
 pub(crate) use audit::Violation;
 pub(crate) use limits::Limits;
 pub(crate) use live_read::StaleReason;
+pub(crate) use observed::{Deletion, Observation, Revision, Update, Verdict};
 pub(crate) use values::{
     Applied, ChildAction, ConfirmedState, DesiredWorker, FamilyTotals, LimitDelta, NewLease,
     NextWrite, ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
@@ -67,6 +70,7 @@ pub(crate) use values::{
 use accounting::{PendingRelease, Usage};
 use family::FamilyState;
 use live_read::LiveRead;
+use observed::Observed;
 use rate::LeakyBucket;
 use worker::WorkerState;
 use write::InFlightWrite;
@@ -83,9 +87,9 @@ struct SentConditions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Limit {
     key: LimitKey,
-    /// The latest version received from the server, or `None` if no object with this name is known.
-    cached: Option<LimitObject>,
-    /// Index of the `leases` and `adopted` entries in the status of `cached`.
+    /// The latest version received from the server, or its deletion.
+    observed: Observed,
+    /// Index of the `leases` and `adopted` entries in the observed status.
     held: BTreeMap<Uid, Arc<Lease>>,
     /// Leases queued for writing. Boxed, because a `BTreeMap` allocates eleven entries at a time.
     adds: BTreeMap<Uid, Box<NewLease>>,
@@ -104,8 +108,6 @@ pub(crate) struct Limit {
     open_wanted: bool,
     read: LiveRead,
     recount: RecountPhase,
-    /// When the object was first observed, or `None` once the watch has delivered it.
-    unwatched_since: Option<Tick>,
     /// The final state of the previous incarnation, if the watch delivered its deletion.
     tombstone: Option<Tombstone>,
     /// Tokens up to this one may have been issued to a holder that is missing from the status.
@@ -134,7 +136,7 @@ impl Limit {
     fn new(key: LimitKey) -> Self {
         Self {
             key,
-            cached: None,
+            observed: Observed::default(),
             held: BTreeMap::new(),
             adds: BTreeMap::new(),
             removes: BTreeMap::new(),
@@ -146,7 +148,6 @@ impl Limit {
             open_wanted: false,
             read: LiveRead::default(),
             recount: RecountPhase::Needed,
-            unwatched_since: None,
             tombstone: None,
             tokens_from: Token::default(),
             epoch_implausible: false,
@@ -162,20 +163,20 @@ impl Limit {
 
     /// Returns `true` if an object with this name is known.
     pub(crate) fn exists(&self) -> bool {
-        self.cached.is_some()
+        self.object().is_some()
     }
 
     /// Returns the latest known version of the object.
     pub(crate) fn object(&self) -> Option<&LimitObject> {
-        self.cached.as_ref()
+        self.observed.object()
     }
 
     pub(crate) fn spec(&self) -> Option<&LimitSpec> {
-        self.cached.as_ref()?.spec.read()
+        self.object()?.spec.read()
     }
 
     pub(crate) fn status(&self) -> Option<&LimitState> {
-        self.cached.as_ref()?.status.read().map(|status| &**status)
+        self.object()?.status.read().map(|status| &**status)
     }
 
     pub(crate) fn mode(&self) -> Option<Mode> {
@@ -188,7 +189,7 @@ impl Limit {
     }
 
     pub(crate) fn is_deleting(&self) -> bool {
-        self.cached.as_ref().is_some_and(|cached| cached.deleting)
+        self.object().is_some_and(|cached| cached.deleting)
     }
 
     /// Returns `true` if the limit exists and lets requests through without a lease.
@@ -222,18 +223,9 @@ impl Limit {
         self.status().is_none_or(|status| status.batch.is_some())
     }
 
-    /// Returns when the object was first observed, if the watch has not delivered it yet.
+    /// Returns when a response reported the creation or deletion, if the watch has not yet.
     pub(crate) fn unwatched_since(&self) -> Option<Tick> {
-        self.unwatched_since
-    }
-
-    /// Records that the watch has delivered this object. Returns `true` the first time.
-    pub(crate) fn mark_watched(&mut self, uid: &Uid) -> bool {
-        let is_same = self
-            .cached
-            .as_ref()
-            .is_some_and(|cached| cached.uid == *uid);
-        is_same && self.unwatched_since.take().is_some()
+        self.observed.unwatched_since()
     }
 
     /// Returns `true` if the recount is complete, so the limit may grant.
@@ -273,7 +265,7 @@ impl Limit {
     /// Returns `true` if an operator has released this holder, because it has terminated or its
     /// slots are to be freed regardless.
     pub(crate) fn is_released(&self, uid: &Uid) -> bool {
-        let released = self.cached.as_ref().map(|cached| &cached.released);
+        let released = self.object().map(|cached| &cached.released);
         released.is_some_and(|released| released.contains(uid))
     }
 
@@ -312,7 +304,7 @@ impl Limit {
 
     /// Returns the reported usage outside Sluice, if any.
     pub(crate) fn outside(&self) -> Option<ExternalUsage> {
-        self.cached.as_ref()?.counted_outside()
+        self.object()?.counted_outside()
     }
 
     /// Returns the capacity minus the usage outside Sluice.
@@ -336,7 +328,7 @@ impl Limit {
 
     /// Returns the UID and generation of the object, which change with every edit of its spec.
     pub(crate) fn revision(&self) -> Option<(&Uid, i64)> {
-        let cached = self.cached.as_ref()?;
+        let cached = self.object()?;
         Some((&cached.uid, cached.generation))
     }
 

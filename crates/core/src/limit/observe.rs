@@ -1,24 +1,22 @@
 //! Applies a version of a limit from the API server, and reports which requests are affected.
 //!
-//! This module makes no decisions about holders. The caller first checks that the version is newer
-//! ([`Limit::is_newer`]). Only a live read can roll a limit back to an older version, which is
-//! treated as a deletion followed by a creation.
+//! This module makes no decisions about holders, and applies only the versions and deletions that
+//! `observed.rs` has accepted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::family::FamilyState;
 use super::names::has_names;
-use super::{Limit, LimitDelta, RecountPhase, Tombstone};
+use super::{Deletion, Limit, LimitDelta, Observation, RecountPhase, Tombstone, Update, Verdict};
 use crate::data::{
     Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Name, Tick, Uid, Units,
 };
 
 impl Limit {
-    /// Returns `true` if `object` is newer than the cached version.
-    pub(crate) fn is_newer(&self, object: &LimitObject) -> bool {
-        let cached = self.cached.as_ref();
-        cached.is_none_or(|cached| object.version > cached.version)
+    /// Compares an observation with the cached version. The caller must apply the verdict.
+    pub(crate) fn judge(&mut self, observation: Observation, now: Tick) -> Verdict {
+        self.observed.judge(observation, now)
     }
 
     /// Applies a new version.
@@ -27,33 +25,33 @@ impl Limit {
     /// gave for quarantining this limit's family.
     pub(crate) fn observe(
         &mut self,
-        object: LimitObject,
+        update: Update,
         family_quarantine: Option<Arc<str>>,
         horizon: Epoch,
         process: &Name,
         now: Tick,
     ) -> LimitDelta {
+        let object = update.object();
         let mut delta = LimitDelta::default();
-        let cached = self.cached.as_ref();
+        let cached = self.object();
         let is_same = cached.is_some_and(|cached| cached.uid == object.uid);
         delta.is_replaced = !is_same;
         delta.is_reshaped = !is_same
-            || cached.and_then(family_of) != family_of(&object)
-            || cached.and_then(owner_of) != owner_of(&object)
-            || cached.and_then(admits_of) != admits_of(&object)
-            || cached.is_some_and(has_startup) != has_startup(&object);
+            || cached.and_then(family_of) != family_of(object)
+            || cached.and_then(owner_of) != owner_of(object)
+            || cached.and_then(admits_of) != admits_of(object)
+            || cached.is_some_and(has_startup) != has_startup(object);
 
         // Claims must be resolved again, because a named limit grants only one copy.
-        delta.is_reshaped |= self.void_unnamed_grants(&object);
+        delta.is_reshaped |= self.void_unnamed_grants(object);
         let was_named_family = self.is_named_family();
         if !is_same {
             self.reset_incarnation(&mut delta);
-            self.unwatched_since = Some(now);
         }
 
-        self.reindex(&object, &mut delta);
+        self.reindex(object, &mut delta);
         self.worker.family_quarantine = family_quarantine;
-        let cached = self.cached.as_ref();
+        let cached = self.object();
         delta.manual_quarantine =
             cached.and_then(|cached| cached.set_aside.as_ref()) != object.set_aside.as_ref();
         let is_edited = cached.is_none_or(|cached| cached.generation != object.generation);
@@ -63,13 +61,13 @@ impl Limit {
                     || cached.released != object.released
                     || cached.spec != object.spec
                     || cached.set_aside != object.set_aside
-                    || units_outside(cached) != units_outside(&object)
+                    || units_outside(cached) != units_outside(object)
             });
 
         let was_quarantined = self.quarantine().is_some();
-        let recounted = self.update_recount(&object, is_edited, process);
-        self.bucket = self.bucket_for(&object, now);
-        self.cached = Some(object);
+        let recounted = self.update_recount(object, is_edited, process);
+        self.bucket = self.bucket_for(object, now);
+        self.observed.update(update);
         self.validate_epoch(horizon);
         self.worker.is_absent = false;
         self.recompute_usage();
@@ -193,7 +191,11 @@ impl Limit {
     }
 
     /// Handles the deletion of the object. `tombstone` is its final state, if that was observed.
-    pub(crate) fn on_deleted(&mut self, tombstone: Option<Tombstone>) -> LimitDelta {
+    pub(crate) fn on_deleted(
+        &mut self,
+        deletion: Deletion,
+        tombstone: Option<Tombstone>,
+    ) -> LimitDelta {
         let mut delta = LimitDelta {
             is_replaced: true,
             is_reshaped: true,
@@ -202,10 +204,8 @@ impl Limit {
             ..LimitDelta::default()
         };
         self.reset_incarnation(&mut delta);
-        self.read.on_deleted();
-        self.worker.on_deleted();
-        let cached = self.cached.take();
-        delta.manual_quarantine = cached.is_some_and(|cached| cached.set_aside.is_some());
+        delta.manual_quarantine = self.object().is_some_and(|it| it.set_aside.is_some());
+        self.observed.delete(deletion);
 
         // A tombstone without holders is retained only if a request names the limit.
         let matters = |it: &Tombstone| !it.holders.is_empty() || !self.named_by.is_empty();
@@ -215,13 +215,23 @@ impl Limit {
         delta
     }
 
+    /// Drops the tombstone if no request names the limit, and none of its holders can still be
+    /// granted.
+    pub(crate) fn expire_tombstone(&mut self, is_waiting: impl Fn(&Uid) -> bool) {
+        let mut holders = self.tombstone.iter().flat_map(|it| it.holders.keys());
+        if !self.exists() && self.named_by.is_empty() && !holders.any(is_waiting) {
+            self.tombstone = None;
+        }
+    }
+
     /// Returns `true` if this entry can be dropped: the object does not exist, no request names it,
     /// and its final state is irrelevant.
     pub(super) fn is_unused(&self) -> bool {
-        self.cached.is_none()
+        self.observed.can_forget()
             && self.named_by.is_empty()
             && self.tombstone.iter().all(|it| it.holders.is_empty())
             && !self.read.is_in_flight()
+            && !self.read.is_disputed()
             && !self.worker.is_being_written
     }
 }
@@ -248,6 +258,12 @@ fn owner_of(object: &LimitObject) -> Option<&Uid> {
 }
 
 impl Tombstone {
+    /// Returns `true` if the incarnation can have no grants in flight: it was fenced, and had no
+    /// holders.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.is_exhaustive && self.holders.is_empty()
+    }
+
     /// Creates a tombstone from the final status of a deleted object.
     pub(crate) fn from_status(status: &LimitState) -> Self {
         let holders = status.entries();

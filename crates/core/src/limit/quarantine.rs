@@ -17,7 +17,7 @@ use crate::messages::{Quarantine, describe_quarantine};
 impl Limit {
     /// Returns the reason why the limit is not granting regardless of free slots, if any.
     pub(crate) fn quarantine(&self) -> Option<Quarantine> {
-        let cached = self.cached.as_ref()?;
+        let cached = self.object()?;
         if let Some(reason) = self.manual_quarantine() {
             let own = &cached.key;
             let family = if cached.set_aside.is_none() {
@@ -48,10 +48,7 @@ impl Limit {
 
     /// Returns the reason an operator gave for quarantining this limit or its family.
     pub(crate) fn manual_quarantine(&self) -> Option<Arc<str>> {
-        let own = self
-            .cached
-            .as_ref()
-            .and_then(|cached| cached.set_aside.clone());
+        let own = self.object().and_then(|cached| cached.set_aside.clone());
         own.or_else(|| self.worker.family_quarantine.clone())
     }
 
@@ -75,7 +72,7 @@ impl Limit {
     /// per version of the object.
     pub(crate) fn conditions_write(&mut self, now: Micros) -> Option<Box<LimitConditions>> {
         let cause = self.quarantine()?;
-        let cached = self.cached.as_ref()?;
+        let cached = self.object()?;
         let sent_version = self.last_conditions.as_ref().map(|it| it.version);
         let sent = self
             .last_conditions

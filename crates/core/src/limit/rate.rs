@@ -294,10 +294,7 @@ impl Limit {
     /// arrives. A level that is already known keeps draining. Any other level drains from `now`.
     /// Time before a change of the decay is counted at the old rate.
     pub(super) fn bucket_for(&self, object: &LimitObject, now: Tick) -> LeakyBucket {
-        let same = self
-            .cached
-            .as_ref()
-            .is_some_and(|seen| seen.uid == object.uid);
+        let same = self.object().is_some_and(|seen| seen.uid == object.uid);
         let status = object.status.read();
         let observed = status.and_then(|status| status.level);
         let batch = status.and_then(|status| status.batch.as_ref());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::Verdict;
 use crate::data::{
     Attempt, ChildWrite, Epoch, Lease, LimitObject, LimitSpec, Micros, Name, Now, ReusePurpose,
     StatusWrite, Tick, Token, Uid, Units,
@@ -197,16 +198,14 @@ pub(crate) struct LimitDelta {
 }
 
 /// The result of a live read of a limit.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum ReadResult {
     /// The object exists. Includes the requests that were waiting for this read.
-    Present(Box<LimitObject>, BTreeSet<Uid>),
-    /// The object is older than the cached version, so a backup was restored.
-    Restored(Box<LimitObject>),
+    Present(Box<LimitObject>, Verdict, BTreeSet<Uid>),
     /// The object does not exist. Includes the requests that were waiting for this read.
-    Absent(BTreeSet<Uid>),
-    /// The read was inconclusive and will be retried.
-    Inconclusive,
+    Absent(Verdict, BTreeSet<Uid>),
+    /// The read failed, was outdated or revealed a restored backup. The requests need another one.
+    Unconfirmed(Verdict),
 }
 
 /// The state of a limit as confirmed by a live read, for a request that takes no lease from it.

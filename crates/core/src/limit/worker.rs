@@ -7,20 +7,17 @@
 use super::names::constrain_worker_spec;
 use std::sync::Arc;
 
-use super::{ChildAction, DesiredWorker, Limit, StaleReason};
-use crate::data::{
-    ChildOutcome, ChildWrite, FamilyRef, Found, LimitObject, Owner, Span, Tick, Uid, Units, Version,
-};
+use super::observed::Ticket;
+use super::{ChildAction, DesiredWorker, Limit, Observation, StaleReason};
+use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Owner, Span, Tick, Units, Version};
 
 /// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct WorkerState {
     /// Whether a create, update or delete is in flight.
     pub(super) is_being_written: bool,
-    /// Whether a deletion was observed after that write started.
-    is_write_outdated: bool,
-    /// The incarnation that is being deleted.
-    deleting: Option<Uid>,
+    /// The ticket of that write, if it is a deletion.
+    deleting: Option<Ticket>,
     /// Whether a live read found no object, and none has been observed since.
     pub(super) is_absent: bool,
     /// The version that referred to a newer family generation than the cached one, and has already
@@ -36,20 +33,10 @@ pub(super) struct WorkerState {
     pub(super) family_has_names: bool,
 }
 
-impl WorkerState {
-    /// Records a deletion, which the response to a write in flight may predate.
-    pub(super) fn on_deleted(&mut self) {
-        self.is_write_outdated = self.is_being_written;
-    }
-}
-
 impl Limit {
     /// Returns `true` if the limit was created for a worker of a family.
     pub(crate) fn is_worker_limit(&self) -> bool {
-        let owner = self
-            .cached
-            .as_ref()
-            .and_then(|cached| cached.owner.as_ref());
+        let owner = self.object().and_then(|cached| cached.owner.as_ref());
         owner.is_some()
     }
 
@@ -114,7 +101,7 @@ impl Limit {
 
     /// Returns `true` if the object exists or its absence is uncertain.
     pub(crate) fn may_exist(&self) -> bool {
-        self.cached.is_some() || self.worker.is_being_written || self.read.is_in_flight()
+        self.exists() || self.worker.is_being_written || self.read.is_in_flight()
     }
 
     /// Returns `true` if a live read found no object, and none has been observed since.
@@ -148,7 +135,7 @@ impl Limit {
             is_overridden: desired.is_overridden,
             ..family.clone()
         };
-        let action = match &self.cached {
+        let action = match self.object() {
             None if desired.is_needed => ChildAction::Write(Box::new(ChildWrite::Create {
                 limit: self.key.clone(),
                 family,
@@ -176,7 +163,7 @@ impl Limit {
         mut family: FamilyRef,
         desired: DesiredWorker,
     ) -> Option<ChildAction> {
-        let cached = self.cached.as_ref()?;
+        let cached = self.observed.object()?;
         let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_orphaned();
         let owner = cached.owner.as_ref().filter(is_own)?;
         let is_ahead = !owner.is_orphaned() && owner.generation > family.generation;
@@ -235,7 +222,7 @@ impl Limit {
         after: Span,
         now: Tick,
     ) -> ChildAction {
-        let Some(cached) = &self.cached else {
+        let Some(cached) = self.observed.object() else {
             return ChildAction::Nothing;
         };
         let empty = self
@@ -270,7 +257,7 @@ impl Limit {
         }
 
         self.worker.is_being_written = true;
-        self.worker.deleting = Some(cached.uid.clone());
+        self.worker.deleting = Some(self.observed.ticket());
         ChildAction::Write(Box::new(ChildWrite::Delete {
             limit: self.key.clone(),
             uid: cached.uid.clone(),
@@ -278,23 +265,18 @@ impl Limit {
         }))
     }
 
-    /// Handles the response to a create, update or delete, and returns what it proves about the
-    /// object.
+    /// Handles the response to a create, update or delete, and returns what it reports about
+    /// the object.
     pub(crate) fn on_worker_written(
         &mut self,
         outcome: ChildOutcome,
         now: Tick,
-    ) -> Found<Box<LimitObject>> {
+    ) -> Option<Observation> {
         self.worker.is_being_written = false;
-        let is_outdated = std::mem::take(&mut self.worker.is_write_outdated);
-        let deleted = self.worker.deleting.take();
-        let cached = self.cached.as_ref().map(|cached| &cached.uid);
+        let deleting = self.worker.deleting.take();
         match outcome {
-            ChildOutcome::Written(object) if !is_outdated => return Found::Present(object),
-            ChildOutcome::Written(_) => self.mark_stale(StaleReason::OutcomeUnknown),
-            ChildOutcome::Deleted if cached == deleted.as_ref() => return Found::Absent,
-            // The watch has already delivered the deletion, and possibly a new incarnation.
-            ChildOutcome::Deleted => {}
+            ChildOutcome::Written(object) => return Some(Observation::Written(*object)),
+            ChildOutcome::Deleted => return deleting.map(Observation::Absent),
             ChildOutcome::Unknown => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
                 self.write.on_timeout(&self.key.name, now);
@@ -304,7 +286,7 @@ impl Limit {
                 self.write.on_rejected(&self.key.name, &message, now);
             }
         }
-        Found::Unknown
+        None
     }
 }
 

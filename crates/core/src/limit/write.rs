@@ -69,13 +69,13 @@ impl Limit {
     /// until it completes.
     pub(crate) fn is_free_to_write(&mut self) -> bool {
         self.write.defer_reconcile_if_in_flight();
-        !self.read.is_in_flight() && self.write.in_flight().is_none() && self.cached.is_some()
+        !self.read.is_in_flight() && self.write.in_flight().is_none() && self.exists()
     }
 
     /// Computes the next status and starts writing it if needed.
     pub(crate) fn next_write(&mut self, context: &WriteContext<'_>) -> NextWrite {
         let mut result = NextWrite::default();
-        let Some(cached) = &self.cached else {
+        let Some(cached) = self.object() else {
             return result;
         };
         let Some(base) = self.status() else {
@@ -371,7 +371,7 @@ impl Limit {
 
     /// Fills in the informational fields of a status.
     fn describe(&self, context: &WriteContext<'_>, next: &mut LimitState) {
-        let Some(cached) = &self.cached else { return };
+        let Some(cached) = self.object() else { return };
         let inputs = ConditionInputs {
             kind: self.key.kind,
             generation: cached.generation,

@@ -41,7 +41,7 @@ impl Limit {
                 let base = in_flight.base;
                 self.write.on_conflict();
                 let newer = |cached: &LimitObject| cached.version != base;
-                if !self.cached.as_ref().is_some_and(newer) {
+                if !self.object().is_some_and(newer) {
                     self.mark_stale(StaleReason::Conflict);
                 }
             }
@@ -77,7 +77,7 @@ impl Limit {
         self.write.on_applied(now);
         self.open_wanted &= !in_flight.write.status.open;
         // The caller observes the object next. If it is already cached, only the usage has changed.
-        if !self.is_newer(object) {
+        if !self.observed.is_newer(object) {
             self.recompute_usage();
         }
 

@@ -157,12 +157,18 @@ impl EmbeddedServer {
         let limit = write.limit().clone();
         let version = self.next_version();
         let mut object = self.limits.remove(&limit);
+        let previous = object.clone();
         let outcome = server::write_child(&mut object, write, version, || self.limit_uid());
+
+        // Deliver the change to the ledger, as a watch would.
         if let Some(object) = object {
             self.limits.insert(limit.clone(), object.clone());
-            // Deliver the change to the ledger, as a watch would.
             self.ledger
                 .handle(self.now, Command::LimitSeen(Box::new(object)));
+        } else if let Some(mut last) = previous {
+            last.version = version;
+            self.ledger
+                .handle(self.now, Command::LimitDeleted(Box::new(last)));
         }
         Command::ChildWritten { limit, outcome }
     }

@@ -5,6 +5,7 @@ mod claim_ends;
 mod claims;
 mod copies;
 mod cost;
+mod deleted_limits;
 mod downtime;
 mod fair_sharing;
 mod fault_isolation;

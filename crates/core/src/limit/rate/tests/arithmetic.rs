@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::limit::Limit;
+use crate::limit::observed::Observed;
 
 #[test]
 fn no_fraction_is_lost_over_a_million_tiny_steps() {
@@ -71,7 +72,7 @@ proptest! {
         let mut limit = Limit::new(limit("api"));
         let rate = decay(rate, seconds);
         limit.bucket = LeakyBucket { level: Level::EMPTY.rescaled(rate).with(taken), at: Tick(100), rate: Some(rate) };
-        limit.cached = Some(object(rated(capacity, rate), None));
+        limit.observed = Observed::of(object(rated(capacity, rate), None));
         let at = limit.free_at(wanted).unwrap();
         prop_assert!(limit.free(at) >= wanted);
         prop_assert!(at == Tick(100) || limit.free(Tick(at.0 - 1)) < wanted);
@@ -105,7 +106,7 @@ fn time_before_a_decay_edit_refills_at_the_old_rate() {
         object
     };
     let mut limit = Limit {
-        cached: Some(version_with(decay(1, 6), "before")),
+        observed: Observed::of(version_with(decay(1, 6), "before")),
         last_computed: Some(("ours".into(), Tick(1_000))),
         ..Limit::new(limit("api"))
     };
@@ -117,7 +118,7 @@ fn time_before_a_decay_edit_refills_at_the_old_rate() {
     ] {
         let object = version_with(spec_decay, "ours");
         limit.bucket = limit.bucket_for(&object, Tick(at));
-        limit.cached = Some(object);
+        limit.observed = Observed::of(object);
         assert_eq!(limit.bucket.level.parts, left, "at {at}");
     }
 }
