@@ -1,8 +1,11 @@
 //! Memory quotas for requests, per namespace and in total.
 //!
-//! Each request that the ledger tracks is charged its [`Footprint`]. Once either quota is
+//! Each request that the ledger tracks is charged its [`Footprint`]. Once a quota is
 //! reached, new waiting requests are not tracked: their gates stay closed, an event reports why,
 //! and all requests are relisted when memory becomes available.
+//!
+//! A namespace has two quotas. The nominal one is the configured number of requests. The real one
+//! leaves memory for other namespaces, however large its requests are.
 //!
 //! Holders are always tracked, whatever their size, because they occupy slots. This module makes
 //! no decisions about slots. Tested in `ledger/tests/bounds.rs`.
@@ -10,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
+use crate::data::bounds::{REQUEST_KB, TYPICAL_REQUEST_BYTES};
 use crate::data::{About, MemoryBounds, Name, RequestView, Uid};
 use crate::messages::{Cause, EventMessage};
 use crate::request::Footprint;
@@ -18,6 +22,7 @@ use crate::request::Footprint;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct MemoryQuota {
     nominal_kb: BTreeMap<Name, usize>,
+    namespace_bytes: BTreeMap<Name, usize>,
     total_bytes: usize,
     /// The number of requests that share each queue.
     queues: BTreeMap<u64, usize>,
@@ -27,7 +32,9 @@ pub(super) struct MemoryQuota {
 
 impl MemoryQuota {
     fn charge(&mut self, namespace: &Name, footprint: Footprint) {
-        self.total_bytes = self.total_bytes.saturating_add(self.added_bytes(footprint));
+        let bytes = self.added_bytes(footprint);
+        self.total_bytes = self.total_bytes.saturating_add(bytes);
+        add(&mut self.namespace_bytes, namespace.clone(), bytes);
         add(
             &mut self.nominal_kb,
             namespace.clone(),
@@ -40,7 +47,9 @@ impl MemoryQuota {
     pub(super) fn refund(&mut self, namespace: &Name, footprint: Footprint) {
         subtract(&mut self.nominal_kb, namespace, footprint.nominal_kb);
         subtract(&mut self.queues, &footprint.queue, 1);
-        self.total_bytes = self.total_bytes.saturating_sub(self.added_bytes(footprint));
+        let bytes = self.added_bytes(footprint);
+        self.total_bytes = self.total_bytes.saturating_sub(bytes);
+        subtract(&mut self.namespace_bytes, namespace, bytes);
     }
 
     /// Returns the memory that one more request would need.
@@ -55,13 +64,35 @@ impl MemoryQuota {
         let nominal_kb = self
             .nominal_kb(namespace)
             .saturating_add(footprint.nominal_kb);
-        let total_bytes = self.total_bytes.saturating_add(self.added_bytes(footprint));
-        nominal_kb <= max.namespace && total_bytes.div_ceil(1024) <= max.total
+        let added = self.added_bytes(footprint);
+        let namespace_bytes = self.namespace_bytes(namespace).saturating_add(added);
+        let total_bytes = self.total_bytes.saturating_add(added);
+        nominal_kb <= max.namespace
+            && namespace_bytes.div_ceil(1024) <= namespace_real_kb(max)
+            && total_bytes.div_ceil(1024) <= max.total
     }
 
     fn nominal_kb(&self, namespace: &Name) -> usize {
         self.nominal_kb.get(namespace).copied().unwrap_or_default()
     }
+
+    fn namespace_bytes(&self, namespace: &Name) -> usize {
+        self.namespace_bytes
+            .get(namespace)
+            .copied()
+            .unwrap_or_default()
+    }
+}
+
+/// Returns the quota for the real size of one namespace's requests, in kilobytes.
+///
+/// It is half of the total, unless the configured number of typical requests needs more, as on a
+/// cluster with a single tenant. Even then, a twentieth remains for other namespaces.
+fn namespace_real_kb(max: MemoryBounds) -> usize {
+    let requests = max.namespace / REQUEST_KB;
+    let configured = requests.saturating_mul(TYPICAL_REQUEST_BYTES) / 1024;
+    let most = max.total.saturating_sub(max.total / 20);
+    configured.max(max.total / 2).min(most)
 }
 
 fn add<K: Ord>(sums: &mut BTreeMap<K, usize>, key: K, amount: usize) {
@@ -162,8 +193,10 @@ impl Ledger {
     pub(super) fn take_relist_needed(&mut self) -> bool {
         let quota = &self.memory_quota;
         let max = self.options.memory;
-        let is_free =
-            |namespace: &Name| quota.nominal_kb(namespace) <= low_watermark(max.namespace);
+        let is_free = |namespace: &Name| {
+            quota.nominal_kb(namespace) <= low_watermark(max.namespace)
+                && quota.namespace_bytes(namespace) / 1024 <= low_watermark(namespace_real_kb(max))
+        };
         let has_capacity = quota.total_bytes / 1024 <= low_watermark(max.total)
             && quota.rejected.iter().any(is_free);
         if has_capacity {

@@ -297,3 +297,55 @@ fn total_quota_charges_labels_and_separate_queues() {
     // The chart's memory limit leaves 169 MiB for requests.
     assert!(labelled * 169 >= 50_000, "{labelled} per MiB");
 }
+
+/// Returns a ledger with a total quota of 1 MiB, and a quota of `pods` per namespace.
+fn ledger_with_one_mib(pods: usize) -> Ledger {
+    let memory = MemoryBounds {
+        namespace: pods * 2,
+        total: 1024,
+    };
+    Ledger::new(Options {
+        memory,
+        ..options("p")
+    })
+}
+
+/// Submits pods of a namespace that each need a separate queue. Returns how many are tracked.
+fn flood(ledger: &mut Ledger, namespace: &str, pods: u64) -> usize {
+    let before = ledger.requests_len();
+    for number in 1..=pods {
+        let name = format!("{namespace}{number:03}");
+        let mut view = pod(&name, &name);
+        view.namespace = namespace.into();
+        observe(ledger, number, view);
+    }
+    ledger.requests_len() - before
+}
+
+#[test]
+fn one_namespace_leaves_half_of_the_total_quota() {
+    // 150 pods are to 1 MiB as the default 25,000 are to the chart's memory limit.
+    let mut ledger = ledger_with_one_mib(150);
+    let first = flood(&mut ledger, "a", 150);
+    let second = flood(&mut ledger, "b", 150);
+    assert!(first < 150);
+    assert_eq!(first, second);
+}
+
+#[test]
+fn raised_namespace_quota_still_leaves_memory_for_others() {
+    let half = flood(&mut ledger_with_one_mib(150), "a", 999);
+    let mut ledger = ledger_with_one_mib(1_000);
+    let first = flood(&mut ledger, "a", 999);
+    assert!(first * 10 > half * 18, "{first} and {half}");
+    assert!(flood(&mut ledger, "b", 999) > 0);
+}
+
+#[test]
+fn namespace_at_its_real_quota_causes_no_list() {
+    let mut ledger = ledger_with_one_mib(150);
+    ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
+    flood(&mut ledger, "a", 150);
+    let is_list = |effect: &Effect| matches!(effect, Effect::ListRequests { .. });
+    assert!(!effects(&mut ledger).iter().any(is_list));
+}
