@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use crate::data::bounds::{REQUEST_KB, TYPICAL_REQUEST_BYTES};
-use crate::data::{About, MemoryBounds, Name, RequestView, Uid};
+use crate::data::{About, Ask, LimitKey, MemoryBounds, Name, RequestView, Uid};
 use crate::messages::{Cause, EventMessage};
-use crate::request::Footprint;
+use crate::request::{Footprint, PhaseKind, Request};
 
 /// The sums of the footprints of all tracked requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,6 +28,8 @@ pub(super) struct MemoryQuota {
     queues: BTreeMap<u64, usize>,
     /// Namespaces in which a request was rejected for exceeding a quota.
     rejected: BTreeSet<Name>,
+    /// Limits whose pod label the current command has added, changed or removed.
+    relabelled: BTreeSet<LimitKey>,
 }
 
 impl MemoryQuota {
@@ -110,6 +112,19 @@ fn subtract<K: Ord>(sums: &mut BTreeMap<K, usize>, key: &K, amount: usize) {
     }
 }
 
+/// Returns `true` if the request mentions one of these limits.
+fn mentions_any(view: &RequestView, keys: &BTreeSet<LimitKey>) -> bool {
+    match &view.ask {
+        Ask::Wants(wants) => wants.mentions.iter().any(|it| keys.contains(&it.limit)),
+        Ask::Bad(_) => false,
+    }
+}
+
+/// Returns `true` if the request has no lease, and no grant or abort in progress.
+fn can_untrack(request: &Request) -> bool {
+    request.is_waiting() && request.phase_kind() == PhaseKind::Waiting && request.held().is_empty()
+}
+
 impl Ledger {
     /// Replaces a request's charge with that for its latest version.
     pub(super) fn charge_memory(&mut self, uid: &Uid) {
@@ -122,6 +137,46 @@ impl Ledger {
                 .refund(&view.namespace, request.footprint());
             self.memory_quota.charge(&view.namespace, footprint);
             request.set_footprint(footprint);
+        }
+    }
+
+    /// Records that a limit's pod label has changed, which determines the queues of its requests.
+    pub(super) fn record_pod_label_change(&mut self, key: &LimitKey) {
+        if self.has_quota() {
+            self.memory_quota.relabelled.insert(key.clone());
+        }
+    }
+
+    /// Charges the requests for limits whose pod label has changed as if they arrived now, oldest
+    /// first. Those that no longer fit are not tracked.
+    ///
+    /// This scans all requests once per command, because a follower has no index of them.
+    pub(super) fn recharge_memory(&mut self) {
+        if self.memory_quota.relabelled.is_empty() {
+            return;
+        }
+        let relabelled = std::mem::take(&mut self.memory_quota.relabelled);
+
+        let mut refunded = Vec::new();
+        for (uid, request) in &mut self.requests {
+            let view = request.view();
+            if mentions_any(view, &relabelled) {
+                // Requests that must remain tracked are charged first.
+                refunded.push((can_untrack(request), view.arrival, uid.clone()));
+                self.memory_quota
+                    .refund(&view.namespace, request.footprint());
+                request.set_footprint(Footprint::default());
+            }
+        }
+        refunded.sort();
+
+        for (is_optional, _, uid) in refunded {
+            let view = self.requests.get(&uid).map(|it| it.view().clone());
+            if is_optional && view.is_some_and(|view| !self.admit_request(&view)) {
+                self.forget(&uid);
+            } else {
+                self.charge_memory(&uid);
+            }
         }
     }
 

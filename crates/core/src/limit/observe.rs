@@ -36,6 +36,7 @@ impl Limit {
         let cached = self.object();
         let is_same = cached.is_some_and(|cached| cached.uid == object.uid);
         delta.is_replaced = !is_same;
+        delta.pod_label = cached.and_then(pod_label_of) != pod_label_of(object);
         delta.is_reshaped = !is_same
             || cached.and_then(family_of) != family_of(object)
             || cached.and_then(owner_of) != owner_of(object)
@@ -199,6 +200,7 @@ impl Limit {
         let mut delta = LimitDelta {
             is_replaced: true,
             is_reshaped: true,
+            pod_label: self.object().and_then(pod_label_of).is_some(),
             affects_all: true,
             family_names: self.is_named_family(),
             ..LimitDelta::default()
@@ -242,6 +244,10 @@ fn units_outside(object: &LimitObject) -> Option<Units> {
 
 fn family_of(object: &LimitObject) -> Option<&Option<FamilySpec>> {
     object.spec.read().map(|spec| &spec.family)
+}
+
+fn pod_label_of(object: &LimitObject) -> Option<&Name> {
+    family_of(object)?.as_ref().map(|family| &family.label)
 }
 
 fn admits_of(object: &LimitObject) -> Option<&Admits> {

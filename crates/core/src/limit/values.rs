@@ -187,6 +187,8 @@ pub(crate) struct LimitDelta {
     pub(crate) is_replaced: bool,
     /// Whether requests that name this limit may now resolve to a different limit.
     pub(crate) is_reshaped: bool,
+    /// Whether the limit became or ceased to be a family, or its pod label changed.
+    pub(crate) pod_label: bool,
     /// Whether the limit entered or left quarantine.
     pub(crate) quarantine: bool,
     /// Whether an operator's quarantine changed. The change also applies to the worker limits.

@@ -349,3 +349,48 @@ fn namespace_at_its_real_quota_causes_no_list() {
     let is_list = |effect: &Effect| matches!(effect, Effect::ListRequests { .. });
     assert!(!effects(&mut ledger).iter().any(is_list));
 }
+
+/// Returns which of 150 pods with separate workers a ledger tracks, if their family appears after
+/// this many of them.
+fn tracked_with_family_after(pods: u64, is_leader: bool) -> Vec<Uid> {
+    let mut spec = limit_spec(1);
+    spec.family = Some(FamilySpec {
+        label: "team".into(),
+        overrides: [].into(),
+        workers_max: 10,
+        idle: Span::seconds(600),
+    });
+    let family = server::created(limit("gpu"), "uid-gpu".into(), Version(1), spec);
+
+    let mut ledger = ledger_with_one_mib(150);
+    if is_leader {
+        ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
+    }
+    for number in 0..=150 {
+        if number > 0 {
+            // The UIDs sort in the opposite order of arrival.
+            let name = format!("p{}", 999 - number);
+            let mut view = pod(&name, "gpu=1");
+            view.labels = Labels::new([("team", name.as_str())]).into();
+            view.arrival = Micros(number);
+            observe(&mut ledger, number, view);
+        }
+        if number == pods {
+            ledger.handle(Now::default(), Command::LimitSeen(Box::new(family.clone())));
+        }
+        effects(&mut ledger);
+    }
+    assert_eq!(audit::audit(&ledger), []);
+    ledger.requests.keys().cloned().collect()
+}
+
+#[test]
+fn pods_that_precede_their_family_are_charged_like_later_ones() {
+    for is_leader in [false, true] {
+        let expected = tracked_with_family_after(0, is_leader);
+        assert!((20..150).contains(&expected.len()));
+        for pods in [20, 150] {
+            assert_eq!(tracked_with_family_after(pods, is_leader), expected);
+        }
+    }
+}
