@@ -16,6 +16,7 @@ use super::rng::Rng;
 use super::rules::Rules;
 use super::seeded_bugs::{SeededBug, shorten_lease};
 use super::server::Server;
+use crate::data::NamespaceLabels;
 
 /// The initial server time.
 const START_TIME: Micros = Micros(1_000_000_000_000);
@@ -44,8 +45,9 @@ pub(crate) struct Controller {
 
 /// The server, its controllers and the fault configuration.
 #[derive(Default)]
-pub(crate) struct Harness {
-    pub(crate) server: Server,
+pub struct Harness {
+    /// The API server.
+    pub server: Server,
     pub(crate) controllers: Vec<Controller>,
     pub(crate) tick: u64,
     pub(crate) rng: Rng,
@@ -71,6 +73,10 @@ pub(crate) struct Harness {
     pub(crate) bug: Option<SeededBug>,
     /// Holders whose leases make the server reject a status, by a rule unknown to the controllers.
     pub(crate) rejected_holders: Vec<Uid>,
+    /// The bug that is seeded in each controller's ledger, if any.
+    ledger_bug: Option<LedgerBug>,
+    /// The labels of the namespaces, which a controller reads when it starts.
+    namespaces: NamespaceLabels,
     starts: u64,
 }
 
@@ -106,6 +112,24 @@ impl Harness {
         harness
     }
 
+    /// Creates a harness with one controller, whose concurrent requests reach the server in any
+    /// order, but never fail.
+    pub fn reordering(seed: u64, bug: Option<LedgerBug>, namespaces: NamespaceLabels) -> Self {
+        let mut harness = Self {
+            ledger_bug: bug,
+            namespaces,
+            ..Self::new(seed, u64::MAX, 0)
+        };
+        let controller = harness.start();
+        harness.controllers.push(controller);
+        harness
+    }
+
+    /// Returns the ledger of the first controller.
+    pub fn ledger(&self) -> &Ledger {
+        &self.controllers[0].ledger
+    }
+
     /// Returns a copy of the cluster with one new controller, and without faults.
     pub(crate) fn restarted(&self) -> Self {
         let mut copy = Self {
@@ -136,8 +160,9 @@ impl Harness {
     /// Starts a controller, which lists all objects and becomes the leader.
     pub(crate) fn start(&mut self) -> Controller {
         self.starts += 1;
-        let id = match self.bug {
-            Some(SeededBug::IdsRepeat) => "p".to_owned(),
+        let id = match (self.bug, self.ledger_bug) {
+            (Some(SeededBug::IdsRepeat), _) => "p".to_owned(),
+            (_, Some(bug)) => format!("{}{}", bug.process(), self.starts),
             _ => format!("p{}", self.starts),
         };
         let mut ledger = Ledger::new(options(&id));
@@ -170,6 +195,10 @@ impl Harness {
 
     fn list(&self, ledger: &mut Ledger) {
         let now = self.now();
+        for (name, labels) in self.namespaces.clone() {
+            let labels = Some(labels);
+            ledger.handle(now, Command::NamespaceSeen { name, labels });
+        }
         for kind in [LimitKind::Limit, LimitKind::Lock] {
             let objects = self.server.limits.values().filter(|it| it.key.kind == kind);
             let command = Command::LimitsListed {
@@ -197,7 +226,7 @@ impl Harness {
 
     /// Crashes a controller and replaces it with a new one. Writes sent by the old one may still
     /// arrive.
-    pub(crate) fn crash(&mut self, index: usize) {
+    pub fn crash(&mut self, index: usize) {
         let fresh = self.start();
         let old = std::mem::replace(&mut self.controllers[index], fresh);
         let writes = old.outbox.into_iter().filter(is_write).chain(old.late);
@@ -205,7 +234,7 @@ impl Harness {
     }
 
     /// Advances all clocks.
-    pub(crate) fn advance(&mut self, milliseconds: u64) {
+    pub fn advance(&mut self, milliseconds: u64) {
         self.tick += milliseconds;
         self.server.clock = Micros(self.server.clock.0 + milliseconds * 1000);
         let now = self.now();
@@ -390,7 +419,7 @@ impl Harness {
     }
 
     /// Delivers messages until none remain. Panics on a livelock.
-    pub(crate) fn drain(&mut self) {
+    pub fn drain(&mut self) {
         for _ in 0..DRAIN_STEPS_MAX {
             if !self.step() {
                 return;

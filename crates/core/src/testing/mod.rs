@@ -11,7 +11,7 @@ pub(crate) mod claim_helpers;
 pub(crate) mod cost;
 mod coverage;
 pub mod describe;
-pub(crate) mod harness;
+pub mod harness;
 pub(crate) mod helpers;
 mod name_actors;
 pub mod random;
@@ -110,7 +110,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
 }
 
 /// Returns a newly created claim for `slots`, with a twenty-second lease.
-pub(crate) fn claim(name: &str, slots: &str) -> RequestView {
+pub fn claim(name: &str, slots: &str) -> RequestView {
     let pod = pod(name, slots);
     let claim = ClaimView {
         lease: Some(Span::seconds(20)),

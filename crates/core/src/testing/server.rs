@@ -201,7 +201,7 @@ impl Server {
     }
 
     /// Terminates a pod as its kubelet would, or releases a claim as its holder would.
-    pub(crate) fn terminate(&mut self, uid: &Uid) {
+    pub fn terminate(&mut self, uid: &Uid) {
         let mut view = self.pods[uid].clone();
         match &view.claim {
             Some(claim) if claim.release => {}
@@ -356,7 +356,7 @@ impl Server {
 
     /// Renews a claim, advancing its sequence number by `step` and the end of a hold by as many
     /// seconds. Has no effect on the claim if the CRD rules forbid the renewal.
-    pub(crate) fn renew_claim(&mut self, uid: &Uid, step: u64) {
+    pub fn renew_claim(&mut self, uid: &Uid, step: u64) {
         self.write_claim(uid, |claim| {
             let renews = !claim.release && !claim.phase.is_final();
             let step = if renews { step } else { 0 };

@@ -5,6 +5,7 @@
 
 mod limits;
 mod liveness;
+mod manual;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};

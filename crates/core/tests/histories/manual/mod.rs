@@ -1,0 +1,112 @@
+//! Checks the ledger against the model of the manual (`tests/manual`).
+//!
+//! A round's actions all reach the server before the controller observes the first, and its requests
+//! arrive in any order. To replay one history, set `SLUICE_SEED`.
+
+mod cluster;
+mod objects;
+
+use std::collections::BTreeMap;
+
+use cluster::Cluster;
+use sluice_core::LedgerBug;
+use sluice_core::testing::by_tier;
+use sluice_manual::{Action, Generator, Model, ROUND_SECONDS, Rule, Scope, Violation};
+
+const ROUNDS: usize = 40;
+/// The interval between observations.
+const TICK_SECONDS: u64 = 2;
+
+/// The first violations in a history, and the actions that led to them.
+struct Failure {
+    violations: Vec<Violation>,
+    log: Vec<String>,
+}
+
+struct History {
+    generator: Generator,
+    model: Model,
+    cluster: Cluster,
+    log: Vec<String>,
+}
+
+impl History {
+    fn apply(&mut self, actions: Vec<Action>) {
+        for action in actions {
+            self.model.apply(&action);
+            self.cluster.apply(&action);
+            self.log.push(action.to_string());
+        }
+    }
+
+    fn round(&mut self) -> Vec<Violation> {
+        let change = self.generator.change(&self.model);
+        self.apply(change);
+        let traffic = self.generator.traffic(&self.model);
+        self.apply(traffic);
+        if self.generator.restarts() {
+            self.log.push("restart".to_owned());
+            self.cluster.restart();
+        }
+
+        for elapsed in (0..=ROUND_SECONDS).step_by(TICK_SECONDS as usize) {
+            if elapsed > 0 {
+                self.model.advance(TICK_SECONDS);
+                self.cluster.advance(TICK_SECONDS);
+            }
+            let violations = self.model.observe(&self.cluster.settle());
+            if !violations.is_empty() {
+                return violations;
+            }
+        }
+        self.model.check_at_rest(&self.cluster.statuses())
+    }
+}
+
+fn run(seed: u64, bug: Option<LedgerBug>) -> Result<(), Failure> {
+    let mut history = History {
+        generator: Generator::new(seed, Scope::Everything),
+        model: Model::default(),
+        cluster: Cluster::new(seed, bug),
+        log: Vec::new(),
+    };
+    let manifests = history.generator.install();
+    history.apply(manifests);
+    history.cluster.settle();
+
+    for _ in 0..ROUNDS {
+        let violations = history.round();
+        let statuses = history.cluster.describe();
+        history.log.push(format!("=> {statuses}"));
+        if !violations.is_empty() {
+            let mut log = history.log;
+            log.extend(history.cluster.latest_writes());
+            return Err(Failure { violations, log });
+        }
+    }
+    Ok(())
+}
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
+#[test]
+fn ledger_follows_the_manual() {
+    if let Some(seed) = number("SLUICE_SEED") {
+        if let Err(failure) = run(seed, None) {
+            panic!("{}\n{}", failure.log.join("\n"), failure.violations[0]);
+        }
+        return;
+    }
+
+    let mut failures: BTreeMap<Rule, Vec<String>> = BTreeMap::new();
+    for seed in 0..number("SLUICE_SEEDS").unwrap_or(by_tier(6, 150)) {
+        if let Err(Failure { violations, .. }) = run(seed, None) {
+            let line = format!("SLUICE_SEED={seed}: {}", violations[0]);
+            failures.entry(violations[0].rule).or_default().push(line);
+        }
+    }
+    let lines: Vec<String> = failures.into_values().flatten().collect();
+    assert!(lines.is_empty(), "{}", lines.join("\n"));
+}

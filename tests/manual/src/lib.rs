@@ -1,0 +1,36 @@
+//! A reference model of the manual: what must start, wait and be counted.
+//!
+//! The model derives its expectations from manifests, requests and labels. It never reads them from
+//! a status, a worker's spec or a grant record, and it shares no code with the product. Quotations
+//! are from `docs/concepts.md`, unless they name another page.
+//!
+//! | read | for |
+//! |---|---|
+//! | `manifests.rs` | which limit serves a request, and its size |
+//! | `holder.rs` | where a running holder counts |
+//! | `verdict.rs` | whether a request may start |
+//! | `checks.rs` | the three checks |
+//! | `generate.rs` | the random histories |
+//!
+//! A driver passes each [`Action`] to the [`Model`] and to a cluster, and reports what it observes.
+//! `crates/core/tests/histories/manual` drives the ledger, and `tests/it/scenarios/manual.rs` a real
+//! control plane.
+//!
+//! The model assumes that a round makes one change, which the controller observes before that
+//! round's requests, and that holders terminate cleanly. It does not check the order of a queue.
+
+mod action;
+mod bucket;
+mod checks;
+mod generate;
+mod holder;
+mod manifests;
+mod model;
+mod request;
+mod verdict;
+
+pub use action::Action;
+pub use checks::{Rule, State, Status, Violation};
+pub use generate::{Generator, ROUND_SECONDS, Scope};
+pub use model::Model;
+pub use request::{Amount, Entry, GUEST_LABEL, IfMissing, Key, Kind, Namespace, Request};
