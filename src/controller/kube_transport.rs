@@ -331,13 +331,21 @@ impl Transport for KubeTransport {
             }
             ChildWrite::Update {
                 uid,
-                version,
+                generation,
+                parent_generation,
                 is_lost,
                 family,
                 spec,
                 ..
             } => {
-                let operations = translate::child_patch(uid, *version, *is_lost, family, spec);
+                let operations = translate::child_patch(
+                    uid,
+                    *generation,
+                    *parent_generation,
+                    *is_lost,
+                    family,
+                    spec,
+                );
                 self.patch(&at, Subresource::Main, &operations)
                     .await
                     .map(Some)

@@ -90,13 +90,17 @@ pub fn write_child(
         (
             ChildWrite::Update {
                 uid,
-                version: read,
+                generation,
+                parent_generation,
                 family,
                 spec,
                 ..
             },
             Some(object),
-        ) if object.uid == uid && object.version == read => {
+        ) if object.uid == uid
+            && object.generation == generation
+            && object.owner.as_ref().map(|it| it.generation) == Some(parent_generation) =>
+        {
             object.owner = Some(owner(family));
             if object.spec.read() != Some(&spec) {
                 object.generation = object.generation.saturating_add(1);

@@ -8,7 +8,7 @@ use crate::api::{names, slot_names, worker};
 use crate::convert::api_decay;
 use crate::ledger::{
     Admits, FamilyRef, LimitKey, LimitSpec, Mode, Name, NamedSlots, Operator, Order, ReleasePolicy,
-    Requirement, Sharing, Span, Uid, Version,
+    Requirement, Sharing, Span, Uid,
 };
 
 /// Returns the manifest for a new derived limit.
@@ -50,20 +50,26 @@ fn owners(family: &FamilyRef) -> Value {
     }])
 }
 
-/// Returns a patch that updates the spec of a derived limit, conditional on its uid and version.
+/// Returns a patch that updates the spec of a derived limit, conditional on its uid, its generation
+/// and the family generation of its last update.
 ///
 /// Labels and annotations added by operators are preserved. If the limit was restored from a backup
 /// without its owner reference (`is_lost`), the patch adds the reference again.
 pub fn child_patch(
     uid: &Uid,
-    version: Version,
+    generation: i64,
+    parent_generation: i64,
     is_lost: bool,
     family: &FamilyRef,
     spec: &LimitSpec,
 ) -> Vec<PatchOperation> {
     let mut operations = vec![
         test("/metadata/uid", json!(uid.as_str())),
-        test("/metadata/resourceVersion", json!(version.0.to_string())),
+        test("/metadata/generation", json!(generation)),
+        test(
+            &annotation_path(names::PARENT_GENERATION),
+            json!(parent_generation.to_string()),
+        ),
         add(
             &annotation_path(names::PARENT_GENERATION),
             json!(family.generation.to_string()),

@@ -313,14 +313,16 @@ pub enum ChildWrite {
         /// The desired spec.
         spec: LimitSpec,
     },
-    /// Updates the limit's spec.
+    /// Updates the limit's spec. It ignores the resource version, so status writes cannot stall it.
     Update {
         /// The key of the derived limit.
         limit: LimitKey,
         /// The UID of its incarnation.
         uid: Uid,
-        /// The expected resource version.
-        version: Version,
+        /// The expected generation of the limit.
+        generation: i64,
+        /// The expected family generation of its last update.
+        parent_generation: i64,
         /// Whether the limit was restored without its owner reference, which this write adds back.
         is_lost: bool,
         /// The owning family.

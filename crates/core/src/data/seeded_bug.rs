@@ -31,10 +31,12 @@ pub enum LedgerBug {
     ServicesIgnored,
     /// A request keeps its worker active while it waits for another full family.
     WorkersNeverYield,
+    /// A worker grants by its own spec, whatever its family prescribes.
+    WorkerSpecTrusted,
 }
 
 impl LedgerBug {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::ChangeNotRecalled,
         Self::WaitNotRecalled,
         Self::AllotmentsNotMarked,
@@ -48,6 +50,7 @@ impl LedgerBug {
         Self::NoTurns,
         Self::ServicesIgnored,
         Self::WorkersNeverYield,
+        Self::WorkerSpecTrusted,
     ];
 
     /// Returns the process ID that enables this bug, so that no public configuration needs a field

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
-use crate::data::{LimitKey, Uid, sum};
+use crate::data::{LedgerBug, LimitKey, Uid, sum};
 use crate::limit::Violation;
 use crate::request::PhaseKind;
 
@@ -50,9 +50,23 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
     }
 
     audit_indexes(ledger, &mut violations);
+    audit_inheritance(ledger, &mut violations);
     audit_history(ledger, &mut violations);
     let finding = |(invariant, what)| Finding { invariant, what };
     violations.into_iter().map(finding).collect()
+}
+
+/// Checks that every change of a family has reached its workers.
+fn audit_inheritance(ledger: &Ledger, violations: &mut Vec<Violation>) {
+    if ledger.context.has_bug(LedgerBug::WorkerSpecTrusted) {
+        return;
+    }
+    let limits = &ledger.context.limits;
+    for key in limits.keys() {
+        if !limits.is_inheritance_current(key) {
+            violations.push((0, format!("{key} has missed a change of its family")));
+        }
+    }
 }
 
 /// Checks the usage that the history reports against the leases.

@@ -216,7 +216,7 @@ impl Ledger {
         suppressed.retain(|key, _| limits.get(key).is_some());
         let keys: Vec<LimitKey> = suppressed.keys().cloned().collect();
         for key in keys {
-            if self.context.limits.existing(&key).is_none() {
+            if self.context.limits.requestable(&key).is_none() {
                 continue;
             }
             let waiting = self.context.queues.waiting(&key);

@@ -1,14 +1,14 @@
 //! Limit families, which have one limit per worker (docs/internals/design.md, section 6).
 //!
 //! A worker is first registered in the family's status (`worker_admission.rs`). Its limit is then
-//! created, kept in sync with the family's spec, and deleted once idle (`limit/worker.rs`). In every
-//! other respect a worker limit is an ordinary limit: it shares the code for recounts, grants and
-//! accounting.
+//! created, kept in sync with the family's spec, and deleted once idle (`limit/worker.rs`). It grants
+//! only while it is in sync (`limit/standing.rs`). In every other respect a worker limit is an
+//! ordinary limit: it shares the code for recounts, grants and accounting.
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::{Effect, FamilyRef, LimitKey, LimitState, Span, sum};
-use crate::limit::{ChildAction, DesiredWorker, FamilyTotals, Limit, StaleReason};
+use crate::data::{Effect, LedgerBug, LimitKey, LimitState, Name, Span, Version, sum};
+use crate::limit::{ChildAction, FamilyTotals, Limit, StaleReason, Standing};
 use crate::messages::EventMessage;
 
 /// Idle timeout of a worker limit whose family no longer exists.
@@ -64,42 +64,32 @@ impl Ledger {
     /// Creates missing limits for registered workers, and updates specs that have drifted from the
     /// family's.
     pub(super) fn reconcile_workers(&mut self, key: &LimitKey) {
-        let Some(limit) = self.context.limits.get(key) else {
+        let limits = &self.context.limits;
+        let Some(family) = limits.get(key) else {
             return;
         };
-        let Some(object) = limit.object() else {
-            return;
-        };
-        let Some(spec) = limit.spec() else {
-            return;
-        };
-        if spec.family.is_none() || object.deleting {
+        if limits.family(key).is_none() || family.is_deleting() {
             return;
         }
 
-        let family = FamilyRef {
-            name: key.name.clone(),
-            uid: object.uid.clone(),
-            generation: object.generation,
-            units: spec.capacity,
-            manual_units: None,
-            is_overridden: false,
-        };
-        let spec = spec.clone();
-        let status = limit.status();
-        let workers = status.map(|it| it.workers.clone()).unwrap_or_default();
+        let registered = family.status().map(|status| status.workers.clone());
+        let mut workers = registered.unwrap_or_default();
+        // An outdated worker blocks its requests, so it is updated even if it is not registered.
+        for (worker, limit) in limits.workers(key) {
+            if limit.standing() == Standing::Outdated {
+                workers.extend(worker.worker_in(key).map(Name::from));
+            }
+        }
+
         for worker in workers {
             let worker_key = key.child(&worker);
             let is_needed = self.is_needed(&worker_key);
-            let now = self.context.now.tick;
-            let limit = self.context.limits.get_or_insert(&worker_key);
-            let overrides = spec.family.as_ref().map(|it| &it.overrides);
-            let desired = DesiredWorker {
-                spec: spec.for_worker(&worker),
-                is_overridden: overrides.is_some_and(|it| it.contains_key(&worker)),
-                is_needed,
+            let limits = &mut self.context.limits;
+            let Some(desired) = limits.get(key).and_then(|it| it.prescribe(&worker)) else {
+                return;
             };
-            let action = limit.reconcile_worker(&family, desired, now);
+            let limit = limits.get_or_insert(&worker_key);
+            let action = limit.reconcile_worker(desired, is_needed, self.context.now.tick);
             if let ChildAction::Wait(at) = action {
                 self.work_queue.wake(at, Timer::Limit(key.clone()));
             }
@@ -107,6 +97,18 @@ impl Ledger {
         }
         self.evict_idle_workers(key);
         self.emit_unmatched_setting(key);
+    }
+
+    /// Checks that the version that a write of a worker limit produced has the requested spec.
+    pub(super) fn verify_worker_write(&mut self, key: &LimitKey, written: Version) {
+        let limits = &mut self.context.limits;
+        let family = key.parent().and_then(|(family, _)| limits.get(&family));
+        let generation = family.and_then(Limit::object).map(|it| it.generation);
+        if let Some(generation) = generation
+            && let Some(limit) = limits.get_mut(key)
+        {
+            limit.reject_if_altered(written, generation, self.context.now.tick);
+        }
     }
 
     /// Emits one event per generation about an override or pod label that matches no pod.
@@ -125,8 +127,16 @@ impl Ledger {
     pub(super) fn delete_if_idle(&mut self, key: &LimitKey) {
         let limits = &self.context.limits;
         let family = key.parent().and_then(|(family, _)| limits.family(&family));
-        let idle_timeout = family.map_or(ORPHAN_IDLE_TIMEOUT, |family| family.idle);
-        let is_needed = self.is_needed(key);
+        let standing = limits.get(key).map(Limit::standing).unwrap_or_default();
+        let idle_timeout = match family {
+            Some(family) => family.idle,
+            None if standing == Standing::Former => Span(0),
+            None => ORPHAN_IDLE_TIMEOUT,
+        };
+        // A worker without its family grants nothing, so waiting requests do not retain it.
+        let has_family = matches!(standing, Standing::Current | Standing::Outdated);
+        let is_needed = has_family && self.is_needed(key);
+
         let now = self.context.now.tick;
         if let Some(limit) = self.context.limits.get_mut(key) {
             let was_idle = limit.idle_since().is_some();
@@ -164,27 +174,14 @@ impl Ledger {
         }
     }
 
-    /// Stops or resumes grants on worker limits that lack the slot names of their family.
-    pub(super) fn propagate_family_names(&mut self, family: &LimitKey) {
-        for key in self.context.limits.propagate_family_names(family) {
-            self.work_queue.limit(&key);
-            self.enqueue_requests_of(&key);
+    /// Stops or resumes grants on the worker limits that a change of this limit affects.
+    pub(super) fn update_inheritance(&mut self, key: &LimitKey) {
+        if self.context.has_bug(LedgerBug::WorkerSpecTrusted) {
+            return;
         }
-    }
-
-    /// Propagates the start or end of a family's manual quarantine to its worker limits.
-    pub(super) fn propagate_quarantine(&mut self, family: &LimitKey) {
-        let workers = self.context.limits.workers(family);
-        let keys: Vec<LimitKey> = workers.map(|(key, _)| key.clone()).collect();
-        for key in keys {
-            let limits = &self.context.limits;
-            let object = limits.get(&key).and_then(|limit| limit.object());
-            let reason = object.and_then(|object| limits.family_quarantine(object));
-            let limit = self.context.limits.get_mut(&key);
-            if limit.is_some_and(|limit| limit.set_family_quarantine(reason)) {
-                self.work_queue.limit(&key);
-                self.enqueue_requests_of(&key);
-            }
+        for key in self.context.limits.update_inheritance(key) {
+            self.enqueue_limit(&key);
+            self.invalidate_references(&key);
         }
     }
 }

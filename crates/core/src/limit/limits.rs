@@ -1,10 +1,10 @@
 //! The map of all limits and locks, with lookups between families and their worker limits.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use super::Limit;
-use crate::data::{FamilySpec, LimitKey, LimitObject, Name, Owner, Uid};
+use super::standing::Inherited;
+use super::{Limit, Standing};
+use crate::data::{FamilySpec, LimitKey, LimitSpec, Name, Owner, Uid};
 use crate::messages::Cause;
 
 /// Limits and locks that exist, or that a request names.
@@ -87,6 +87,23 @@ impl Limits {
         self.get(key).filter(|limit| limit.exists())
     }
 
+    /// Returns the limit that a waiting request finds under this key. A former worker counts as
+    /// missing.
+    pub(crate) fn requestable(&self, key: &LimitKey) -> Option<&Limit> {
+        self.existing(key)
+            .filter(|limit| limit.standing() != Standing::Former)
+    }
+
+    /// Returns the spec that applies to a limit, which for an outdated worker is its family's.
+    pub(crate) fn authoritative_spec(&self, key: &LimitKey) -> Option<&LimitSpec> {
+        let limit = self.get(key)?;
+        if limit.standing() != Standing::Outdated {
+            return limit.spec();
+        }
+        let (family, _) = key.parent()?;
+        self.get(&family)?.spec().or(limit.spec())
+    }
+
     /// Returns the uid of the object with this key.
     pub(crate) fn uid(&self, key: &LimitKey) -> Option<&Uid> {
         Some(&self.get(key)?.object()?.uid)
@@ -128,27 +145,33 @@ impl Limits {
         range.filter(move |(key, _)| key.worker_in(family).is_some())
     }
 
-    /// Tells a worker limit whether its family has slot names.
-    pub(crate) fn inherit_family_names(&mut self, worker: &LimitKey) {
-        let family = worker.parent().and_then(|(family, _)| self.get(&family));
-        let has_names = family.is_some_and(Limit::is_named_family);
-        if let Some(limit) = self.get_mut(worker) {
-            limit.set_family_has_names(has_names);
+    /// Recomputes what a limit and its workers inherit. Returns the limits for which that changed.
+    pub(crate) fn update_inheritance(&mut self, key: &LimitKey) -> Vec<LimitKey> {
+        let keys = self.workers(key).map(|(worker, _)| worker).chain([key]);
+        let outdated = keys.filter(|key| !self.is_inheritance_current(key));
+        let outdated: Vec<LimitKey> = outdated.cloned().collect();
+
+        for key in &outdated {
+            let inherited = self.inheritance(key).unwrap_or_default();
+            if let Some(limit) = self.get_mut(key) {
+                limit.inherited = inherited;
+                limit.worker.forget_rejection();
+            }
         }
+        outdated
     }
 
-    /// Tells all worker limits of `family` whether it has slot names. Returns those for which that
-    /// changed.
-    pub(crate) fn propagate_family_names(&mut self, family: &LimitKey) -> Vec<LimitKey> {
-        let has_names = self.get(family).is_some_and(Limit::is_named_family);
-        let changed = self
-            .0
-            .range_mut(family.worker_range())
-            .filter_map(|(key, limit)| {
-                let is_worker = key.worker_in(family).is_some();
-                (is_worker && limit.set_family_has_names(has_names)).then(|| key.clone())
-            });
-        changed.collect()
+    /// Returns `true` if a limit has what it inherits from the cached version of its family.
+    pub(crate) fn is_inheritance_current(&self, key: &LimitKey) -> bool {
+        let inherited = self.inheritance(key).unwrap_or_default();
+        self.get(key)
+            .is_none_or(|limit| limit.inherited == inherited)
+    }
+
+    fn inheritance(&self, key: &LimitKey) -> Option<Inherited> {
+        let limit = self.get(key).filter(|limit| limit.is_worker_limit())?;
+        let (parent, worker) = key.parent()?;
+        Some(limit.inherit_from(self.get(&parent), &worker))
     }
 
     /// Returns the reason why a worker limit that a request needs does not exist.
@@ -171,18 +194,6 @@ impl Limits {
             _ if full => Cause::TooManyWorkers(family.clone()),
             Some(message) => Cause::ChildRefused(key.clone(), message),
             None => Cause::ChildPending(key.clone()),
-        }
-    }
-
-    /// Returns the reason an operator gave for quarantining the family of this worker limit.
-    pub(crate) fn family_quarantine(&self, worker: &LimitObject) -> Option<Arc<str>> {
-        let owner = &worker.owner.as_ref()?.uid;
-        let (family, _) = worker.key.parent()?;
-        let family = self.get(&family)?.object()?;
-        if family.uid == *owner {
-            family.set_aside.clone()
-        } else {
-            None
         }
     }
 }

@@ -21,6 +21,7 @@
 //! | `share.rs` | per-namespace bounds |
 //! | `quarantine.rs` | why a limit has stopped granting |
 //! | `family.rs` | what the leader caches about a family |
+//! | `standing.rs` | whether a worker has the spec that its family prescribes |
 //! | `worker.rs` | creating, updating and deleting worker limits |
 //!
 //! Slots are never counted from memory alone. `held` indexes a status that came from the server,
@@ -49,6 +50,7 @@ mod quarantine;
 mod rate;
 mod settling;
 mod share;
+mod standing;
 mod status_diff;
 mod tokens;
 mod values;
@@ -62,6 +64,7 @@ pub(crate) use audit::Violation;
 pub(crate) use limits::Limits;
 pub(crate) use live_read::StaleReason;
 pub(crate) use observed::{Deletion, Observation, Revision, Update, Verdict};
+pub(crate) use standing::Standing;
 pub(crate) use values::{
     Applied, ChildAction, ConfirmedState, DesiredWorker, FamilyTotals, LimitDelta, NewLease,
     NextWrite, ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
@@ -72,6 +75,7 @@ use family::FamilyState;
 use live_read::LiveRead;
 use observed::Observed;
 use rate::LeakyBucket;
+use standing::Inherited;
 use worker::WorkerState;
 use write::InFlightWrite;
 use write_state::WriteState;
@@ -121,6 +125,8 @@ pub(crate) struct Limit {
     last_conditions: Option<SentConditions>,
     /// State used only by worker limits.
     worker: WorkerState,
+    /// The state that a worker limit derives from its family.
+    inherited: Inherited,
     /// State used only by families.
     family: FamilyState,
     /// Requests to reconcile when this limit changes.
@@ -154,6 +160,7 @@ impl Limit {
             suspended: false,
             last_conditions: None,
             worker: WorkerState::default(),
+            inherited: Inherited::default(),
             family: FamilyState::default(),
             named_by: BTreeSet::new(),
             settling: BTreeMap::new(),
@@ -215,7 +222,9 @@ impl Limit {
 
     /// Returns `true` if leaseless grants, made because the limit is Disabled, are still valid.
     pub(crate) fn lets_through(&self) -> bool {
-        self.is_disabled() && self.manual_quarantine().is_none()
+        self.is_disabled()
+            && self.manual_quarantine().is_none()
+            && self.standing() == Standing::Current
     }
 
     /// Returns `true` if any controller has written the status.
@@ -260,6 +269,7 @@ impl Limit {
             && self.quarantine().is_none()
             && !self.is_deleting()
             && !self.lacks_names()
+            && self.standing() == Standing::Current
     }
 
     /// Returns `true` if an operator has released this holder, because it has terminated or its
@@ -334,7 +344,10 @@ impl Limit {
 
     /// Returns `true` if something outside the spec prevents a client from reusing its lease.
     pub(crate) fn forbids_reuse(&self, uid: &Uid) -> bool {
-        self.has_unusable_names(uid) || self.is_deleting() || self.quarantine().is_some()
+        self.has_unusable_names(uid)
+            || self.is_deleting()
+            || self.quarantine().is_some()
+            || self.standing() != Standing::Current
     }
 
     /// Requests a status write that sets `open`. Pods are let through uncounted only after that

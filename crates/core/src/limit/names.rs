@@ -65,19 +65,7 @@ impl Limit {
 
     /// Returns `true` if the limit must assign names, but its spec has none.
     pub(super) fn lacks_names(&self) -> bool {
-        self.has_lost_names() || self.worker.family_has_names && !self.is_named()
-    }
-
-    /// Sets whether this worker limit's family has or had names. Returns `true` if it changed.
-    pub(crate) fn set_family_has_names(&mut self, has_names: bool) -> bool {
-        let has_names = has_names && self.is_worker_limit();
-        std::mem::replace(&mut self.worker.family_has_names, has_names) != has_names
-    }
-
-    /// Returns `true` if this is a family whose worker limits may grant only with names.
-    pub(crate) fn is_named_family(&self) -> bool {
-        self.spec().is_some_and(|spec| spec.family.is_some())
-            && (self.is_named() || self.has_lost_names())
+        self.has_lost_names() || self.inherited.has_lost_names && !self.is_named()
     }
 
     /// Returns the reason why the names prevent a grant of `amount`, regardless of free capacity.

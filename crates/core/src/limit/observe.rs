@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::family::FamilyState;
 use super::names::has_names;
+use super::standing::Inherited;
 use super::{Deletion, Limit, LimitDelta, Observation, RecountPhase, Tombstone, Update, Verdict};
 use crate::data::{
     Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Name, Tick, Uid, Units,
@@ -21,12 +22,10 @@ impl Limit {
 
     /// Applies a new version.
     ///
-    /// Epochs at or above `horizon` are implausible. `family_quarantine` is the reason an operator
-    /// gave for quarantining this limit's family.
+    /// Epochs at or above `horizon` are implausible.
     pub(crate) fn observe(
         &mut self,
         update: Update,
-        family_quarantine: Option<Arc<str>>,
         horizon: Epoch,
         process: &Name,
         now: Tick,
@@ -45,16 +44,14 @@ impl Limit {
 
         // Claims must be resolved again, because a named limit grants only one copy.
         delta.is_reshaped |= self.void_unnamed_grants(object);
-        let was_named_family = self.is_named_family();
+        let had_lost_names = self.has_lost_names();
         if !is_same {
             self.reset_incarnation(&mut delta);
         }
 
         self.reindex(object, &mut delta);
-        self.worker.family_quarantine = family_quarantine;
         let cached = self.object();
-        delta.manual_quarantine =
-            cached.and_then(|cached| cached.set_aside.as_ref()) != object.set_aside.as_ref();
+        let has_new_owner = cached.is_none_or(|cached| cached.owner != object.owner);
         let is_edited = cached.is_none_or(|cached| cached.generation != object.generation);
         let is_touched = is_edited
             || cached.is_none_or(|cached| {
@@ -72,7 +69,8 @@ impl Limit {
         self.validate_epoch(horizon);
         self.worker.is_absent = false;
         self.recompute_usage();
-        delta.family_names = self.is_named_family() != was_named_family;
+        delta.affects_inheritance =
+            is_touched || has_new_owner || !is_same || self.has_lost_names() != had_lost_names;
         delta.quarantine = self.quarantine().is_some() != was_quarantined;
         delta.affects_all = is_touched || delta.is_reshaped || recounted || delta.quarantine;
         delta
@@ -186,7 +184,7 @@ impl Limit {
         self.recount = RecountPhase::Needed;
         self.open_wanted = false;
         self.is_fill_pending = false;
-        self.worker.family_has_names = false;
+        self.inherited = Inherited::default();
         self.worker.idle_since = None;
         self.family = FamilyState::default();
     }
@@ -202,11 +200,10 @@ impl Limit {
             is_reshaped: true,
             pod_label: self.object().and_then(pod_label_of).is_some(),
             affects_all: true,
-            family_names: self.is_named_family(),
+            affects_inheritance: true,
             ..LimitDelta::default()
         };
         self.reset_incarnation(&mut delta);
-        delta.manual_quarantine = self.object().is_some_and(|it| it.set_aside.is_some());
         self.observed.delete(deletion);
 
         // A tombstone without holders is retained only if a request names the limit.

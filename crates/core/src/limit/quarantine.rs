@@ -49,20 +49,12 @@ impl Limit {
     /// Returns the reason an operator gave for quarantining this limit or its family.
     pub(crate) fn manual_quarantine(&self) -> Option<Arc<str>> {
         let own = self.object().and_then(|cached| cached.set_aside.clone());
-        own.or_else(|| self.worker.family_quarantine.clone())
+        own.or_else(|| self.inherited.quarantine.clone())
     }
 
     /// Sets whether the loop guard has suspended this limit.
     pub(crate) fn set_suspended(&mut self, suspended: bool) {
         self.suspended = suspended;
-    }
-
-    /// Sets the reason an operator gave for quarantining this limit's family. Returns `true` if it
-    /// changed.
-    pub(crate) fn set_family_quarantine(&mut self, reason: Option<Arc<str>>) -> bool {
-        let changed = self.worker.family_quarantine != reason;
-        self.worker.family_quarantine = reason;
-        changed
     }
 
     /// Returns a conditions-only write that reports the quarantine, for a status that must not be

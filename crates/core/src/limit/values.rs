@@ -5,19 +5,16 @@ use std::sync::Arc;
 
 use super::Verdict;
 use crate::data::{
-    Attempt, ChildWrite, Epoch, Lease, LimitObject, LimitSpec, Micros, Name, Now, ReusePurpose,
-    StatusWrite, Tick, Token, Uid, Units,
+    Attempt, ChildWrite, Epoch, FamilyRef, Lease, LimitObject, LimitSpec, Micros, Name, Now,
+    ReusePurpose, StatusWrite, Tick, Token, Uid, Units,
 };
 use crate::messages::NameConflict;
 
 /// The desired state of a worker limit, derived from its family.
 #[derive(Debug)]
 pub(crate) struct DesiredWorker {
+    pub(crate) family: FamilyRef,
     pub(crate) spec: LimitSpec,
-    /// Whether the family lists this worker in its `overrides`.
-    pub(crate) is_overridden: bool,
-    /// Whether requests are waiting for the worker or running on it.
-    pub(crate) is_needed: bool,
 }
 
 /// The sums over the workers of a family.
@@ -191,10 +188,8 @@ pub(crate) struct LimitDelta {
     pub(crate) pod_label: bool,
     /// Whether the limit entered or left quarantine.
     pub(crate) quarantine: bool,
-    /// Whether an operator's quarantine changed. The change also applies to the worker limits.
-    pub(crate) manual_quarantine: bool,
-    /// Whether the limit became or ceased to be a named family, which affects its worker limits.
-    pub(crate) family_names: bool,
+    /// Whether what the limit inherits, or passes on to its workers, may have changed.
+    pub(crate) affects_inheritance: bool,
     /// Whether every request that names or holds the limit is affected.
     pub(crate) affects_all: bool,
 }

@@ -4,12 +4,15 @@
 //! `ledger/family.rs` decides which workers have a limit, and this module reconciles each one. In
 //! every other respect a worker limit is an ordinary limit.
 
-use super::names::constrain_worker_spec;
 use std::sync::Arc;
 
 use super::observed::Ticket;
-use super::{ChildAction, DesiredWorker, Limit, Observation, StaleReason};
-use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Owner, Span, Tick, Units, Version};
+use super::{ChildAction, DesiredWorker, Limit, Observation, StaleReason, Standing};
+use crate::data::{ChildOutcome, ChildWrite, Owner, Span, Tick, Version};
+
+/// The cause that is reported if an update of a worker limit is applied with another spec.
+const UPDATE_ALTERED: &str = "the stored spec differs from the family's; exclude worker limits from \
+     the webhook or policy that modifies them";
 
 /// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -27,29 +30,29 @@ pub(super) struct WorkerState {
     pub(super) idle_since: Option<Tick>,
     /// Whether its waiting requests do not keep the worker active (`ledger/worker_demand.rs`).
     yields: bool,
-    /// The reason an operator gave for quarantining the family.
-    pub(super) family_quarantine: Option<Arc<str>>,
-    /// Whether the family has or had slot names.
-    pub(super) family_has_names: bool,
+    /// Why the last write failed, unless the standing has changed since.
+    rejection: Option<Arc<str>>,
+}
+
+impl WorkerState {
+    pub(super) fn forget_rejection(&mut self) {
+        self.rejection = None;
+    }
 }
 
 impl Limit {
     /// Returns `true` if the limit was created for a worker of a family.
     pub(crate) fn is_worker_limit(&self) -> bool {
-        let owner = self.object().and_then(|cached| cached.owner.as_ref());
-        owner.is_some()
+        self.owner().is_some()
     }
 
-    /// Returns the slot count that a user has set on this worker limit. `assigned` is the count
-    /// that the family assigned at the last update, if known.
-    fn manual_units(&self, assigned: Option<Units>) -> Option<Units> {
-        let spec = self.spec()?;
-        let owner = self.object()?.owner.as_ref()?;
-        let names = spec.names.as_ref().map_or(Units::MAX, |it| it.count());
-        // The record is outdated if a user has scaled the limit again.
-        let recorded = owner.manual_units;
-        let recorded = recorded.filter(|units| names.min(*units) == spec.capacity);
-        recorded.or((assigned? != spec.capacity).then_some(spec.capacity))
+    pub(super) fn owner(&self) -> Option<&Owner> {
+        self.object()?.owner.as_ref()
+    }
+
+    /// Returns why this outdated worker could not be updated, if an update has failed.
+    pub(crate) fn update_rejection(&self) -> Option<&Arc<str>> {
+        self.worker.rejection.as_ref()
     }
 
     /// Returns `true` if deleting this worker limit would lose a manual slot count, a quarantine or
@@ -118,8 +121,8 @@ impl Limit {
     /// count that a user has set on the worker limit is preserved.
     pub(crate) fn reconcile_worker(
         &mut self,
-        family: &FamilyRef,
         desired: DesiredWorker,
+        is_needed: bool,
         now: Tick,
     ) -> ChildAction {
         let undecided = self.read.is_in_flight() || self.read.is_needed();
@@ -130,15 +133,10 @@ impl Limit {
             return ChildAction::Wait(at);
         }
 
-        let family = FamilyRef {
-            units: desired.spec.capacity,
-            is_overridden: desired.is_overridden,
-            ..family.clone()
-        };
         let action = match self.object() {
-            None if desired.is_needed => ChildAction::Write(Box::new(ChildWrite::Create {
+            None if is_needed => ChildAction::Write(Box::new(ChildWrite::Create {
                 limit: self.key.clone(),
-                family,
+                family: desired.family,
                 spec: desired.spec,
             })),
             None if self.worker.is_absent => ChildAction::Nothing,
@@ -146,9 +144,7 @@ impl Limit {
                 self.mark_stale(StaleReason::WorkerRegistered);
                 ChildAction::Read
             }
-            Some(_) => self
-                .update_worker(family, desired)
-                .unwrap_or(ChildAction::Nothing),
+            Some(_) => self.update_worker(desired).unwrap_or(ChildAction::Nothing),
         };
         if let ChildAction::Write(_) | ChildAction::Revert(_) = action {
             self.worker.is_being_written = true;
@@ -158,11 +154,8 @@ impl Limit {
     }
 
     /// Returns the action that brings an existing worker limit up to date, if it needs one.
-    fn update_worker(
-        &mut self,
-        mut family: FamilyRef,
-        desired: DesiredWorker,
-    ) -> Option<ChildAction> {
+    fn update_worker(&mut self, desired: DesiredWorker) -> Option<ChildAction> {
+        let family = &desired.family;
         let cached = self.observed.object()?;
         let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_orphaned();
         let owner = cached.owner.as_ref().filter(is_own)?;
@@ -174,33 +167,24 @@ impl Limit {
             return Some(ChildAction::ReadFamily);
         }
 
-        let is_current = !owner.is_orphaned() && owner.generation == family.generation;
-        let assigned = owner.units.or(is_current.then_some(family.units));
-        let is_override_resized = desired.is_overridden && assigned != Some(family.units);
-        let is_override_toggled =
-            !is_current && owner.is_overridden == Some(!desired.is_overridden);
-        if !is_override_resized && !is_override_toggled {
-            family.manual_units = self.manual_units(assigned);
-        }
-
-        let mut spec = desired.spec;
-        spec.capacity = family.manual_units.unwrap_or(family.units);
-        constrain_worker_spec(&mut spec, cached.spec.read());
+        let DesiredWorker { family, spec } = self.with_manual_size(owner, desired);
+        let is_current = owner.is_up_to_date(&family);
         let differs = cached.spec.read() != Some(&spec);
 
         // An earlier release did not record the override, which matters only for a manual scale.
         let is_recorded = owner.manual_units == family.manual_units
-            && (family.manual_units.is_none()
-                || owner.is_overridden == Some(desired.is_overridden));
+            && (family.manual_units.is_none() || owner.is_overridden == Some(family.is_overridden));
         if cached.deleting || is_current && !differs && is_recorded {
             return None;
         }
 
-        let is_edited = differs && is_current && assigned == Some(family.units);
+        let is_edited =
+            differs && is_current && owner.assigned_units(&family) == Some(family.units);
         let write = Box::new(ChildWrite::Update {
             limit: self.key.clone(),
             uid: cached.uid.clone(),
-            version: cached.version,
+            generation: cached.generation,
+            parent_generation: owner.generation,
             is_lost: owner.is_orphaned(),
             family,
             spec,
@@ -283,10 +267,32 @@ impl Limit {
             }
             ChildOutcome::Doubtful(message) => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
-                self.write.on_rejected(&self.key.name, &message, now);
+                self.on_worker_write_rejected(&message, now);
             }
         }
         None
+    }
+
+    /// Treats a write as rejected if its result, `written`, is outdated although the family has not
+    /// changed. Repeating such a write immediately would never end.
+    pub(crate) fn reject_if_altered(
+        &mut self,
+        written: Version,
+        family_generation: i64,
+        now: Tick,
+    ) {
+        let is_result = self.object().is_some_and(|it| it.version == written);
+        let is_latest = self
+            .owner()
+            .is_some_and(|it| it.generation == family_generation);
+        if is_result && is_latest && self.standing() == Standing::Outdated {
+            self.on_worker_write_rejected(UPDATE_ALTERED, now);
+        }
+    }
+
+    fn on_worker_write_rejected(&mut self, message: &str, now: Tick) {
+        self.worker.rejection = Some(message.into());
+        self.write.on_rejected(&self.key.name, message, now);
     }
 }
 

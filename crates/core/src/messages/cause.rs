@@ -63,9 +63,9 @@ pub enum Cause {
     WorkerUnknown(LimitKey, Name, Arc<str>),
     /// The family has reached its maximum number of workers.
     TooManyWorkers(LimitKey),
-    /// The derived limit does not exist yet.
+    /// The derived limit does not exist yet, or is outdated.
     ChildPending(LimitKey),
-    /// Creating the derived limit failed with this message and will be retried.
+    /// Creating or updating the derived limit failed with this message and will be retried.
     ChildRefused(LimitKey, Arc<str>),
     /// Another object has the derived limit's name.
     NameTaken(LimitKey),
@@ -276,9 +276,9 @@ impl Cause {
                      (spec.perWorker.maxWorkers); wait until one is idle, or raise the maximum"
                 )
             }
-            Self::ChildPending(limit) => format!("{limit} is being created"),
+            Self::ChildPending(limit) => format!("{limit} is being created or updated"),
             Self::ChildRefused(limit, why) => format!(
-                "failed to create {limit} (object {}); Sluice will retry: {why}",
+                "failed to create or update {limit} (object {}); Sluice will retry: {why}",
                 limit.name
             ),
             Self::NameTaken(limit) => format!(

@@ -74,7 +74,7 @@ reasons! {
     WorkerUnknown,
     /// The family has reached its maximum number of workers.
     TooManyWorkers,
-    /// The worker's limit is being created.
+    /// The worker's limit is being created or updated.
     LimitPending,
     /// The API server rejected the creation of the worker's limit.
     LimitNotCreated,

@@ -54,7 +54,10 @@ pub(crate) enum BackOffScope {
 impl Context {
     /// Returns the requests of a limit that a back-off from `namespace` suspends.
     pub(crate) fn back_off_scope(&self, key: &LimitKey, namespace: &Name) -> BackOffScope {
-        let limit = self.limits.existing(key).filter(|it| it.decay().is_some());
+        let limit = self
+            .limits
+            .requestable(key)
+            .filter(|it| it.decay().is_some());
         match limit {
             _ if self.has_bug(LedgerBug::BackOffIgnored) => BackOffScope::None,
             Some(limit) if self.serves(key, namespace) => match limit.share() {

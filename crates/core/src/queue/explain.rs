@@ -7,7 +7,7 @@ use super::pass::effective_demand;
 use super::{Context, QueueState, Shape, ShapeId};
 use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{Amount, LimitKey, Mode, Name, Uid, Units, is_misspelt};
-use crate::limit::Limit;
+use crate::limit::{Limit, Standing};
 use crate::messages::{
     Cause, Holders, WaitContext, WaitMessage, explain, in_namespace, misspelt, names_suffix,
     other_kind, too_large,
@@ -27,7 +27,7 @@ impl Context {
         let mut first = None;
         let mut names: Units = 0;
         for (key, amount) in &shape.demand {
-            let limit = self.limits.existing(key);
+            let limit = self.limits.requestable(key);
             let cause = match limit {
                 Some(limit) => self.limit_obstacle(shape, key, *amount, limit, resuming),
                 None => self.absence_obstacle(shape, key),
@@ -78,6 +78,9 @@ impl Context {
         if spec.family.is_some() {
             return Some(Cause::ChildPending(key.clone()));
         }
+        if let Some(cause) = self.standing_obstacle(key, limit) {
+            return Some(cause);
+        }
 
         let has_lease = resuming.is_some_and(|uid| limit.lease(uid).is_some());
         match spec.mode {
@@ -107,11 +110,31 @@ impl Context {
         }
     }
 
+    /// Returns the cause for a worker limit whose spec is not authoritative.
+    fn standing_obstacle(&self, key: &LimitKey, limit: &Limit) -> Option<Cause> {
+        match limit.standing() {
+            Standing::Current => return None,
+            Standing::Former => return Some(Cause::NotFound(key.clone())),
+            Standing::Disowned => return Some(Cause::Deleting(key.clone())),
+            Standing::Outdated => {}
+        }
+
+        if let Some((family, _)) = key.parent()
+            && self.limits.family(&family).is_none()
+        {
+            // The family's spec is invalid.
+            return Some(Cause::Quarantined(family));
+        }
+        Some(match limit.update_rejection() {
+            Some(message) => Cause::ChildRefused(key.clone(), message.clone()),
+            None => Cause::ChildPending(key.clone()),
+        })
+    }
+
     /// Returns the cause for a limit that lacks its names. A worker limit receives them from its
     /// family, so only the family can need attention.
     fn missing_names_cause(&self, key: &LimitKey) -> Cause {
         match self.family_of(key) {
-            Some((_, family)) if family.is_named() => Cause::ChildPending(key.clone()),
             Some((family_key, family)) if family.has_lost_names() => {
                 Cause::NamesMissing(family_key)
             }
@@ -140,14 +163,14 @@ impl Context {
     }
 
     /// Returns a cause if this shape requests a rate from a limit without decay. If a worker's
-    /// limit does not exist yet, checks its family.
+    /// limit is missing or outdated, checks its family.
     pub(crate) fn without_decay(&self, shape: &Shape) -> Option<Cause> {
         let demand = shape.demand.iter();
         let mut rates = demand.filter(|(_, amount)| shape.is_for_rate(**amount));
         let limit_without_decay = rates.find_map(|(key, _)| {
-            let key = match self.limits.existing(key) {
-                Some(_) => key.clone(),
-                None => self.limits.parent_family(key)?.0,
+            let key = match self.limits.requestable(key) {
+                Some(limit) if limit.standing() == Standing::Current => key.clone(),
+                Some(_) | None => self.limits.parent_family(key)?.0,
             };
             let spec = self.limits.get(&key)?.spec()?;
             (spec.decay.is_none() && spec.mode != Mode::Disabled).then_some(key)
@@ -198,7 +221,7 @@ impl Context {
         // Fast path: most requests reference a single limit, and then every cause refers to that
         // limit.
         if let (1, Some((only, _))) = (demand.len(), demand.first_key_value())
-            && self.limits.existing(only).is_some()
+            && self.limits.requestable(only).is_some()
         {
             return Some(only.clone());
         }
@@ -226,7 +249,7 @@ impl Context {
     pub(crate) fn share_exhausted(&self, shape: &Shape) -> Option<Cause> {
         let mut demand = shape.demand.iter();
         let full = demand.find(|(key, amount)| {
-            let limit = self.limits.existing(key).filter(|it| !it.is_disabled());
+            let limit = self.limits.requestable(key).filter(|it| !it.is_disabled());
             limit.is_some_and(|it| it.share_left(&shape.namespace) < amount.held())
         });
         full.map(|(key, _)| Cause::NamespaceFull(key.clone()))
@@ -275,7 +298,7 @@ impl Context {
         }
         // Disclose a name only to namespaces that may use the limit.
         let is_usable =
-            |key: &LimitKey| self.limits.existing(key).is_some() && self.serves(key, namespace);
+            |key: &LimitKey| self.limits.requestable(key).is_some() && self.serves(key, namespace);
         let other = missing.other_kind();
         if is_usable(&other) {
             return Some(other_kind(&other));

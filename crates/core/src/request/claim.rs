@@ -111,7 +111,9 @@ impl Request {
             return None;
         }
         let Some(cause) = self.denial_cause(context) else {
-            self.claim.admitted = true;
+            // A worker's size is known only once its limit has its family's spec.
+            let obstacle = self.shape_obstacle(context);
+            self.claim.admitted = !matches!(obstacle, Some(Cause::ChildPending(_)));
             self.claim.confirmed.clear();
             return None;
         };
@@ -122,20 +124,21 @@ impl Request {
         | Cause::TooManyNames(key)
         | Cause::NoDecay(key)
         | Cause::Forbidden(key) = &cause
-            && !self.claim.confirmed.contains(key)
         {
-            return Some(Err(key.clone()));
-        }
-
-        // The watch may not have delivered the worker's family yet.
-        if let Cause::NotFound(key) = &cause
-            && let Some((family, _)) = key.parent()
-            && self.referenced.contains(&family)
-            && !self.claim.confirmed.contains(&family)
-        {
-            return Some(Err(family));
+            // The watch may not have delivered the worker's family yet, or its latest edit.
+            let family = key.parent().map(|(family, _)| family);
+            let family = family.filter(|family| self.referenced.contains(family));
+            let mut keys = [key.clone()].into_iter().chain(family);
+            if let Some(key) = keys.find(|key| !self.claim.confirmed.contains(key)) {
+                return Some(Err(key));
+            }
         }
         Some(Ok(cause))
+    }
+
+    fn shape_obstacle(&self, context: &Context) -> Option<Cause> {
+        let shape = context.queues.shape(self.queue_state.shape()?)?;
+        context.obstacle(shape, Some(self.uid()))
     }
 
     fn denial_cause(&self, context: &Context) -> Option<Cause> {
@@ -162,7 +165,7 @@ impl Request {
                 QueueState::Unresolvable(cause @ Cause::WorkerUnknown(..)) => Some(cause.clone()),
                 // The labels of a new namespace may not have been observed yet.
                 QueueState::Unresolvable(cause @ Cause::Forbidden(key)) => {
-                    let spec = context.limits.get(key).and_then(Limit::spec);
+                    let spec = context.limits.authoritative_spec(key);
                     let own_only = spec.is_some_and(|spec| spec.admits == Admits::Same);
                     own_only.then(|| cause.clone())
                 }

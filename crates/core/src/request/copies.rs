@@ -33,7 +33,7 @@ impl Request {
         let free = || {
             let now = context.now.tick;
             let per_limit = single.demand.iter().map(|(key, amount)| {
-                let limit = context.limits.existing(key);
+                let limit = context.limits.requestable(key);
                 let grants = limit.filter(|limit| limit.still_grants() && limit.decay().is_none());
                 let free = grants.map_or(0, |limit| limit.free_for(&single.namespace, now));
                 free.checked_div(amount.units()).unwrap_or(0)

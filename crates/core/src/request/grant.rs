@@ -39,7 +39,7 @@ impl Request {
         self.claim.planned_for.clear();
         for (key, amount) in &shape.demand {
             let amount = *amount;
-            let entry = match context.limits.existing(key) {
+            let entry = match context.limits.requestable(key) {
                 _ if self.is_back_off() => PlanEntry::BackOff,
                 None => {
                     actions.push(Action::ConfirmFresh(key.clone()));
@@ -143,7 +143,7 @@ impl Request {
 
         let leases_match = self.held.iter().all(|key| is_usable(key) == Some(true));
         let has_capacity = |(key, amount): (&LimitKey, &Amount)| {
-            let limit = context.limits.existing(key);
+            let limit = context.limits.requestable(key);
             self.held.contains(key)
                 || limit.is_none_or(|limit| {
                     limit.is_disabled()
@@ -251,7 +251,7 @@ impl Request {
             (Some(PlanEntry::Open { confirmed, .. }), ConfirmedState::Present { open }) => {
                 *confirmed = open
             }
-            (Some(PlanEntry::Absent { confirmed }), ConfirmedState::Absent) => *confirmed = true,
+            (Some(PlanEntry::Absent { confirmed }), _) => *confirmed = true,
             (Some(_) | None, _) => {}
         }
     }

@@ -87,7 +87,10 @@ impl Request {
 
         let mut demand = context.queues.shape(id)?.demand.iter();
         demand.find_map(|(key, amount)| {
-            let limit = context.limits.existing(key).filter(|it| !it.is_disabled());
+            let limit = context
+                .limits
+                .requestable(key)
+                .filter(|it| !it.is_disabled());
             let spec = limit?.spec()?;
             if amount.is_rate() {
                 return None;

@@ -129,7 +129,7 @@ impl Plan {
                 PlanEntry::Open { confirmed, .. } => {
                     limit.lets_through() && (!confirmed || limit.is_open())
                 }
-                PlanEntry::Absent { .. } => !limit.exists(),
+                PlanEntry::Absent { .. } => context.limits.requestable(key).is_none(),
                 PlanEntry::BackOff => true,
             }
         })

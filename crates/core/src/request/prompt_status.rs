@@ -47,7 +47,7 @@ impl Request {
             && self
                 .referenced
                 .iter()
-                .any(|it| context.limits.existing(it).is_none())
+                .any(|it| context.limits.requestable(it).is_none())
             && matches!(context.wait_cause(state), Some(Cause::NotFound(_)))
     }
 

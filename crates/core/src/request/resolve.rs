@@ -167,14 +167,26 @@ impl Resolved {
         referenced: &LimitKey,
         context: &Context,
     ) -> Result<LimitKey, Cause> {
-        if !context.serves(referenced, &view.namespace) {
+        let limit = context.limits.requestable(referenced);
+        let spec = limit.and_then(Limit::spec);
+        let parent = if spec.is_none() || limit.is_some_and(Limit::is_worker_limit) {
+            referenced.parent()
+        } else {
+            None
+        };
+        if referenced.kind == LimitKind::Limit {
+            let family = parent.as_ref().map(|(family, _)| family);
+            self.referenced
+                .extend(family.map(|family| context.limits.intern_key(family)));
+        }
+
+        if limit.is_some() && !context.serves(referenced, &view.namespace) {
             return Err(Cause::Forbidden(referenced.clone()));
         }
         if referenced.kind == LimitKind::Lock {
             return Ok(referenced.clone());
         }
 
-        let spec = context.limits.get(referenced).and_then(Limit::spec);
         if let Some(family) = spec.and_then(|spec| spec.family.as_ref()) {
             let value = view.labels.get(family.label.as_str()).map(Name::from);
             let worker = worker_of(referenced, &family.label, view);
@@ -183,15 +195,13 @@ impl Resolved {
         }
 
         if spec.is_none()
-            && let Some((parent, worker)) = referenced.parent()
+            && let Some((parent, worker)) = parent
+            && context.limits.family(&parent).is_some()
         {
-            self.referenced.insert(parent.clone());
-            if context.limits.family(&parent).is_some() {
-                if !context.serves(&parent, &view.namespace) {
-                    return Err(Cause::Forbidden(parent));
-                }
-                return self.worker_limit(&parent, &worker, context);
+            if !context.serves(&parent, &view.namespace) {
+                return Err(Cause::Forbidden(parent));
             }
+            return self.worker_limit(&parent, &worker, context);
         }
         Ok(referenced.clone())
     }

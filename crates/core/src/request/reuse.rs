@@ -34,7 +34,7 @@ impl Request {
 
         let namespace = &self.view.namespace;
         let is_reusable = |key: &LimitKey| {
-            let limit = context.limits.existing(key);
+            let limit = context.limits.requestable(key);
             let planned = self.claim.planned_for.get(key);
             let is_unchanged = planned.is_some_and(|(uid, generation)| {
                 limit.and_then(Limit::revision) == Some((uid, *generation))

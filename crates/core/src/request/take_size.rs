@@ -36,7 +36,10 @@ impl Request {
     /// Returns the amount to take from a limit, or `None` if the claim fixes it.
     fn take_size(&self, key: &LimitKey, context: &Context) -> Option<Amount> {
         let (least, most) = self.take_range(key)?;
-        let limit = context.limits.existing(key).filter(|it| !it.is_disabled());
+        let limit = context
+            .limits
+            .requestable(key)
+            .filter(|it| !it.is_disabled());
         let Some(limit) = limit else {
             return Some(Amount::Rate(most));
         };

@@ -27,7 +27,7 @@ impl Request {
         let mut never = resolved.shape.as_ref().err().cloned();
         let mut soon = Vec::new();
         for (key, amount) in resolved.into_demand() {
-            let limit = context.limits.existing(&key);
+            let limit = context.limits.requestable(&key);
             // Slots consumed for a rate are not held, and a `Disabled` limit counts no holders.
             let ignores_holder = |it: &Limit| it.is_disabled() || !it.adopts(self.view.kind());
             if amount.is_rate() || limit.is_some_and(ignores_holder) {

@@ -56,9 +56,12 @@ impl Server {
         let key = write.limit();
         let rule = match (write, self.limit(key)) {
             (ChildWrite::Create { spec, .. }, _) => violated_rule(None, spec),
-            (ChildWrite::Update { spec, version, .. }, Some(old)) if old.version == *version => {
-                violated_rule(old.spec.read(), spec)
-            }
+            (
+                ChildWrite::Update {
+                    spec, generation, ..
+                },
+                Some(old),
+            ) if old.generation == *generation => violated_rule(old.spec.read(), spec),
             _ => None,
         }?;
         self.rejections.push(Rejection {

@@ -125,7 +125,8 @@ pub(crate) async fn worker_limit_stores_and_validates_names(backend: &impl Backe
     let update = |object: &LimitObject, spec| ChildWrite::Update {
         limit: key.clone(),
         uid: object.uid.clone(),
-        version: object.version,
+        generation: object.generation,
+        parent_generation: family.generation,
         family: family.clone(),
         spec,
         is_lost: false,

@@ -1,0 +1,139 @@
+//! The authority of a family over its workers (docs/internals/design.md, section 6).
+//!
+//! A worker's spec is a cache of what its family prescribes, so the worker grants only while the two
+//! are equal. Contents are compared, because generations would miss an edit of the worker. The same
+//! function computes the update in `worker.rs`, so the comparison and the update cannot disagree.
+//!
+//! Tested against the model of the manual in `crates/core/tests/histories/manual`.
+
+use std::sync::Arc;
+
+use super::names::constrain_worker_spec;
+use super::{DesiredWorker, Limit};
+use crate::data::{FamilyRef, LimitObject, Name, Owner, Units};
+
+/// Whether a limit's spec is authoritative. Every limit counts and releases, but only a current one
+/// grants.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Standing {
+    /// The limit belongs to no family, or has the spec that its family prescribes.
+    #[default]
+    Current,
+    /// The worker's spec must be updated.
+    Outdated,
+    /// The worker's family has become a plain limit.
+    Former,
+    /// The worker's family is gone or being deleted.
+    Disowned,
+}
+
+/// The state that a worker derives from its family. It is a function of the two cached objects.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Inherited {
+    standing: Standing,
+    /// The reason an operator gave for quarantining the family.
+    pub(super) quarantine: Option<Arc<str>>,
+    /// Whether older CRDs have pruned the family's slot names.
+    pub(super) has_lost_names: bool,
+}
+
+impl Owner {
+    /// Returns `true` if the worker was last updated for this generation of its family.
+    pub(super) fn is_up_to_date(&self, family: &FamilyRef) -> bool {
+        !self.is_orphaned() && self.generation == family.generation
+    }
+
+    /// Returns the count that the family assigned at the last update, if known.
+    pub(super) fn assigned_units(&self, family: &FamilyRef) -> Option<Units> {
+        self.units
+            .or(self.is_up_to_date(family).then_some(family.units))
+    }
+}
+
+impl Limit {
+    pub(crate) fn standing(&self) -> Standing {
+        self.inherited.standing
+    }
+
+    /// Returns what this family prescribes for a worker, or `None` if it is not a family.
+    pub(crate) fn prescribe(&self, worker: &Name) -> Option<DesiredWorker> {
+        let object = self.object()?;
+        let spec = self.spec()?;
+        let is_overridden = spec.family.as_ref()?.overrides.contains_key(worker);
+
+        let spec = spec.for_worker(worker);
+        let family = FamilyRef {
+            name: self.key.name.clone(),
+            uid: object.uid.clone(),
+            generation: object.generation,
+            units: spec.capacity,
+            manual_units: None,
+            is_overridden,
+        };
+        Some(DesiredWorker { family, spec })
+    }
+
+    /// Applies this worker's manual slot count, unless its override has changed since the last update.
+    pub(super) fn with_manual_size(&self, owner: &Owner, desired: DesiredWorker) -> DesiredWorker {
+        let DesiredWorker {
+            mut family,
+            mut spec,
+        } = desired;
+        let assigned = owner.assigned_units(&family);
+        let is_override_resized = family.is_overridden && assigned != Some(family.units);
+        let is_override_toggled =
+            !owner.is_up_to_date(&family) && owner.is_overridden == Some(!family.is_overridden);
+        if !is_override_resized && !is_override_toggled {
+            family.manual_units = self.manual_units(assigned);
+        }
+
+        spec.capacity = family.manual_units.unwrap_or(family.units);
+        constrain_worker_spec(&mut spec, self.spec());
+        DesiredWorker { family, spec }
+    }
+
+    /// Returns the slot count that a user has set on this worker limit. `assigned` is the count
+    /// that the family assigned at the last update, if known.
+    pub(super) fn manual_units(&self, assigned: Option<Units>) -> Option<Units> {
+        let spec = self.spec()?;
+        let owner = self.owner()?;
+        let names = spec.names.as_ref().map_or(Units::MAX, |it| it.count());
+        // The record is outdated if a user has scaled the limit again.
+        let recorded = owner.manual_units;
+        let recorded = recorded.filter(|units| names.min(*units) == spec.capacity);
+        recorded.or((assigned? != spec.capacity).then_some(spec.capacity))
+    }
+
+    /// Returns what this limit inherits from `parent`, the limit that its key's prefix names.
+    pub(super) fn inherit_from(&self, parent: Option<&Self>, worker: &Name) -> Inherited {
+        let Some(owner) = self.owner() else {
+            return Inherited::default();
+        };
+        let desired = parent.and_then(|parent| parent.prescribe(worker));
+        if owner.is_orphaned() && desired.is_none() {
+            // Without an owner or a family, it is a plain limit.
+            return Inherited::default();
+        }
+
+        let is_owner = |family: &LimitObject| family.uid == owner.uid || owner.is_orphaned();
+        let Some(family) = parent.filter(|parent| parent.object().is_some_and(is_owner)) else {
+            return Inherited {
+                standing: Standing::Disowned,
+                ..Inherited::default()
+            };
+        };
+
+        let desired = desired.map(|desired| self.with_manual_size(owner, desired).spec);
+        let standing = match desired {
+            _ if family.is_deleting() => Standing::Disowned,
+            Some(spec) if self.spec() == Some(&spec) => Standing::Current,
+            None if family.spec().is_some() => Standing::Former,
+            Some(_) | None => Standing::Outdated,
+        };
+        Inherited {
+            standing,
+            quarantine: family.object().and_then(|object| object.set_aside.clone()),
+            has_lost_names: family.has_lost_names(),
+        }
+    }
+}
