@@ -87,6 +87,7 @@ fn open_gate(namespace: &str, pod: &BenchPod, limit: &str) -> RequestPatch {
         amount: Amount::Slots(1),
         token: Token(1_795_219_200_000_000),
         slot_names: None,
+        via: None,
     };
     RequestPatch {
         uid: pod.uid.as_str().into(),

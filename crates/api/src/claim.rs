@@ -511,6 +511,9 @@ pub fn crd() -> CustomResourceDefinition {
             status.nullable = None;
             let fields = status.properties.get_or_insert_default();
             fields.insert("ahead".to_owned(), ahead_schema());
+            if let Some(grants) = fields.get_mut("grants") {
+                crate::via::extend_schema(grants);
+            }
         }
     }
     crd

@@ -16,6 +16,7 @@ use crate::names::TIMED_OUT;
 use crate::request::{Amount, MAX_ENTRIES, MAX_WEIGHT, Mention, MentionKind};
 use crate::slot_names;
 use crate::status::{LockMode, MAX_TOKEN, MAX_UID_LENGTH};
+use crate::via::{Via, WithVia};
 
 /// The maximum size of [`super::names::GRANTED`] in bytes. The largest request fits, even with
 /// maximum-length names.
@@ -161,6 +162,37 @@ impl Granted {
         serde_json::to_string(self)
     }
 
+    /// Like [`render`](Self::render), but adds one element of `via` to each lease.
+    #[doc(hidden)]
+    pub fn render_with(&self, via: &[Option<Via>]) -> Result<String, serde_json::Error> {
+        #[derive(Serialize)]
+        struct Record<'a> {
+            attempt: u32,
+            leases: Vec<WithVia<&'a GrantedLease>>,
+        }
+
+        let leases = self.leases.iter().enumerate();
+        let leases = leases.map(|(index, lease)| WithVia {
+            lease,
+            via: via.get(index).copied().flatten(),
+        });
+        serde_json::to_string(&Record {
+            attempt: self.attempt,
+            leases: leases.collect(),
+        })
+    }
+
+    /// Reads the `via` of each lease from `text`, the annotation that this record was parsed from.
+    #[doc(hidden)]
+    pub fn read_via(&self, text: &str) -> Vec<Option<Via>> {
+        // Most records name no worker, and need no second pass.
+        if !self.leases.iter().any(|lease| lease.key.contains(':')) {
+            return Vec::new();
+        }
+        let record: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+        Via::read_all(&record["leases"])
+    }
+
     /// Returns the value of [`super::names::TOKENS`] or [`super::names::LOCK_TOKENS`] for a pod in
     /// `pod_namespace`, or `None` if the pod has no token of this kind.
     pub fn tokens(&self, kind: GrantedKind, pod_namespace: &str) -> Option<String> {
@@ -282,6 +314,18 @@ mod tests {
             r#"{"attempt":3,"leases":[{"kind":"ConcurrencyLimit","namespace":"a","key":"gpu:worker-1","uid":"u1","slots":2,"token":41}"#
         ));
         assert_eq!(Granted::parse(&text), Ok(granted()));
+    }
+
+    #[test]
+    fn record_with_via_parses_like_one_without() {
+        let via = [Some(Via::Label(7)), None, None];
+        let text = granted().render_with(&via).unwrap();
+        assert_eq!(Granted::parse(&text), Ok(granted()));
+        assert_eq!(granted().read_via(&text), via);
+
+        let earlier = granted().render().unwrap();
+        assert_eq!(granted().render_with(&[]).unwrap(), earlier);
+        assert_eq!(granted().read_via(&earlier), [None; 3]);
     }
 
     #[test]
@@ -407,7 +451,13 @@ mod tests {
         let names = record.slot_name_annotations();
         let names: usize = names.map(|(key, value)| key.len() + value.len()).sum();
         let other_keys_and_attempt = 200;
-        record.render().unwrap().len() + tokens[0] + tokens[1] + names + other_keys_and_attempt
+        let via = |lease: &GrantedLease| lease.slots.map(|_| Via::Label(u32::MAX));
+        let via: Vec<_> = record.leases.iter().map(via).collect();
+        record.render_with(&via).unwrap().len()
+            + tokens[0]
+            + tokens[1]
+            + names
+            + other_keys_and_attempt
     }
 
     #[test]

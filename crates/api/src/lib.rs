@@ -38,6 +38,8 @@ pub mod served;
 pub mod slot_names;
 pub mod spec;
 pub mod status;
+#[doc(hidden)]
+pub mod via;
 pub mod worker;
 
 #[cfg(feature = "generate")]

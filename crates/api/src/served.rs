@@ -15,7 +15,7 @@ const LISTED_MAX: usize = 5;
 /// The schema keywords that set upper bounds.
 const BOUNDS: [&str; 4] = ["maximum", "maxItems", "maxLength", "maxProperties"];
 /// Fields that an older CRD may prune without harm, because their readers have a fallback.
-const INFORMATIONAL: [&str; 1] = ["SlotClaim.status.ahead"];
+const INFORMATIONAL: [&str; 2] = ["SlotClaim.status.ahead", "SlotClaim.status.grants[].via"];
 
 /// Describes the schema features that are missing from an OpenAPI document. Returns an empty string
 /// if there are none.

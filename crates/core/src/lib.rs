@@ -109,7 +109,7 @@ pub use data::{
     StatusWrite, Tick, Token, Uid, Units, Version, WorkerLabels, Workload, WriteOutcome,
     is_misspelt, later_format,
 };
-pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
+pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
 pub use deprecated::*;
 pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, RequestState, StuckHolders, Wait, Waiter, audit,

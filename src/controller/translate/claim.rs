@@ -9,13 +9,14 @@ use kube::api::DynamicObject;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::patch::{add, test, without_nulls};
+use super::patch::{add, api_via, test, without_nulls};
 use super::pod::{arrival, effective_priority, lease_granted, version};
 use super::status::{attempt_number, attempt_of, time};
 use crate::api::claim::{
     ClaimGrant, ClaimPhase as ApiPhase, ClaimSpecExtension, HOLD_REASON, SlotClaimSpec,
     SlotClaimStatus,
 };
+use crate::api::via::{Via, WithVia};
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, claim_grant, claim_view, claim_wants, extend_view};
 use crate::ledger::{
@@ -35,6 +36,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     let spec = data.get_mut("spec").map(Value::take).unwrap_or_default();
     let status = data.get_mut("status").map(Value::take).unwrap_or_default();
     let extension = ClaimSpecExtension::read(&spec);
+    let via = Via::read_all(&status["grants"]);
     let (spec, spec_broken) = match SlotClaimSpec::deserialize(&spec) {
         Ok(spec) => (spec, None),
         Err(error) => (parse_valid_fields(&spec), Some(format!("spec: {error}"))),
@@ -82,7 +84,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
         arrival: arrival(meta.creation_timestamp.as_ref()),
         priority: effective_priority(0, spec.priority, priority_max),
         attempt: attempt_of(status.attempt).ok(),
-        granted: granted(&status, spec.copies_in(&status)),
+        granted: granted(&status, &via, spec.copies_in(&status)),
         deleting: view.deleting || meta.deletion_timestamp.is_some(),
         ..view
     }
@@ -111,12 +113,12 @@ fn whole_seconds(span: Span) -> u64 {
 
 /// Returns the grant recorded in a status, scaled to `copies` acquisitions. Returns `None` if the
 /// claim is neither granted nor revoked, or if no controller could have written the status.
-fn granted(status: &SlotClaimStatus, copies: u32) -> Option<Granted> {
+fn granted(status: &SlotClaimStatus, via: &[Option<Via>], copies: u32) -> Option<Granted> {
     if !matches!(status.phase, ApiPhase::Granted | ApiPhase::Revoked) {
         return None;
     }
-    let lease = |grant: &ClaimGrant| {
-        let lease = lease_granted(&grant.lease()?)?;
+    let lease = |(grant, via): (&ClaimGrant, &Option<Via>)| {
+        let lease = lease_granted(&grant.lease()?, *via)?;
         let amount = match lease.amount {
             Amount::Slots(slots) if grant.rate => Amount::Rate(slots),
             amount => amount,
@@ -127,7 +129,7 @@ fn granted(status: &SlotClaimStatus, copies: u32) -> Option<Granted> {
         })
     };
 
-    let leases = status.grants.iter().map(lease);
+    let leases = status.grants.iter().zip(via).map(lease);
     Some(Granted {
         attempt: attempt_of(status.attempt).ok()?,
         leases: leases.collect::<Option<_>>()?,
@@ -152,11 +154,15 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             // Rate limit slots refill over time, so such a claim is never renewed and does not
             // expire.
             let terms = if is_rate { None } else { Some(terms) };
+            let grants = leases.iter().map(|lease| WithVia {
+                lease: claim_grant(lease, *copies),
+                via: api_via(lease),
+            });
             let status = json!({
                 "phase": "Granted",
                 "attempt": attempt_number(*attempt),
                 "reason": is_hold.then_some(HOLD_REASON),
-                "grants": leases.iter().map(|lease| claim_grant(lease, *copies)).collect::<Vec<_>>(),
+                "grants": grants.collect::<Vec<_>>(),
                 "grantedAt": time(*at),
                 "leaseDurationSeconds": terms.map(|it| whole_seconds(it.lease)),
                 "lockDelaySeconds": terms.map(|it| whole_seconds(it.lock_delay)),
@@ -340,6 +346,7 @@ mod tests {
             amount: Amount::Slots(4),
             token: Token(9),
             slot_names: None,
+            via: None,
         };
         let operations = claim_operations(&ClaimAction::Grant {
             attempt: Attempt::Number(0),

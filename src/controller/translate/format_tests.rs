@@ -314,6 +314,7 @@ fn actions() -> Vec<ClaimAction> {
             amount,
             token: Token(9),
             slot_names: None,
+            via: None,
         }],
         terms: LeaseTerms {
             lease: Span::seconds(60),

@@ -10,10 +10,11 @@ use super::job::job_operations;
 use crate::api::granted::{Granted, GrantedKind, GrantedLease};
 use crate::api::names;
 use crate::api::status::LockMode;
+use crate::api::via::Via as ApiVia;
 use crate::controller::transport::{PatchOperation, Subresource};
 use crate::convert::api_slot_names;
 use crate::ledger::{
-    Amount, Attempt, HolderKind, LimitKind, Name, OpenGate, RequestAction, RequestPatch,
+    Amount, Attempt, HolderKind, LimitKind, Name, OpenGate, RequestAction, RequestPatch, Via,
 };
 
 /// Returns the subresource to patch and the JSON patch for an action.
@@ -113,7 +114,7 @@ fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperat
     operations.push(test("/spec/schedulingGates", gates));
     operations.push(remove("/spec/schedulingGates"));
     let record = record(opening);
-    let text = record.render().unwrap_or_default();
+    let text = record_text(&record, opening);
     operations.push(add(&annotation_path(names::GRANTED), json!(text)));
     if let Some(tokens) = record.tokens(GrantedKind::ConcurrencyLimit, namespace.as_str()) {
         operations.push(add(&annotation_path(names::TOKENS), json!(tokens)));
@@ -151,6 +152,21 @@ pub(super) fn record(opening: &OpenGate) -> Granted {
         attempt,
         leases: opening.leases.iter().map(granted_lease).collect(),
     }
+}
+
+/// Serializes the grant record, with the membership of each lease.
+pub(super) fn record_text(record: &Granted, opening: &OpenGate) -> String {
+    let via: Vec<_> = opening.leases.iter().map(api_via).collect();
+    record.render_with(&via).unwrap_or_default()
+}
+
+/// Converts the membership of a lease to its form in the grant record of a pod or claim.
+pub(super) fn api_via(lease: &crate::ledger::GrantedLease) -> Option<ApiVia> {
+    Some(match lease.via? {
+        Via::Plain => ApiVia::Plain,
+        Via::Key => ApiVia::Key,
+        Via::Label(hash) => ApiVia::Label(hash),
+    })
 }
 
 /// Converts a lease to its form in the grant record of a pod or claim.

@@ -12,12 +12,13 @@ use super::status::micros;
 use super::{owner, pod_stall};
 use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as ApiLease};
 use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout, RequestSpec};
+use crate::api::via::Via as ApiVia;
 use crate::api::worker;
 use crate::api::{names, request};
 use crate::convert::slot_names;
 use crate::ledger::{
     Amount, Ask, Attempt, Gates, Granted, GrantedLease, Labels, LimitKey, LimitKind, Mention,
-    Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
+    Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version, Via,
     WorkerLabels,
 };
 
@@ -231,7 +232,10 @@ fn amount(amount: ApiAmount) -> Amount {
 /// have written it.
 fn granted(text: &str) -> Option<Granted> {
     let record = GrantedRecord::parse(text).ok()?;
-    let leases = record.leases.iter().map(lease_granted);
+    let via = record.read_via(text);
+    let leases = record.leases.iter().enumerate();
+    let leases =
+        leases.map(|(index, lease)| lease_granted(lease, via.get(index).copied().flatten()));
     Some(Granted {
         attempt: Attempt::Number(record.attempt),
         leases: leases.collect::<Option<_>>()?,
@@ -239,7 +243,7 @@ fn granted(text: &str) -> Option<Granted> {
 }
 
 /// Converts a lease from the grant record of a pod or claim.
-pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
+pub(super) fn lease_granted(lease: &ApiLease, via: Option<ApiVia>) -> Option<GrantedLease> {
     let mention = lease.mention().ok()?;
     Some(GrantedLease {
         limit: LimitKey::new(
@@ -251,6 +255,11 @@ pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
         amount: amount(mention.amount),
         token: Token(u64::try_from(lease.token).ok()?),
         slot_names: slot_names(lease.valid_names()),
+        via: via.map(|via| match via {
+            ApiVia::Plain => Via::Plain,
+            ApiVia::Key => Via::Key,
+            ApiVia::Label(hash) => Via::Label(hash),
+        }),
     })
 }
 

@@ -47,6 +47,7 @@ fn lease(limit: &str, slot_names: Option<[&str; 2]>) -> GrantedLease {
         amount: Amount::Slots(2),
         token: Token(9),
         slot_names: slot_names.map(|names| names.map(Name::from).into()),
+        via: None,
     }
 }
 

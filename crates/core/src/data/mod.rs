@@ -47,7 +47,7 @@ pub use named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub use request_view::{
     Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
-    RequestText, RequestView, WorkerLabels, Workload,
+    RequestText, RequestView, Via, WorkerLabels, Workload,
 };
 pub use schema_version::{NAMES_SCHEMA, later_format};
 pub use seeded_bug::LedgerBug;

@@ -168,6 +168,28 @@ pub struct GrantedLease {
     pub token: Token,
     /// The names of the slots, if a named limit granted them.
     pub slot_names: Option<LeaseSlotNames>,
+    /// How the request reached the limit. `None` if the key cannot be a worker's, or if an earlier
+    /// release wrote the record.
+    pub via: Option<Via>,
+}
+
+/// How a request reached the limit that granted it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Via {
+    /// The limit was not a worker's.
+    Plain,
+    /// The request named a worker in its key.
+    Key,
+    /// The family's `podLabel`, which had this hash, selected the worker.
+    Label(u32),
+}
+
+impl Via {
+    /// Hashes a label with 32-bit FNV-1a, because 64 label names would not fit in a grant record.
+    pub(crate) fn label(label: &Name) -> Self {
+        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        Self::Label(label.as_str().bytes().fold(0x811c_9dc5, step))
+    }
 }
 
 impl GrantedLease {

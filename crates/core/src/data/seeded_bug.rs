@@ -33,10 +33,12 @@ pub enum LedgerBug {
     WorkersNeverYield,
     /// A worker grants by its own spec, whatever its family prescribes.
     WorkerSpecTrusted,
+    /// A grant record omits how each lease was reached, so a holder's family is inferred.
+    MembershipNotRecorded,
 }
 
 impl LedgerBug {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::ChangeNotRecalled,
         Self::WaitNotRecalled,
         Self::AllotmentsNotMarked,
@@ -51,6 +53,7 @@ impl LedgerBug {
         Self::ServicesIgnored,
         Self::WorkersNeverYield,
         Self::WorkerSpecTrusted,
+        Self::MembershipNotRecorded,
     ];
 
     /// Returns the process ID that enables this bug, so that no public configuration needs a field

@@ -136,6 +136,11 @@ impl Limits {
         owner.is_some_and(Owner::is_orphaned) || self.is_worker_of(worker, family)
     }
 
+    /// Returns `true` if an object that does not belong to `family` has the name of its worker.
+    pub(crate) fn is_name_taken(&self, worker: &LimitKey, family: &LimitKey) -> bool {
+        self.existing(worker).is_some() && !self.may_be_worker_of(worker, family)
+    }
+
     /// Returns the limits whose keys are worker keys of `family`.
     pub(crate) fn workers<'a>(
         &'a self,

@@ -1,10 +1,10 @@
 //! Adoption: writes a lease for a running holder that a limit does not count
 //! (docs/internals/design.md 5.4).
 //!
-//! A holder is counted according to its grant record, or according to its annotations if it
-//! bypassed admission. The recount of a new limit adopts all running holders at once, and a holder
-//! that it missed is adopted when it is reconciled. An adopted holder takes its slots even if they
-//! exceed the capacity; see `limit/write.rs`.
+//! A holder is counted according to its grant record (`membership.rs`), or according to its
+//! annotations if it bypassed admission. The recount of a new limit adopts all running holders at
+//! once, and a holder that it missed is adopted when it is reconciled. An adopted holder takes its
+//! slots even if they exceed the capacity; see `limit/write.rs`.
 //!
 //! A limit adopts only holders from namespaces that it serves. In other namespaces a grant record
 //! proves nothing, because users may have forged it. Until a live read confirms that an uncounted
@@ -13,10 +13,10 @@
 use std::collections::BTreeSet;
 
 use super::linger::Linger;
-use super::resolve::{resolve, worker_of};
+use super::resolve::resolve;
 use super::{Action, Actions, Request};
 use crate::data::{
-    Amount, Ask, Attempt, End, Granted, GrantedLease, Lease, LeaseSlotNames, LimitKey, Mode, Token,
+    Amount, Attempt, End, Granted, GrantedLease, Lease, LeaseSlotNames, LimitKey, Mode, Token,
 };
 use crate::limit::{Limit, NewLease};
 use crate::queue::Context;
@@ -57,17 +57,22 @@ impl Request {
             return self.lease_of(limit, amount, attempt, Token(0), None);
         };
 
-        let mut leases = granted.leases.iter();
-        if let Some(lease) = leases.clone().find(|lease| lease.limit == *key) {
-            let names = lease.valid_names();
-            return self.lease_of(limit, lease.amount, granted.attempt, lease.token, names);
-        }
+        let leases = self.held_leases();
+        let leases = leases.filter(|lease| self.counts_in(lease, key, context));
+        let first = leases.clone().next()?;
+        let mut others = leases.clone().skip(1);
+        let amount = others.try_fold(first.amount, |sum, lease| sum.merge(lease.amount))?;
 
-        // The holder never received a token from the limit that it was moved to, but it is still
-        // using its names.
-        let moved = leases.find(|lease| self.moved_to(lease, context).as_ref() == Some(key))?;
-        let names = moved.valid_names();
-        self.lease_of(limit, moved.amount, granted.attempt, Token(0), names)
+        // A successor never gave the holder a token, but the holder is still using its names. The
+        // names of several workers may be equal, so their sum has none.
+        let own = leases.clone().find(|lease| lease.limit == *key);
+        let token = own.map_or(Token(0), |own| own.token);
+        let names = if amount == first.amount {
+            first.valid_names()
+        } else {
+            None
+        };
+        self.lease_of(limit, amount, granted.attempt, token, names)
     }
 
     fn lease_of(
@@ -99,33 +104,6 @@ impl Request {
             running_token: Some(token),
             ..NewLease::of(lease)
         })
-    }
-
-    /// Returns the limit that would serve this lease today, if it differs from the recorded one.
-    /// That happens when a family becomes a plain limit or vice versa, or when a family changes its
-    /// worker label. The holder counts in both limits until it terminates.
-    fn moved_to(&self, lease: &GrantedLease, context: &Context) -> Option<LimitKey> {
-        let references = |key: &LimitKey| {
-            let Ask::Wants(wants) = &self.view.ask else {
-                return false;
-            };
-            wants.mentions.iter().any(|mention| mention.limit == *key)
-        };
-        let parent = lease.limit.parent().map(|(parent, _)| parent);
-        let parent = parent.filter(|parent| {
-            references(parent) || context.limits.is_worker_of(&lease.limit, parent)
-        });
-        let family = parent.unwrap_or_else(|| lease.limit.clone());
-        let current = match &context.limits.get(&family)?.spec()?.family {
-            None => family,
-            // A pod that references a worker's limit directly does not use the label.
-            Some(_) if !references(&family) => return None,
-            Some(spec) => {
-                let worker = worker_of(&family, &spec.label, &self.view);
-                family.child(&worker.ok()?)
-            }
-        };
-        (current != lease.limit).then_some(current)
     }
 
     /// Adopts this running holder in each of its limits that does not count it yet. A live read
@@ -192,12 +170,17 @@ impl Request {
             };
         };
         let leases = granted.leases.iter();
-        let moved = leases.clone().filter_map(|it| self.moved_to(it, context));
-        let keys: Vec<LimitKey> = leases.map(|it| it.limit.clone()).chain(moved).collect();
-        HeldLimits {
-            referenced: keys.iter().cloned().chain(families(granted)).collect(),
-            keys,
+        let mut keys: Vec<LimitKey> = leases.map(|lease| lease.limit.clone()).collect();
+        let mut referenced: BTreeSet<_> = keys.iter().cloned().chain(families(granted)).collect();
+
+        let leases = self.held_leases();
+        for successor in leases.filter_map(|lease| self.successor(lease, context)) {
+            referenced.insert(successor.key.clone());
+            if !successor.is_name_taken && !keys.contains(&successor.key) {
+                keys.push(successor.key);
+            }
         }
+        HeldLimits { keys, referenced }
     }
 
     /// Returns `true` if this holder is running on a worker of `family`, even without a lease.
@@ -220,18 +203,12 @@ impl Request {
             return false;
         }
 
-        let Some(granted) = &self.view.granted else {
+        if self.view.granted.is_none() {
             let demand = resolve(&self.view, context).into_demand();
             return demand.get(worker).is_some_and(|amount| !amount.is_rate());
-        };
-
-        let mut held = granted
-            .leases
-            .iter()
-            .filter(|lease| !lease.amount.is_rate());
-        held.any(|lease| {
-            lease.limit == *worker || self.moved_to(lease, context).as_ref() == Some(worker)
-        })
+        }
+        self.held_leases()
+            .any(|lease| self.counts_in(lease, worker, context))
     }
 
     /// Cancels the tentative lease on this limit, if there is one.
@@ -299,7 +276,7 @@ impl Request {
             };
             self.referenced.contains(&lease.limit)
                 && limit.is_some_and(is_counted)
-                && self.moved_to(lease, context).is_none()
+                && self.successor(lease, context).is_none()
         };
 
         let is_recorded = |key: &LimitKey| {

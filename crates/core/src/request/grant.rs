@@ -351,6 +351,7 @@ impl Request {
                 amount,
                 token,
                 slot_names: lease.and_then(|lease| lease.slot_names.clone()),
+                via: self.via(key, context),
             });
             let is_flagged =
                 lease.is_some_and(|lease| Linger::of(lease) == Linger::VanishesTerminated);

@@ -54,6 +54,7 @@ mod hold;
 mod job;
 mod linger;
 mod live_read;
+mod membership;
 mod observe;
 mod only_latest;
 mod patch_retry;

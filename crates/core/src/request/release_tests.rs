@@ -66,6 +66,7 @@ fn terminated_pod() -> RequestView {
             amount: Amount::Slots(1),
             token: Token(7),
             slot_names: None,
+            via: None,
         }]
         .into(),
     });

@@ -214,9 +214,7 @@ impl Resolved {
     ) -> Result<LimitKey, Cause> {
         let key = family.child(worker);
         self.referenced.insert(key.clone());
-        let is_name_taken = context.limits.existing(&key).is_some()
-            && !context.limits.may_be_worker_of(&key, family);
-        if is_name_taken {
+        if context.limits.is_name_taken(&key, family) {
             return Err(Cause::NameTaken(key));
         }
         Ok(key)

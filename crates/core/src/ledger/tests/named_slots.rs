@@ -104,6 +104,7 @@ fn running(name: &str, names: &str) -> RequestView {
             amount: Amount::Slots(1),
             token: Token(1),
             slot_names: Some(names.split(',').map(Name::from).collect()),
+            via: None,
         }]
         .into(),
     });

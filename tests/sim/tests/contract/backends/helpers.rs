@@ -113,6 +113,7 @@ pub(crate) fn open_gate_of(view: &RequestView) -> RequestPatch {
         amount: Amount::Slots(1),
         token: Token(7),
         slot_names: None,
+        via: None,
     };
     let open_gate = OpenGate {
         inherited_labels: Vec::new(),
