@@ -35,10 +35,12 @@ pub enum LedgerBug {
     WorkerSpecTrusted,
     /// A grant record omits how each lease was reached, so a holder's family is inferred.
     MembershipNotRecorded,
+    /// `maxWorkers` also counts the workers that limit nobody.
+    EveryWorkerCounted,
 }
 
 impl LedgerBug {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::ChangeNotRecalled,
         Self::WaitNotRecalled,
         Self::AllotmentsNotMarked,
@@ -54,6 +56,7 @@ impl LedgerBug {
         Self::WorkersNeverYield,
         Self::WorkerSpecTrusted,
         Self::MembershipNotRecorded,
+        Self::EveryWorkerCounted,
     ];
 
     /// Returns the process ID that enables this bug, so that no public configuration needs a field

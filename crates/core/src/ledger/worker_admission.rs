@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::Ledger;
 use crate::data::bounds::WORKERS_MAX;
-use crate::data::{LimitKey, Name, Tick};
+use crate::data::{LedgerBug, LimitKey, Name, Tick};
 use crate::limit::Limit;
 use crate::queue::Rank;
 
@@ -35,12 +35,15 @@ impl Ledger {
     /// Registered workers that are still needed take precedence over new ones.
     pub(super) fn desired_workers(&self, key: &LimitKey) -> Option<BTreeSet<Name>> {
         let limit = self.context.limits.get(key)?;
-        let family = limit.spec()?.family.as_ref()?;
+        let max = self.entries_max(key)?;
         let mut workers = limit.status()?.workers.clone();
         // The cache may lag, so a worker is unregistered only after a live read has confirmed that
         // its limit does not exist.
         workers.retain(|worker| {
             let key = key.child(worker);
+            if self.context.limits.is_user_limit(&key) {
+                return false;
+            }
             let limit = self.context.limits.get(&key);
             limit.is_none_or(|it| !it.is_absent() || it.may_exist()) || self.is_needed(&key)
         });
@@ -48,7 +51,7 @@ impl Ledger {
             self.register_busy_workers(key, &mut workers);
         }
 
-        let free = family.workers_max.saturating_sub(workers.len());
+        let free = max.saturating_sub(workers.len());
         if free > 0 && !limit.is_deleting() {
             let mut waiting: Vec<_> = self.unregistered_workers(key, &workers).collect();
             if waiting.len() > free {
@@ -60,6 +63,23 @@ impl Ledger {
             workers.extend(admitted);
         }
         Some(workers)
+    }
+
+    /// Returns how many workers a family may register. `maxWorkers` counts only the workers that
+    /// limit someone, so not one that is retained to remember the release of a running holder.
+    pub(super) fn entries_max(&self, family: &LimitKey) -> Option<usize> {
+        let limits = &self.context.limits;
+        if self.context.has_bug(LedgerBug::EveryWorkerCounted) {
+            return Some(limits.family(family)?.workers_max);
+        }
+
+        let max = limits.workers_max(family)?;
+        let exempt = limits.workers(family).filter(|(key, limit)| {
+            limit.has_only_releases(self.context.now.tick)
+                && !self.context.queues.is_wanted(key)
+                && self.is_busy_worker(key)
+        });
+        Some(max.saturating_add(exempt.count()).min(WORKERS_MAX))
     }
 
     /// Registers workers whose holders are already running. They can exceed `maxWorkers`, as adopted
@@ -124,7 +144,7 @@ impl Ledger {
     fn plan_evictions(&self, family: &LimitKey) -> Option<Evictions> {
         let limits = &self.context.limits;
         let now = self.context.now.tick;
-        let max = limits.family(family)?.workers_max;
+        let max = self.entries_max(family)?;
         let registered = &limits.get(family)?.status()?.workers;
         let mut active = 0_usize;
         let mut idle: Vec<(Tick, LimitKey)> = Vec::new();

@@ -48,7 +48,7 @@ impl Ledger {
     ) -> Option<BTreeSet<LimitKey>> {
         let limits = &self.context.limits;
         let queues = &self.context.queues;
-        let is_full = registered.len() >= limits.family(family)?.workers_max;
+        let is_full = registered.len() >= self.entries_max(family)?;
         if !is_full || self.context.has_bug(LedgerBug::WorkersNeverYield) {
             return None;
         }
@@ -83,6 +83,9 @@ impl Ledger {
 
     fn lacks_registration(&self, key: &LimitKey) -> bool {
         let limits = &self.context.limits;
+        if limits.is_user_limit(key) {
+            return false;
+        }
         limits.parent_family(key).is_some_and(|(family, worker)| {
             let status = limits.get(&family).and_then(Limit::status);
             status.is_some_and(|status| !status.workers.contains(&worker))
@@ -109,7 +112,7 @@ impl Ledger {
         let Some(worker) = limits.get(key) else {
             return false;
         };
-        if worker.exists() && !worker.is_worker_limit() {
+        if limits.is_user_limit(key) {
             return false;
         }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::standing::Inherited;
 use super::{Limit, Standing};
+use crate::data::bounds::WORKERS_MAX;
 use crate::data::{FamilySpec, LimitKey, LimitSpec, Name, Owner, Uid};
 use crate::messages::Cause;
 
@@ -141,6 +142,19 @@ impl Limits {
         self.existing(worker).is_some() && !self.may_be_worker_of(worker, family)
     }
 
+    /// Returns `true` if a user has created the limit with this key, so that it cannot be a worker.
+    pub(crate) fn is_user_limit(&self, key: &LimitKey) -> bool {
+        self.existing(key).is_some_and(|it| !it.is_worker_limit())
+    }
+
+    /// Returns the maximum number of active workers. A `Disabled` family limits nobody, so only the
+    /// hard bound applies to it.
+    pub(crate) fn workers_max(&self, family: &LimitKey) -> Option<usize> {
+        let max = self.family(family)?.workers_max;
+        let is_disabled = self.get(family)?.is_disabled();
+        Some(if is_disabled { WORKERS_MAX } else { max })
+    }
+
     /// Returns the limits whose keys are worker keys of `family`.
     pub(crate) fn workers<'a>(
         &'a self,
@@ -189,7 +203,7 @@ impl Limits {
         let reserved = self
             .get(family)
             .and_then(|limit| Some(&limit.status()?.workers));
-        let max = self.family(family).map_or(0, |spec| spec.workers_max);
+        let max = self.workers_max(family).unwrap_or(0);
         let full = reserved.is_some_and(|all| !all.contains(worker) && all.len() >= max)
             && !self.get(family).is_some_and(Limit::can_replace_workers);
         match self

@@ -63,6 +63,14 @@ impl Limit {
             || self.outside().is_some_and(|it| it.units > 0)
     }
 
+    /// Returns `true` if the limit stores nothing but the annotation that releases a holder.
+    pub(crate) fn has_only_releases(&self, now: Tick) -> bool {
+        self.object().is_some_and(|it| !it.released.is_empty())
+            && self.held.is_empty()
+            && self.unrefilled(now) == 0
+            && !self.owner().is_some_and(|owner| self.has_user_state(owner))
+    }
+
     /// Returns `true` if the worker can be evicted although requests are waiting for it.
     pub(crate) fn yields(&self) -> bool {
         self.worker.yields

@@ -273,7 +273,8 @@ fn reactivated_family_counts_workers_whose_limits_were_idle() {
     edit(&mut harness, "gpu", |it| it.mode = Mode::Disabled);
     submit(&mut harness, "v", 0);
     submit(&mut harness, "w", 0);
-    assert_eq!(workers(&harness), ["w"]);
+    harness.settle(610);
+    assert!(workers(&harness).is_empty());
 
     edit(&mut harness, "gpu", |it| it.mode = Mode::Active);
     harness.settle(6);
