@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::claim::Claim;
 use super::cluster_state::ClusterState;
 use super::grammar::{Mention, is_segment};
+use super::limit::Mode;
 use super::pod::Pod;
 use super::request::Amount;
 use super::version::ObjectRef;
@@ -91,6 +92,9 @@ fn serving(
         return Ok((named, None));
     };
     let Some(worker) = labels.get(label) else {
+        if limit.mode == Mode::Disabled {
+            return Ok((named, None));
+        }
         // The grant may date from before this limit became a family.
         return match cluster.previous(&named) {
             Some(_) => Ok((named, None)),

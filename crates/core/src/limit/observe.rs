@@ -11,7 +11,7 @@ use super::names::has_names;
 use super::standing::Inherited;
 use super::{Deletion, Limit, LimitDelta, Observation, RecountPhase, Tombstone, Update, Verdict};
 use crate::data::{
-    Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Name, Tick, Uid, Units,
+    Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Mode, Name, Tick, Uid, Units,
 };
 
 impl Limit {
@@ -40,6 +40,7 @@ impl Limit {
             || cached.and_then(family_of) != family_of(object)
             || cached.and_then(owner_of) != owner_of(object)
             || cached.and_then(admits_of) != admits_of(object)
+            || cached.is_some_and(is_disabled_family) != is_disabled_family(object)
             || cached.is_some_and(has_startup) != has_startup(object);
 
         // Claims must be resolved again, because a named limit grants only one copy.
@@ -249,6 +250,11 @@ fn pod_label_of(object: &LimitObject) -> Option<&Name> {
 
 fn admits_of(object: &LimitObject) -> Option<&Admits> {
     object.spec.read().map(|spec| &spec.admits)
+}
+
+fn is_disabled_family(object: &LimitObject) -> bool {
+    let spec = object.spec.read();
+    spec.is_some_and(|spec| spec.family.is_some() && spec.mode == Mode::Disabled)
 }
 
 fn has_startup(object: &LimitObject) -> bool {

@@ -350,6 +350,11 @@ impl Limit {
                 next.open = true;
                 next.fenced = false;
             }
+            // A family never recounts. `fenced: false` makes it do so if it becomes a plain limit.
+            WritePurpose::Plain if self.spec().is_some_and(|spec| spec.family.is_some()) => {
+                next.fenced = false;
+                next.open &= self.is_disabled();
+            }
             // `fenced: false` makes the leader recount the limit when the quarantine is lifted.
             WritePurpose::Plain if self.manual_quarantine().is_some() => next.fenced = false,
             WritePurpose::Plain => {}

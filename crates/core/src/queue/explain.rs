@@ -75,7 +75,7 @@ impl Context {
         if limit.is_deleting() || limit.is_being_rewritten() {
             return Some(Cause::Deleting(key.clone()));
         }
-        if spec.family.is_some() {
+        if spec.family.is_some() && spec.mode != Mode::Disabled {
             return Some(Cause::ChildPending(key.clone()));
         }
         if let Some(cause) = self.standing_obstacle(key, limit) {

@@ -191,7 +191,12 @@ impl Resolved {
             let value = view.labels.get(family.label.as_str()).map(Name::from);
             let worker = worker_of(referenced, &family.label, view);
             self.labels.push((family.label.clone(), value));
-            return self.worker_limit(referenced, &worker?, context);
+            let key = worker.and_then(|worker| self.worker_limit(referenced, &worker, context));
+            // A `Disabled` family blocks nobody, so it lets a request without a worker through itself.
+            if key.is_err() && limit.is_some_and(Limit::is_disabled) {
+                return Ok(referenced.clone());
+            }
+            return key;
         }
 
         if spec.is_none()
