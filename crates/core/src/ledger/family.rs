@@ -5,9 +5,11 @@
 //! only while it is in sync (`limit/standing.rs`). In every other respect a worker limit is an
 //! ordinary limit: it shares the code for recounts, grants and accounting.
 
+use std::collections::BTreeMap;
+
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::{Effect, LedgerBug, LimitKey, LimitState, Name, Span, Version, sum};
+use crate::data::{Effect, LedgerBug, LimitKey, LimitState, Name, Span, Uid, Version, sum};
 use crate::limit::{ChildAction, FamilyTotals, Limit, StaleReason, Standing};
 use crate::messages::EventMessage;
 
@@ -38,23 +40,27 @@ impl Ledger {
         let is_own = |(worker, limit): &(&LimitKey, &Limit)| {
             !limit.exists() || limits.may_be_worker_of(worker, key)
         };
-        let members = || limits.workers(key).filter(is_own).chain([(key, family)]);
-        let statuses = || {
-            members()
-                .filter(|(member, _)| *member != key)
-                .filter_map(|(_, it)| it.status())
-        };
+        let workers = || limits.workers(key).filter(is_own);
+        let statuses = || workers().filter_map(|(_, worker)| worker.status());
 
-        // A holder from before the limit became a family can also have a lease on its worker.
-        let earlier = family.status()?.entries().filter(|lease| {
-            let mut workers = limits.workers(key);
-            workers.all(|(_, worker)| worker.lease(&lease.uid).is_none())
-        });
-        let earlier = sum(earlier.map(|lease| lease.amount.held()));
-        let waiting = members().map(|(member, _)| self.context.queues.waiting(member));
+        // The family has the leases from before it became one.
+        let own = family.status()?;
+        let leases = statuses().chain([own]).flat_map(LimitState::entries);
+        let holders = leases.filter_map(|lease| self.requests.get(&lease.uid));
+        let holders = holders.filter(|holder| holder.held().len() > 1);
+        let holders: BTreeMap<&Uid, _> = holders.map(|it| (&it.view().uid, it)).collect();
+        let repeated = holders
+            .values()
+            .map(|it| it.slots_counted_twice(key, &self.context));
+        let repeated = sum(repeated);
+
+        let held = sum(statuses().map(LimitState::held).chain([own.held()]));
+        let taken = sum(statuses().filter_map(|it| it.taken).chain([own.held()]));
+        let members = workers().map(|(worker, _)| worker).chain([key]);
+        let waiting = members.map(|member| self.context.queues.waiting(member));
         let totals = FamilyTotals {
-            held: sum(statuses().map(LimitState::held).chain([earlier])),
-            taken: sum(statuses().filter_map(|it| it.taken).chain([earlier])),
+            held: held.saturating_sub(repeated),
+            taken: taken.saturating_sub(repeated),
             waiting: waiting.fold(0, usize::saturating_add),
         };
         self.context.limits.get_mut(key)?.record_totals(totals, now);

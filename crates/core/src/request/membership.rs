@@ -8,7 +8,7 @@
 
 use super::Request;
 use super::resolve::worker_of;
-use crate::data::{GrantedLease, LedgerBug, LimitKey, LimitKind, Mention, Via};
+use crate::data::{GrantedLease, LedgerBug, LimitKey, LimitKind, Mention, Units, Via, sum};
 use crate::limit::{Limit, Standing};
 use crate::queue::Context;
 
@@ -114,6 +114,27 @@ impl Request {
             }
         };
         (successor.key != lease.limit).then_some(successor)
+    }
+
+    /// Returns the slots by which this holder's leases in a family exceed its grant, because it has
+    /// moved between workers.
+    pub(crate) fn slots_counted_twice(&self, family: &LimitKey, context: &Context) -> Units {
+        let is_member = |key: &LimitKey| {
+            key == family
+                || key.worker_in(family).is_some() && context.limits.may_be_worker_of(key, family)
+        };
+        let leases = self.leases(context).filter(|(key, ..)| is_member(key));
+        let counted: Vec<Units> = leases.map(|(.., lease)| lease.amount.held()).collect();
+
+        let was_member = |lease: &&GrantedLease| {
+            is_member(&lease.limit)
+                || lease.limit.worker_in(family).is_some() && lease.via != Some(Via::Plain)
+        };
+        let granted = self.held_leases().filter(was_member);
+        let granted = sum(granted.map(|lease| lease.amount.held()));
+        // A holder without a grant record is assumed to use one worker.
+        let used = counted.iter().copied().fold(granted, Units::max);
+        sum(counted.into_iter()).saturating_sub(used)
     }
 
     /// Returns `true` if a granted lease counts in this limit.
