@@ -38,7 +38,9 @@ impl Request {
     fn is_backed(&self, key: &LimitKey, entry: &PlanEntry, context: &Context) -> bool {
         let object = context.limits.get(key).and_then(|limit| limit.object());
         match (entry, object) {
-            (PlanEntry::Absent { confirmed }, None) => *confirmed,
+            (PlanEntry::Absent { unread }, _) => {
+                unread.is_empty() && context.limits.requestable(key).is_none()
+            }
             (PlanEntry::Open { confirmed, .. }, Some(object)) => {
                 let status = object.status.read();
                 let disabled = object.spec.read().map(|spec| spec.mode) == Some(Mode::Disabled);
@@ -56,8 +58,7 @@ impl Request {
                     .any(|lease| Some(lease.attempt) == attempt && lease.amount == planned.amount)
             }
             (PlanEntry::BackOff, _) => true,
-            (PlanEntry::Absent { .. }, Some(_))
-            | (PlanEntry::Open { .. } | PlanEntry::Lease { .. }, None) => false,
+            (PlanEntry::Open { .. } | PlanEntry::Lease { .. }, None) => false,
         }
     }
 }

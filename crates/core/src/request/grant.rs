@@ -42,8 +42,9 @@ impl Request {
             let entry = match context.limits.requestable(key) {
                 _ if self.is_back_off() => PlanEntry::BackOff,
                 None => {
-                    actions.push(Action::ConfirmFresh(key.clone()));
-                    PlanEntry::Absent { confirmed: false }
+                    let entry = PlanEntry::absent(key);
+                    actions.extend(entry.unread().cloned().map(Action::ConfirmFresh));
+                    entry
                 }
                 Some(limit) if limit.is_disabled() => {
                     actions.push(Action::MarkOpen(key.clone()));
@@ -207,6 +208,7 @@ impl Request {
         let uid = self.view.uid.clone();
         let Some(plan) = self.plan_mut() else { return };
         for (key, entry) in &mut plan.entries {
+            actions.extend(entry.unread().cloned().map(Action::ConfirmOnce));
             let Some(limit) = context.limits.get(key) else {
                 continue;
             };
@@ -224,10 +226,7 @@ impl Request {
                 }
                 PlanEntry::Open {
                     confirmed: false, ..
-                }
-                | PlanEntry::Absent { confirmed: false }
-                    if limit.is_open() || !limit.exists() =>
-                {
+                } if limit.is_open() || !limit.exists() => {
                     actions.push(Action::ConfirmOnce(key.clone()));
                 }
                 PlanEntry::Lease { .. }
@@ -246,13 +245,21 @@ impl Request {
         if self.is_claim() && !self.view.is_gate_open() {
             self.claim.confirmed.insert(key.clone());
         }
-        let entry = self.plan_mut().and_then(|plan| plan.entries.get_mut(key));
-        match (entry, state) {
-            (Some(PlanEntry::Open { confirmed, .. }), ConfirmedState::Present { open }) => {
-                *confirmed = open
+
+        let Some(plan) = self.plan_mut() else { return };
+        for (planned, entry) in &mut plan.entries {
+            match (entry, state) {
+                (PlanEntry::Open { confirmed, .. }, ConfirmedState::Present { open })
+                    if planned == key =>
+                {
+                    *confirmed = open;
+                }
+                // The read has updated the cache, by which `Plan::is_backed` judges the absence.
+                (PlanEntry::Absent { unread }, _) => {
+                    unread.remove(key);
+                }
+                (PlanEntry::Open { .. } | PlanEntry::Lease { .. } | PlanEntry::BackOff, _) => {}
             }
-            (Some(PlanEntry::Absent { confirmed }), _) => *confirmed = true,
-            (Some(_) | None, _) => {}
         }
     }
 

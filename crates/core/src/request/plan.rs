@@ -1,12 +1,12 @@
 //! The plan of a grant in progress, and the checks that it is still valid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::linger::Linger;
 use super::{Phase, Request};
 use crate::data::{
-    Amount, Attempt, Lease, LeaseTerms, LimitKey, Name, RequestText, Span, Token, Uid,
+    Amount, Attempt, Lease, LeaseTerms, LimitKey, LimitKind, Name, RequestText, Span, Token, Uid,
 };
 use crate::limit::Limit;
 use crate::queue::{Context, Shape};
@@ -40,8 +40,9 @@ pub(super) enum PlanEntry {
     /// The limit is `Disabled`. `confirmed` is set once a live read has confirmed that, along with
     /// an open status.
     Open { amount: Amount, confirmed: bool },
-    /// The limit does not exist. `confirmed` is set once a live read has confirmed that.
-    Absent { confirmed: bool },
+    /// The limit is missing, and no family would create it. `unread` has the objects of which a live
+    /// read has yet to confirm that.
+    Absent { unread: BTreeSet<LimitKey> },
     /// The request is a back-off, which needs nothing from the limit.
     BackOff,
 }
@@ -79,11 +80,33 @@ impl PlannedLease {
     }
 }
 
+impl PlanEntry {
+    /// Plans to run without a limit. The watch may not have delivered a new family yet, so the
+    /// limit that would be its family is read too.
+    pub(super) fn absent(key: &LimitKey) -> Self {
+        let mut unread = BTreeSet::from([key.clone()]);
+        if key.kind == LimitKind::Limit {
+            unread.extend(key.parent().map(|(family, _)| family));
+        }
+        Self::Absent { unread }
+    }
+
+    /// Returns the objects that must still be read to confirm an absence.
+    pub(super) fn unread(&self) -> impl Iterator<Item = &LimitKey> {
+        let unread = match self {
+            Self::Absent { unread } => Some(unread),
+            Self::Lease { .. } | Self::Open { .. } | Self::BackOff => None,
+        };
+        unread.into_iter().flatten()
+    }
+}
+
 impl Plan {
     pub(super) fn is_durable(&self) -> bool {
         self.entries.values().all(|entry| match entry {
             PlanEntry::Lease { durable, .. } => durable.is_some(),
-            PlanEntry::Open { confirmed, .. } | PlanEntry::Absent { confirmed } => *confirmed,
+            PlanEntry::Open { confirmed, .. } => *confirmed,
+            PlanEntry::Absent { unread } => unread.is_empty(),
             PlanEntry::BackOff => true,
         })
     }
@@ -129,7 +152,10 @@ impl Plan {
                 PlanEntry::Open { confirmed, .. } => {
                     limit.lets_through() && (!confirmed || limit.is_open())
                 }
-                PlanEntry::Absent { .. } => context.limits.requestable(key).is_none(),
+                PlanEntry::Absent { .. } => {
+                    context.limits.requestable(key).is_none()
+                        && context.limits.parent_family(key).is_none()
+                }
                 PlanEntry::BackOff => true,
             }
         })
