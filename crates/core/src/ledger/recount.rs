@@ -379,11 +379,16 @@ impl Ledger {
     }
 }
 
-/// Returns `true` if the request names this limit, directly or as a worker of a family.
+/// Returns `true` if the request names this limit, directly or as a worker of a family, or if it
+/// names a worker that this limit had while it was a family.
 fn names_limit(view: &RequestView, wants: &ParsedRequest, key: &LimitKey) -> bool {
     let family = key.parent();
     wants.mentions.iter().any(|mention| {
         mention.limit == *key
+            || mention
+                .limit
+                .parent()
+                .is_some_and(|(parent, _)| parent == *key)
             || family.as_ref().is_some_and(|(parent, worker)| {
                 let mut labels = view.labels.iter();
                 mention.limit == *parent
