@@ -69,6 +69,8 @@ pub struct Harness {
     pub(crate) denied: Vec<PatchKind>,
     /// Pods that no account has permission to patch.
     pub(crate) unpatchable: Vec<Uid>,
+    /// Whether a webhook changes the order in each update of a worker limit.
+    pub(crate) alters_workers: bool,
     /// The seeded bug, if any.
     pub(crate) bug: Option<SeededBug>,
     /// Holders whose leases make the server reject a status, by a rule unknown to the controllers.
@@ -400,6 +402,13 @@ impl Harness {
                     job: job.clone(),
                     running: Some(false),
                 });
+            }
+            Effect::WriteChild(write) if self.alters_workers => {
+                let mut write = write.clone();
+                if let ChildWrite::Update { spec, .. } = &mut *write {
+                    spec.order = Order::Strict;
+                }
+                return self.server.execute(&Effect::WriteChild(write));
             }
             Effect::ListRequests { .. } if self.lists_fail => return lost_response(effect),
             Effect::ListRequests { .. } => self.lists += 1,

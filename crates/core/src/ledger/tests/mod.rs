@@ -8,6 +8,7 @@ mod cost;
 mod deleted_limits;
 mod downtime;
 mod fair_sharing;
+mod family_authority;
 mod fault_isolation;
 mod foreign_leases;
 mod history;
