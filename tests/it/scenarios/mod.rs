@@ -22,6 +22,7 @@ mod incarnations;
 mod jobs;
 mod latest;
 mod locks;
+mod manual;
 mod manual_edits;
 mod named_slots;
 mod named_slots_changes;
