@@ -3243,6 +3243,13 @@ spec:
       variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
   - name: slotNames
     expression: variables.changed.filter(k, k.startsWith('sluice.dev/slot-names.'))
+  # On a large cluster, the controller searches for unlabelled pods only every few hours.
+  - name: labelAdvice
+    expression: >-
+      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+      || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.annotations) ? ''
+      : '. To count this pod now instead of at the next sweep, run: kubectl label pod ' + request.name
+        + ' -n ' + request.namespace + ' sluice.dev/managed=true --overwrite'
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
@@ -3253,7 +3260,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
       ? ' has no effect, because the pod already has its slots; create a new pod'
-      : ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it')
+      : ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it' + variables.labelAdvice)
   - expression: variables.slotNames.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.slotNames[0] + ' now differs from the names that Sluice granted, so two pods may use the'
@@ -4734,6 +4741,9 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    # The controller searches these namespaces for unlabelled pods every ten minutes, however large the cluster is.
+    sluice.dev/excluded-namespaces: "kube-system"
 spec:
   failurePolicy: Fail
   matchConstraints:

@@ -88,7 +88,8 @@ pub(super) const TERMS_MAX: usize = 8;
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long shutdown waits for the Lease to be released.
 pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between sweeps for pods and Jobs that request slots but lack the managed label.
+/// Interval between sweeps for pods and Jobs that request slots but lack the managed label. It is
+/// longer if [`LIST_BYTES_PER_HOUR`] requires that, and admission labels every new request.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// Minimum sweep interval while an admission policy is missing.
 pub(super) const UNGUARDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -96,8 +97,14 @@ pub(super) const UNGUARDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// sweep's duration, capped at [`SWEEP_INTERVAL`]. This bounds the load on the API server in
 /// clusters with many pods.
 pub(super) const SWEEP_DELAY_FACTOR: u32 = 10;
-/// Average interval between full relists of a watch, which recover from lost watch events.
+/// Delay between a change of an admission policy and the sweep for the pods that it missed. API
+/// servers apply such a change up to seconds later.
+pub(super) const POLICY_CHANGE_SWEEP_DELAY: Duration = Duration::from_secs(10);
+/// Average interval between the lists that recover from lost watch events. Except for limits and
+/// locks, it is longer if [`LIST_BYTES_PER_HOUR`] requires that.
 pub(super) const RELIST_INTERVAL: Duration = Duration::from_secs(600);
+/// The hourly download that periodic relists and sweeps share.
+pub(super) const LIST_BYTES_PER_HOUR: u64 = 200_000_000;
 /// Interval between checks that the installed CRDs have all required fields.
 pub(super) const CRD_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// CRD check interval while fields are missing.

@@ -10,8 +10,8 @@ use futures::stream::BoxStream;
 
 use super::kube_transport::SharedTransport;
 use super::transport::{
-    Address, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
-    Subresource, Transport, Watched,
+    Address, ByteCount, Failure, Installation, Kind, NewEvent, Object, ObjectStream,
+    PatchOperation, PodMetadata, Subresource, Transport, Watched,
 };
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, Uid};
@@ -64,6 +64,19 @@ impl<I: Interceptor> Transport for Intercepted<I> {
         self.transport.stream_list(kind, namespace)
     }
 
+    fn list_active<'a>(
+        &'a self,
+        kind: Kind,
+        namespace: Option<&'a Name>,
+        bytes: &ByteCount,
+    ) -> ObjectStream<'a> {
+        self.transport.list_active(kind, namespace, bytes)
+    }
+
+    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
+        self.transport.webhook_installation().await
+    }
+
     async fn crds_lacking(&self) -> Result<String, Failure> {
         self.transport.crds_lacking().await
     }
@@ -114,16 +127,18 @@ impl<I: Interceptor> Transport for Intercepted<I> {
         &self,
         namespace: Option<&Name>,
         after: Option<String>,
+        bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
-        self.transport.page_pods(namespace, after).await
+        self.transport.page_pods(namespace, after, bytes).await
     }
 
     async fn page_jobs(
         &self,
         namespace: Option<&Name>,
         after: Option<String>,
+        bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
-        self.transport.page_jobs(namespace, after).await
+        self.transport.page_jobs(namespace, after, bytes).await
     }
 
     async fn list_job_pods(

@@ -18,20 +18,19 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tracing::warn;
 
 use super::config::WATCH_SECONDS_MIN;
 use super::short_watch::WatchSeconds;
-use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire, Wire};
+use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
-    Address, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
-    Subresource, Transport, Watched,
+    Address, ByteCount, Failure, Installation, Kind, NewEvent, Object, ObjectStream,
+    PatchOperation, PodMetadata, Subresource, Transport, Watched,
 };
 use super::wire::{
     collection, event_manifest, failure, is_out_of_service, lease, lease_events, limit_kind,
     namespace, path, resource, wait_for_retry, watched, within,
 };
-use super::{lists, metadata, policy_check, wire};
+use super::{lists, metadata, wire};
 use crate::api::{names, served};
 use crate::apiserver::{self, JSON, JSON_PATCH};
 use crate::client::ServerClock;
@@ -41,8 +40,11 @@ use crate::ledger::{
 };
 
 mod jobs;
+mod listing;
+mod policies;
 
 use jobs::Priorities;
+use listing::Phases;
 
 /// Timeout for a single request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -55,6 +57,8 @@ pub struct KubeTransport {
     priority_max: Option<i32>,
     priorities: Priorities,
     watch_seconds: watch::Sender<u32>,
+    /// The name of the MutatingWebhookConfiguration that this controller serves.
+    webhook: Option<String>,
 }
 
 impl KubeTransport {
@@ -66,7 +70,14 @@ impl KubeTransport {
             priority_max,
             priorities: Priorities::default(),
             watch_seconds: watch::Sender::new(WATCH_SECONDS_MIN),
+            webhook: None,
         }
+    }
+
+    /// Sets the MutatingWebhookConfiguration whose age reveals a reinstall.
+    #[cfg(feature = "cli")]
+    pub(crate) fn with_webhook(self, webhook: Option<String>) -> Self {
+        Self { webhook, ..self }
     }
 
     fn watch_seconds(&self) -> WatchSeconds {
@@ -157,16 +168,16 @@ impl KubeTransport {
         Ok(())
     }
 
-    /// Returns one page of metadata for all objects of `kind`, managed or not, and the continue
-    /// token.
+    /// Returns one page of metadata for the unlabelled objects of `kind`, and the continue token.
     async fn page(
         &self,
         kind: Kind,
         namespace: Option<&Name>,
         after: Option<String>,
+        bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
         let api: Api<DynamicObject> = self.api(kind, namespace);
-        metadata::page(&self.client, api.resource_url(), after).await
+        metadata::page(&self.client, api.resource_url(), after, bytes).await
     }
 
     /// Creates the election Lease, or replaces the version `base`.
@@ -255,35 +266,22 @@ impl Transport for KubeTransport {
 
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
         if kind == Kind::Policy {
-            return within(REQUEST_TIMEOUT, policy_check::list_enforced(&self.client)).await?;
+            return within(REQUEST_TIMEOUT, policies::list_enforced(&self.client)).await?;
         }
         self.stream_list(kind, namespace).try_collect().await
     }
 
     fn stream_list<'a>(&'a self, kind: Kind, namespace: Option<&'a Name>) -> ObjectStream<'a> {
-        let request = |view| Object::Request(Box::new(view));
-        match kind {
-            Kind::Pod => {
-                let pods = lists::list(self.api(kind, namespace), Some(&managed_selector()));
-                skip_invalid(pods)
-                    .map_ok(move |wire| request(self.pod(wire)))
-                    .boxed()
-            }
-            Kind::Job => self.list_jobs(namespace),
-            Kind::Claim => lists::list(self.api(kind, namespace), None)
-                .map_ok(move |claim| request(translate::claim(claim, self.priority_max)))
-                .boxed(),
-            Kind::Limit | Kind::Lock => skip_invalid(lists::list_pages(self.api(kind, namespace)))
-                .map_ok(move |wire| {
-                    Object::Limit(Box::new(translate::limit_of(limit_kind(kind), wire)))
-                })
-                .boxed(),
-            Kind::Namespace | Kind::Node | Kind::Policy | Kind::Lease => {
-                let unsupported =
-                    Failure::Refused(format!("cannot stream a list of kind {kind:?}"));
-                futures::stream::iter([Err(unsupported)]).boxed()
-            }
-        }
+        self.list_objects(kind, namespace, Phases::All, ByteCount::default())
+    }
+
+    fn list_active<'a>(
+        &'a self,
+        kind: Kind,
+        namespace: Option<&'a Name>,
+        bytes: &ByteCount,
+    ) -> ObjectStream<'a> {
+        self.list_objects(kind, namespace, Phases::Active, bytes.clone())
     }
 
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched> {
@@ -311,7 +309,15 @@ impl Transport for KubeTransport {
     }
 
     fn policy_changes(&self) -> BoxStream<'static, ()> {
-        policy_check::changes(&self.client)
+        policies::changes(&self.client)
+    }
+
+    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
+        let Some(name) = &self.webhook else {
+            return Ok(None);
+        };
+        let read = policies::webhook_installation(&self.client, name);
+        within(REQUEST_TIMEOUT, read).await?.map(Some)
     }
 
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {
@@ -414,16 +420,18 @@ impl Transport for KubeTransport {
         &self,
         namespace: Option<&Name>,
         after: Option<String>,
+        bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
-        self.page(Kind::Pod, namespace, after).await
+        self.page(Kind::Pod, namespace, after, bytes).await
     }
 
     async fn page_jobs(
         &self,
         namespace: Option<&Name>,
         after: Option<String>,
+        bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
-        self.page(Kind::Job, namespace, after).await
+        self.page(Kind::Job, namespace, after, bytes).await
     }
 
     async fn list_job_pods(
@@ -477,17 +485,6 @@ impl Transport for KubeTransport {
     fn server_micros(&self) -> u64 {
         self.clock.agreed_micros()
     }
-}
-
-/// Logs and skips the objects that failed to parse.
-fn skip_invalid<T: Wire + Send + 'static>(
-    objects: lists::Objects<ParseGuard<T>>,
-) -> lists::Objects<T> {
-    let valid = objects.try_filter_map(|object| {
-        let parsed = object.read().inspect_err(|why| warn!("{why}"));
-        std::future::ready(Ok(parsed.ok()))
-    });
-    valid.boxed()
 }
 
 /// Returns the label selector for watched pods and Jobs.

@@ -7,14 +7,15 @@ use kube::core::Request;
 use super::lists::LIST_TIMEOUT;
 use super::page;
 use super::translate::{self, MetaOnly};
-use super::transport::{Failure, PodMetadata};
+use super::transport::{ByteCount, Failure, PodMetadata};
 use super::wire::{after_retry_delay, failure, within};
+use crate::api::names;
 
 /// Objects per page.
 const PAGE_SIZE: u32 = 500;
 
-/// Returns one page of metadata for the objects under `path`, and its continue token. `after` is
-/// the previous page's token.
+/// Returns one page of metadata for the unlabelled objects under `path`, and its continue token.
+/// `after` is the previous page's token.
 ///
 /// An expired token is exchanged for a new one. The list may then miss objects created in the
 /// meantime, or include deleted ones.
@@ -22,15 +23,19 @@ pub(super) async fn page(
     client: &Client,
     path: &str,
     after: Option<String>,
+    bytes: &ByteCount,
 ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
-    let mut params = ListParams::default().limit(PAGE_SIZE);
+    let unlabelled = format!("{}!={}", names::MANAGED, names::MANAGED_VALUE);
+    let mut params = ListParams::default().labels(&unlabelled).limit(PAGE_SIZE);
     params.continue_token = after;
     let mut is_exchanged = false;
     loop {
         let request = Request::new(path).list_metadata(&params);
         let request = request.map_err(|error| failure(kube::Error::BuildRequest(error)))?;
         let mut objects = Vec::new();
-        let read = page::read(client, request, |object| objects.push(summary(object)));
+        let read = page::read(client, request, bytes, |object| {
+            objects.push(summary(object))
+        });
         let error = match within(LIST_TIMEOUT, read).await? {
             Ok(list) => return Ok((objects, list.continue_.filter(|token| !token.is_empty()))),
             Err(error) => error,
@@ -107,7 +112,9 @@ mod tests {
                 _ => expired("older"),
             }
         });
-        let next = async |after: &str| page(&pods, "/api/v1/pods", Some(after.to_owned())).await;
+        let bytes = ByteCount::default();
+        let next =
+            async |after: &str| page(&pods, "/api/v1/pods", Some(after.to_owned()), &bytes).await;
         assert_eq!(next("old").await.unwrap().0.len(), 1);
         assert!(next("older").await.is_err());
     }

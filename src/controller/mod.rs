@@ -26,12 +26,18 @@ mod intercepted;
 mod kube_transport;
 mod leader_election;
 mod leader_only;
+mod list_budget;
+#[cfg(test)]
+mod list_tests;
 pub(crate) mod lists;
 mod metadata;
 mod metrics;
 pub(crate) mod page;
+mod periodic_list;
 mod policy_check;
 mod reconciler;
+mod reinstall;
+mod relist;
 mod run;
 mod short_watch;
 mod sweep;
@@ -39,6 +45,7 @@ mod sweep;
 pub mod translate;
 #[doc(hidden)]
 pub mod transport;
+mod unlabelled;
 mod watch_audit;
 mod watch_backoff;
 mod watch_pacing;

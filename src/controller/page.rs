@@ -1,78 +1,152 @@
 //! Reads one page of a list incrementally, so that memory depends on the largest object and not on
 //! the page size. kube's `Api::list` buffers the whole response.
 
+use std::pin::Pin;
+
 use futures::{AsyncRead, AsyncReadExt as _};
-use kube::api::ListParams;
-use kube::core::{ListMeta, Request};
-use kube::{Api, Client, Error};
+use kube::core::ListMeta;
+use kube::{Client, Error};
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
+
+use super::transport::ByteCount;
 
 /// The minimum size of a read. An object that spans two reads is scanned twice.
 const READ_BYTES_MIN: usize = 256 << 10;
 /// The maximum size of one object as JSON. etcd stores at most 1.5 MiB by default.
 const OBJECT_BYTES_MAX: usize = 32 << 20;
 
+/// The body of a response.
+pub(super) type Body = Pin<Box<dyn AsyncRead + Send>>;
+
 /// Lists one page, and passes each object to `visit` as a `T`.
+#[cfg(feature = "cli")]
 pub(crate) async fn list<K: kube::Resource + Clone, T: DeserializeOwned>(
-    api: &Api<K>,
-    params: &ListParams,
+    api: &kube::Api<K>,
+    params: &kube::api::ListParams,
     visit: impl FnMut(T),
 ) -> kube::Result<ListMeta> {
-    let request = Request::new(api.resource_url()).list(params);
+    let request = kube::core::Request::new(api.resource_url()).list(params);
     let request = request.map_err(Error::BuildRequest)?;
-    read(&api.clone().into_client(), request, visit).await
+    let client = api.clone().into_client();
+    read(&client, request, &ByteCount::default(), visit).await
 }
 
 /// Sends a list request, and passes each object to `visit`. After an error, the page is incomplete.
 pub(super) async fn read<T: DeserializeOwned>(
     client: &Client,
     request: http::Request<Vec<u8>>,
+    bytes: &ByteCount,
     visit: impl FnMut(T),
 ) -> kube::Result<ListMeta> {
     let body = Box::pin(client.request_stream(request).await?);
-    PageReader::new(body).page(visit).await
+    PageReader::new(body, bytes.clone()).visit_all(visit).await
 }
 
 /// Splits a list into values, each of which `serde_json` parses.
-struct PageReader<R> {
+pub(super) struct PageReader<R> {
     body: R,
+    bytes: ByteCount,
     buffer: Vec<u8>,
     /// The offset of the first unparsed byte.
     position: usize,
+    section: Section,
+    has_items: bool,
+    metadata: ListMeta,
+}
+
+/// The part of the list that the reader has reached.
+#[derive(Clone, Copy)]
+enum Section {
+    Start,
+    Fields,
+    Items,
+}
+
+/// The result of [`PageReader::next`].
+pub(super) enum PageItem<T> {
+    Object(T),
+    /// The page is complete.
+    End(ListMeta),
 }
 
 impl<R: AsyncRead + Unpin> PageReader<R> {
-    fn new(body: R) -> Self {
+    /// Creates a reader that adds the size of `body` to `bytes`.
+    pub(super) fn new(body: R, bytes: ByteCount) -> Self {
         Self {
             body,
+            bytes,
             buffer: Vec::new(),
             position: 0,
+            section: Section::Start,
+            has_items: false,
+            metadata: ListMeta::default(),
         }
     }
 
-    async fn page<T: DeserializeOwned>(
+    async fn visit_all<T: DeserializeOwned>(
         mut self,
         mut visit: impl FnMut(T),
     ) -> kube::Result<ListMeta> {
-        let mut metadata = ListMeta::default();
-        self.require(b'{').await?;
-        while !self.accept(b'}').await? {
-            let field: String = self.value().await?;
-            self.require(b':').await?;
-
-            if field == "metadata" {
-                metadata = self.value().await?;
-            } else if field == "items" && self.accept(b'[').await? {
-                while !self.accept(b']').await? {
-                    visit(self.value().await?);
-                    self.accept(b',').await?;
-                }
-            } else {
-                self.value::<IgnoredAny>().await?;
+        loop {
+            match self.next().await? {
+                PageItem::Object(object) => visit(object),
+                PageItem::End(metadata) => return Ok(metadata),
             }
-            self.accept(b',').await?;
         }
-        Ok(metadata)
+    }
+
+    /// Reads the next object, or the rest of the page.
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> kube::Result<PageItem<T>> {
+        loop {
+            match self.section {
+                Section::Start => {
+                    self.require(b'{').await?;
+                    self.section = Section::Fields;
+                }
+                Section::Fields => {
+                    self.accept(b',').await?;
+                    if self.accept(b'}').await? {
+                        return self.finish().map(PageItem::End);
+                    }
+                    self.field().await?;
+                }
+                Section::Items => {
+                    self.accept(b',').await?;
+                    if !self.accept(b']').await? {
+                        return self.value().await.map(PageItem::Object);
+                    }
+                    self.section = Section::Fields;
+                }
+            }
+        }
+    }
+
+    fn finish(&mut self) -> kube::Result<ListMeta> {
+        // A proxy's JSON response must not pass for an empty list.
+        if !self.has_items {
+            return Err(invalid("missing field `items`"));
+        }
+        Ok(std::mem::take(&mut self.metadata))
+    }
+
+    /// Reads one field of the list, or only the start of its items.
+    async fn field(&mut self) -> kube::Result<()> {
+        let name: String = self.value().await?;
+        self.require(b':').await?;
+
+        if name == "metadata" {
+            self.metadata = self.value().await?;
+        } else if name == "items" {
+            self.has_items = true;
+            if self.accept(b'[').await? {
+                self.section = Section::Items;
+            } else {
+                self.value::<()>().await?;
+            }
+        } else {
+            self.value::<IgnoredAny>().await?;
+        }
+        Ok(())
     }
 
     async fn value<T: DeserializeOwned>(&mut self) -> kube::Result<T> {
@@ -130,7 +204,10 @@ impl<R: AsyncRead + Unpin> PageReader<R> {
         let mut next = (&mut self.body).take(wanted as u64);
         match next.read_to_end(&mut self.buffer).await {
             Ok(0) => Err(Error::ReadEvents(std::io::ErrorKind::UnexpectedEof.into())),
-            Ok(_) => Ok(()),
+            Ok(read) => {
+                self.bytes.add(read);
+                Ok(())
+            }
             Err(error) => Err(Error::ReadEvents(error)),
         }
     }
@@ -156,10 +233,10 @@ mod tests {
 
     /// Reads a page whose first read ends after `split` bytes.
     async fn items(text: &[u8], split: usize) -> kube::Result<(Vec<Value>, ListMeta)> {
-        let mut reader = PageReader::new(&text[split..]);
+        let mut reader = PageReader::new(&text[split..], ByteCount::default());
         reader.buffer.extend(&text[..split]);
         let mut items = Vec::new();
-        let metadata = reader.page(|item| items.push(item)).await?;
+        let metadata = reader.visit_all(|item| items.push(item)).await?;
         Ok((items, metadata))
     }
 
@@ -178,7 +255,13 @@ mod tests {
         for length in 0..PAGE.len() {
             assert!(items(&PAGE.as_bytes()[..length], 0).await.is_err());
         }
-        assert!(items(b"<html>", 0).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn other_document_is_not_an_empty_list() {
+        for text in ["<html>", "{}", r#"{"kind":"Status","metadata":{}}"#] {
+            assert!(items(text.as_bytes(), 0).await.is_err(), "{text}");
+        }
     }
 
     #[tokio::test]
@@ -190,7 +273,7 @@ mod tests {
     #[tokio::test]
     async fn buffer_does_not_grow_with_the_number_of_objects() {
         let text = json!({"name": "x".repeat(10_000)}).to_string().repeat(200);
-        let mut reader = PageReader::new(text.as_bytes());
+        let mut reader = PageReader::new(text.as_bytes(), ByteCount::default());
         for _ in 0..200 {
             reader.value::<Value>().await.unwrap();
             assert!(reader.buffer.len() < 2 * READ_BYTES_MIN);

@@ -5,89 +5,206 @@
 //! and `sweep` runs more often to find pods that admission missed. Tested by
 //! `tests/it/scenarios/unguarded.rs`.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, future};
-use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use kube::core::GroupVersionKind;
-use kube::runtime::watcher::{Config, Error, Event};
-use serde_json::Value;
+use futures::future::Fuse;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
-use super::config::{IDLE_WATCH_SECONDS, POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
+use super::config::{POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
 use super::kube_transport::SharedTransport;
-use super::lists;
-use super::short_watch::WatchSeconds;
-use super::translate::{MetaOnly, ParseGuard};
-use super::transport::{Failure, Kind, Object};
+use super::transport::{Failure, Kind, Object, Policy};
 use super::watches::ReconcilerMessage;
-use super::wire::{Listable, failure};
 use crate::ledger::{Command, Name};
 
 /// Grace period after startup during which missing policies cause no warning: an install creates
 /// them after the Deployment.
 const INSTALL_GRACE: Duration = Duration::from_secs(10);
-const POLICY_KINDS: [&str; 2] = ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"];
-/// The maximum number of changes that are merged into one check.
-const MERGED_CHANGES_MAX: usize = 256;
+/// How long checks may fail before the sweep stops relying on the policies.
+const UNREADABLE_AFTER: Duration = Duration::from_secs(60);
+
+/// The state of admission, which determines how often to sweep.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Admission {
+    /// Whether a policy is missing.
+    pub(super) is_unguarded: bool,
+    /// The only namespaces in which a new request can lack the managed label. `None` if that is
+    /// possible everywhere, or unknown.
+    pub(super) excluded_namespaces: Option<Vec<Name>>,
+    /// When a change of the policies was last observed.
+    pub(super) changed_at: Option<Instant>,
+}
 
 /// Checks the `expected` policies after each change, and reports missing ones to the ledger.
-/// Sets `unguarded` while any is missing.
 pub(super) async fn check_periodically(
     transport: SharedTransport,
     expected: Vec<Name>,
     reconciler: mpsc::Sender<ReconcilerMessage>,
-    unguarded: watch::Sender<bool>,
+    admission: watch::Sender<Admission>,
 ) {
-    let mut reported: Option<String> = None;
-    let mut readable = true;
-    let mut logged = String::new();
-    let warn_from = Instant::now() + INSTALL_GRACE;
-    let mut changes = transport.policy_changes().ready_chunks(MERGED_CHANGES_MAX);
+    let mut check = PolicyCheck::new(expected, Instant::now());
+    let mut changes = transport.policy_changes().fuse();
+    let mut list = Fuse::terminated();
     loop {
-        match transport.list(Kind::Policy, None).await {
-            Ok(found) => {
-                readable = true;
-                let missing = missing(&expected, &found);
-                if Instant::now() < warn_from {
-                    if reported.is_none() && !missing.is_empty() {
-                        info!(%missing, "waiting for admission policies to be installed");
-                    }
-                } else if logged != missing {
-                    log_missing(&missing);
-                    logged.clone_from(&missing);
-                }
-                if reported.as_ref() != Some(&missing) {
-                    unguarded.send_replace(!missing.is_empty());
-                    let missing = missing.as_str().into();
-                    let command = Command::GuardsSeen { missing };
-                    if reconciler
-                        .send(ReconcilerMessage::Command(command))
-                        .await
-                        .is_err()
-                    {
-                        return;
-                    }
-                }
-                reported = Some(missing);
+        let due = check.due();
+        let listed = tokio::select! {
+            biased;
+            listed = &mut list => listed,
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
+                check.on_list_started();
+                list = transport.list(Kind::Policy, None).fuse();
+                continue;
             }
-            Err(failure) if readable => {
-                readable = false;
-                warn!(%failure, "failed to read admission policies; their removal will not be detected");
+            Some(()) = changes.next() => {
+                check.on_change();
+                continue;
             }
-            Err(_) => {}
-        }
+        };
 
-        tokio::time::sleep(POLICY_CHECK_INTERVAL).await;
-        // Keep polling until the last result has been read and logged.
-        if readable && reported.as_ref() == Some(&logged) {
-            let _ = tokio::time::timeout(POLICY_RESYNC_INTERVAL, changes.next()).await;
+        let command = check.on_listed(listed, Instant::now());
+        admission.send_if_modified(|published| {
+            std::mem::replace(published, check.admission.clone()) != check.admission
+        });
+        if let Some(command) = command {
+            // The receiver is gone during shutdown.
+            let _ = reconciler.send(ReconcilerMessage::Command(command)).await;
         }
     }
+}
+
+/// Decides when to list the policies, and interprets the lists.
+struct PolicyCheck {
+    expected: Vec<Name>,
+    started: Instant,
+    phase: Phase,
+    /// Whether a watch has reported a change since the last list started.
+    is_stale: bool,
+    failing_since: Option<Instant>,
+    /// The expected policies in the last successful list.
+    enforced: Option<Vec<Policy>>,
+    /// The missing policies that the log has reported.
+    logged: String,
+    admission: Admission,
+}
+
+enum Phase {
+    Starting,
+    Listing,
+    Idle { since: Instant },
+}
+
+impl PolicyCheck {
+    fn new(expected: Vec<Name>, now: Instant) -> Self {
+        Self {
+            expected,
+            started: now,
+            phase: Phase::Starting,
+            is_stale: false,
+            failing_since: None,
+            enforced: None,
+            logged: String::new(),
+            admission: Admission::default(),
+        }
+    }
+
+    /// Returns when the next list must start, or `None` while one is in flight.
+    fn due(&self) -> Option<Instant> {
+        let since = match self.phase {
+            Phase::Starting => return Some(self.started),
+            Phase::Listing => return None,
+            Phase::Idle { since } => since,
+        };
+        let is_logged = self.missing().as_ref() == Some(&self.logged);
+        if self.is_stale || self.failing_since.is_some() || !is_logged {
+            return Some(since + POLICY_CHECK_INTERVAL);
+        }
+        Some(since + POLICY_RESYNC_INTERVAL)
+    }
+
+    fn on_change(&mut self) {
+        self.is_stale = true;
+    }
+
+    fn on_list_started(&mut self) {
+        self.phase = Phase::Listing;
+        self.is_stale = false;
+    }
+
+    /// Returns a command if the set of missing policies has changed.
+    fn on_listed(&mut self, listed: Result<Vec<Object>, Failure>, now: Instant) -> Option<Command> {
+        self.phase = Phase::Idle { since: now };
+        let found = match listed {
+            Ok(found) => found,
+            Err(failure) => {
+                self.on_failure(&failure, now);
+                return None;
+            }
+        };
+
+        let reported = self.missing();
+        self.record_enforced(expected_policies(&self.expected, found), now);
+        let missing = self.missing()?;
+        self.admission.is_unguarded = !missing.is_empty();
+
+        if now < self.started + INSTALL_GRACE {
+            if reported.is_none() && !missing.is_empty() {
+                info!(%missing, "waiting for admission policies to be installed");
+            }
+        } else if self.logged != missing {
+            log_missing(&missing);
+            self.logged.clone_from(&missing);
+        }
+
+        if reported.as_ref() == Some(&missing) {
+            return None;
+        }
+        let missing = missing.into();
+        Some(Command::GuardsSeen { missing })
+    }
+
+    fn record_enforced(&mut self, enforced: Vec<Policy>, now: Instant) {
+        // Revisions also reveal a policy that was removed and restored between two lists.
+        let has_changed = match &self.enforced {
+            Some(previous) => *previous != enforced,
+            None => self.failing_since.is_some(),
+        };
+        if has_changed {
+            self.admission.changed_at = Some(now);
+        }
+
+        let mut policies = enforced.iter();
+        self.admission.excluded_namespaces = policies.find_map(|it| it.excluded_namespaces.clone());
+        self.enforced = Some(enforced);
+        self.failing_since = None;
+    }
+
+    fn on_failure(&mut self, failure: &Failure, now: Instant) {
+        if self.failing_since.is_none() {
+            warn!(%failure, "failed to read admission policies; their removal will not be detected");
+        }
+        if now >= *self.failing_since.get_or_insert(now) + UNREADABLE_AFTER {
+            self.admission.excluded_namespaces = None;
+        }
+    }
+
+    /// Returns the expected policies that the last successful list lacked, separated by commas.
+    fn missing(&self) -> Option<String> {
+        let enforced = self.enforced.as_ref()?;
+        let is_enforced = |name: &Name| enforced.iter().any(|it| it.name == *name);
+        let missing = self.expected.iter().filter(|name| !is_enforced(name));
+        Some(missing.map(Name::as_str).collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Returns the policies in `found` that belong to this release.
+pub(super) fn expected_policies(expected: &[Name], found: Vec<Object>) -> Vec<Policy> {
+    let policies = found.into_iter().filter_map(|object| match object {
+        Object::Policy(policy) if expected.contains(&policy.name) => Some(policy),
+        _ => None,
+    });
+    policies.collect()
 }
 
 fn log_missing(missing: &str) {
@@ -101,117 +218,73 @@ fn log_missing(missing: &str) {
     }
 }
 
-/// Returns a comma-separated list of the expected policies that were not found.
-fn missing(expected: &[Name], found: &[Object]) -> String {
-    let is_present = |name: &Name| found.iter().any(|it| *it == Object::Policy(name.clone()));
-    let missing = expected.iter().filter(|name| !is_present(name));
-    missing.map(Name::as_str).collect::<Vec<_>>().join(", ")
-}
-
-fn api<K: Listable>(client: &kube::Client, kind: &str) -> Api<K> {
-    let kind = GroupVersionKind::gvk("admissionregistration.k8s.io", "v1", kind);
-    Api::all_with(client.clone(), &ApiResource::from_gvk(&kind))
-}
-
-/// Yields when a policy or binding changes. It also yields for each watch error, so that a
-/// controller without permission to watch them falls back to polling.
-pub(super) fn changes(client: &kube::Client) -> BoxStream<'static, ()> {
-    let kinds = POLICY_KINDS
-        .into_iter()
-        .flat_map(|kind| [kind.to_owned(), format!("{kind}Binding")]);
-    let watches = kinds.map(|kind| {
-        let api: Api<ParseGuard<MetaOnly>> = api(client, &kind);
-        let seconds = WatchSeconds::fixed(IDLE_WATCH_SECONDS);
-        // Older servers do not have mutating policies.
-        lists::watch_newest(api, Config::default(), seconds)
-            .take_while(|event| future::ready(!event.as_ref().is_err_and(is_not_served)))
-    });
-    stream::select_all(watches)
-        .filter(|event| future::ready(!matches!(event, Ok(Event::Init | Event::InitApply(_)))))
-        .map(drop)
-        .boxed()
-}
-
-fn is_not_served(error: &Error) -> bool {
-    matches!(error, Error::InitialListFailed(kube::Error::Api(status)) if status.code == 404)
-}
-
-/// Lists the enforced admission policies. The lists are consistent, because a cache could predate
-/// the change that triggered the check.
-pub(super) async fn list_enforced(client: &kube::Client) -> Result<Vec<Object>, Failure> {
-    let params = ListParams::default();
-    let api = |kind: &str| api::<DynamicObject>(client, kind);
-    let mut found = Vec::new();
-    for kind in POLICY_KINDS {
-        let policies = match api(kind).list_metadata(&params).await {
-            Ok(policies) => policies,
-            // Older servers do not have mutating policies.
-            Err(kube::Error::Api(status)) if status.code == 404 => continue,
-            Err(error) => return Err(failure(error)),
-        };
-        let names = policies.items.into_iter().filter_map(|it| it.metadata.name);
-        let names: BTreeSet<String> = names.collect();
-        let bindings = api(&format!("{kind}Binding")).list(&params).await;
-        let bindings = bindings.map_err(failure)?.items;
-        let bound = bindings.iter().filter_map(|it| enforced_policy(&it.data));
-        let bound = bound.filter(|policy| names.contains(*policy));
-        found.extend(bound.map(|policy| Object::Policy(policy.into())));
-    }
-    Ok(found)
-}
-
-/// Returns the name of the policy that `binding` fully enforces.
-///
-/// Returns `None` if the binding narrows the policy's match, has parameters, or only warns or
-/// audits instead of denying.
-fn enforced_policy(binding: &Value) -> Option<&str> {
-    let at = |pointer: &str| binding.pointer(pointer);
-    let actions = at("/spec/validationActions").and_then(Value::as_array);
-    let denies = actions.is_none_or(|actions| actions.iter().any(|it| it == "Deny"));
-    let is_unrestricted = at("/spec/matchResources").is_none() && at("/spec/paramRef").is_none();
-    let policy = at("/spec/policyName").and_then(Value::as_str);
-    if denies && is_unrestricted {
-        policy
-    } else {
-        None
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
-    #[test]
-    fn partial_or_non_denying_binding_is_ignored() {
-        let spec = json!({"policyName": "p", "validationActions": ["Deny"]});
-        let with = |name: &str, value: Value| {
-            let mut spec = spec.clone();
-            spec[name] = value;
-            enforced_policy(&json!({"spec": spec})).map(str::to_owned)
-        };
-        assert_eq!(with("policyName", "p".into()).as_deref(), Some("p"));
-        assert_eq!(
-            enforced_policy(&json!({"spec": {"policyName": "gate"}})),
-            Some("gate")
-        );
-        assert_eq!(with("validationActions", json!(["Audit", "Warn"])), None);
-        assert_eq!(
-            with("matchResources", json!({"namespaceSelector": {}})),
-            None
-        );
-        assert_eq!(with("paramRef", json!({"name": "x"})), None);
+    fn seconds(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn policy(name: &str, revision: &str) -> Object {
+        Object::Policy(Policy {
+            revision: revision.to_owned(),
+            excluded_namespaces: Some(vec!["kube-system".into()]),
+            ..name.into()
+        })
+    }
+
+    /// Returns a check that has found its one policy, and the time of that.
+    fn guarded() -> (PolicyCheck, Instant) {
+        let now = Instant::now();
+        let mut check = PolicyCheck::new(vec!["request".into()], now);
+        check.on_listed(Ok(vec![policy("request", "1")]), now);
+        (check, now)
     }
 
     #[test]
-    fn missing_policies_are_named() {
-        let expected = ["gate", "guard", "request"].map(Name::from);
-        let found = [
-            Object::Policy("guard".into()),
-            Object::Policy("foreign".into()),
-        ];
-        assert_eq!(missing(&expected, &found), "gate, request");
-        assert_eq!(missing(&[], &found), "");
+    fn missing_policies_are_named_once() {
+        let now = Instant::now();
+        let mut check = PolicyCheck::new(["gate", "guard", "request"].map(Name::from).into(), now);
+        let found = vec![policy("guard", "1"), policy("foreign", "1")];
+        let missing = "gate, request".into();
+        let command = check.on_listed(Ok(found.clone()), now);
+        assert_eq!(command, Some(Command::GuardsSeen { missing }));
+        assert!(check.admission.is_unguarded);
+        assert_eq!(check.on_listed(Ok(found), now), None);
+    }
+
+    #[test]
+    fn change_during_a_list_causes_another() {
+        let (mut check, now) = guarded();
+        assert_eq!(check.due(), Some(now + seconds(3_600)));
+        check.on_list_started();
+        check.on_change();
+        assert_eq!(check.due(), None);
+        check.on_listed(Ok(vec![policy("request", "1")]), now);
+        assert_eq!(check.due(), Some(now + seconds(5)));
+    }
+
+    #[test]
+    fn only_our_own_policies_count_as_changes() {
+        let (mut check, now) = guarded();
+        let foreign = vec![policy("foreign", "1"), policy("request", "1")];
+        check.on_listed(Ok(foreign), now);
+        assert_eq!(check.admission.changed_at, None);
+
+        assert_eq!(check.on_listed(Ok(vec![policy("request", "2")]), now), None);
+        assert_eq!(check.admission.changed_at, Some(now));
+    }
+
+    #[test]
+    fn policies_that_stay_unreadable_are_not_relied_on() {
+        let (mut check, now) = guarded();
+        let forbidden = Err(Failure::Refused("forbidden".to_owned()));
+        check.on_listed(forbidden.clone(), now);
+        assert!(check.admission.excluded_namespaces.is_some());
+        assert_eq!(check.due(), Some(now + seconds(5)));
+
+        check.on_listed(forbidden, now + seconds(60));
+        assert_eq!(check.admission.excluded_namespaces, None);
     }
 }

@@ -19,11 +19,15 @@ use super::history::{HistoryLine, HistorySender, HistoryThread};
 use super::http_server::{self, Endpoint, EndpointState, ServerHandle};
 use super::kube_transport::SharedTransport;
 use super::leader_election::{self, Candidacy};
+use super::list_budget::ListBudget;
 use super::metrics::Metrics;
+use super::policy_check::Admission;
 use super::reconciler::Reconciler;
+use super::reinstall::ReinstallCheck;
+use super::sweep::Sweeper;
 use super::transport::{Kind, Transport};
-use super::watches::{self, ReconcilerMessage};
-use super::{crd_check, events, faults, leader_only, policy_check, sweep, watch_pacing};
+use super::watches::{self, WatchContext};
+use super::{crd_check, events, faults, leader_only, policy_check, watch_pacing};
 use crate::client::random;
 use crate::election::{Heartbeat, Loss};
 use crate::ledger::{Ledger, Name, Options};
@@ -111,7 +115,16 @@ pub async fn run_with_history(
         serve(Endpoint::Health, config.health_address, &endpoint_state)?,
     ];
     let (sender, inbox) = mpsc::channel(INBOX_MAX);
-    let pending_lists = start_watches(&mut tasks, &transport, &scopes, &sender, &metrics);
+    let (leader_since, leader_since_rx) = watch::channel(None);
+    let context = WatchContext {
+        transport: Arc::clone(&transport),
+        reconciler: sender.clone(),
+        metrics: metrics.clone(),
+        budget: ListBudget::default(),
+        leader_since: leader_since_rx,
+        rollback: Arc::default(),
+    };
+    let watches = start_watches(&mut tasks, &context, &scopes);
     let (event_sender, event_rx) = events::queue(metrics.clone());
     tasks.spawn(events::send(
         Arc::clone(&transport),
@@ -120,7 +133,7 @@ pub async fn run_with_history(
     ));
 
     let mandate = candidacy.as_ref().map(|it| it.mandate.clone());
-    let pacing = watch_pacing::pace(Arc::clone(&transport), pending_lists, mandate.clone());
+    let pacing = watch_pacing::pace(Arc::clone(&transport), watches, mandate.clone());
     tasks.spawn(pacing);
     let (terms, terms_rx) = mpsc::channel(TERMS_MAX);
     if let Some(election) = &config.election {
@@ -133,24 +146,21 @@ pub async fn run_with_history(
         ));
     }
 
-    let (unguarded, unguarded_rx) = watch::channel(false);
-    tasks.spawn(sweep::sweep(
-        Arc::clone(&transport),
-        scopes.clone(),
-        mandate.clone(),
-        unguarded_rx,
-    ));
-    if !config.guards.is_empty() {
-        let guards = config.guards.iter().map(|it| it.as_str().into()).collect();
-        let inbox = sender.clone();
-        tasks.spawn(policy_check::check_periodically(
-            Arc::clone(&transport),
-            guards,
-            inbox,
-            unguarded,
-        ));
+    let policies: Vec<Name> = config.guards.iter().map(|it| it.as_str().into()).collect();
+    let mut pending_lists = watches;
+    if let Some(election) = &config.election {
+        let check = ReinstallCheck {
+            transport: Arc::clone(&transport),
+            reconciler: sender.clone(),
+            scopes: scopes.clone(),
+            lease: leader_election::address(election),
+            policies: policies.clone(),
+        };
+        tasks.spawn(check.run());
+        pending_lists += 1;
     }
 
+    start_sweeps(&mut tasks, context, &scopes, policies);
     tasks.spawn(crd_check::check_periodically(
         Arc::clone(&transport),
         sender.clone(),
@@ -177,6 +187,7 @@ pub async fn run_with_history(
         mandate,
         required_epoch,
         terms,
+        leader_since,
     };
     drive(reconciler, candidacy, stop).await
 }
@@ -276,21 +287,42 @@ fn deposed(loss: Option<Loss>) -> RunError {
     loss.map_or(RunError::Election, RunError::Deposed)
 }
 
-/// Starts the watches and returns the number of initial lists to wait for.
+/// Starts the sweep, and the check of the admission policies on which its schedule depends.
+fn start_sweeps(
+    tasks: &mut JoinSet<()>,
+    context: WatchContext,
+    scopes: &[Option<Name>],
+    policies: Vec<Name>,
+) {
+    let (admission, admission_rx) = watch::channel(Admission::default());
+    if !policies.is_empty() {
+        tasks.spawn(policy_check::check_periodically(
+            Arc::clone(&context.transport),
+            policies,
+            context.reconciler.clone(),
+            admission,
+        ));
+    }
+
+    let scopes = scopes.to_vec();
+    let sweeper = Sweeper::new(
+        context.transport,
+        context.reconciler,
+        scopes,
+        context.budget,
+    );
+    tasks.spawn(sweeper.run(context.leader_since, admission_rx));
+}
+
+/// Starts the watches and returns their number.
 fn start_watches(
     tasks: &mut JoinSet<()>,
-    transport: &SharedTransport,
+    context: &WatchContext,
     scopes: &[Option<Name>],
-    reconciler: &mpsc::Sender<ReconcilerMessage>,
-    metrics: &Metrics,
 ) -> usize {
     let mut lists = 0;
     let mut watch = |kind, scope: &Option<Name>| {
-        let transport = Arc::clone(transport);
-        let scope = scope.clone();
-        let reconciler = reconciler.clone();
-        let metrics = metrics.clone();
-        tasks.spawn(watches::watch(transport, kind, scope, reconciler, metrics));
+        tasks.spawn(watches::watch(context.clone(), kind, scope.clone()));
         lists += 1;
     };
     for scope in scopes {

@@ -1,127 +1,164 @@
 //! Periodic sweep that labels pods and Jobs which request slots but lack the managed label.
 //!
 //! The controller only watches labelled objects, so it would otherwise never observe objects that
-//! admission missed or that were edited manually.
-//!
-//! A Job's metadata does not reveal whether it requests slots as a whole, so each candidate Job is
-//! read once in full. Only running Jobs are labelled: an unlabelled Job that is suspended was
-//! suspended by its user. Tested by `tests/it/scenarios/{past_admission,unguarded}.rs`.
+//! admission missed or that were edited manually. Only the leader sweeps, when `schedule` decides.
+//! Tested by `tests/it/scenarios/{past_admission,unguarded}.rs`.
+
+mod schedule;
 
 use std::collections::BTreeSet;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
-use super::config::{SWEEP_DELAY_FACTOR, SWEEP_INTERVAL, UNGUARDED_SWEEP_INTERVAL};
 use super::kube_transport::SharedTransport;
+use super::list_budget::{BudgetedList, ListBudget};
+use super::policy_check::Admission;
 use super::translate;
-use super::transport::{Address, Object, PodMetadata};
-use crate::election::{MandateSeen, changed};
-use crate::ledger::{Ask, End, HolderKind, Name, RequestAction, RequestPatch, Uid};
+use super::transport::{Address, ByteCount, Failure, PodMetadata};
+use super::unlabelled::{Search, Target};
+use super::watches::ReconcilerMessage;
+use crate::election::changed;
+use crate::ledger::{Command, HolderKind, Name, RequestAction, RequestPatch, Uid};
+use schedule::{Extent, Schedule};
 
-/// Sweeps as soon as this process becomes leader, and periodically after that.
-///
-/// While `unguarded` is true, admission may miss pods, so the interval is short. Any change to
-/// `unguarded` triggers a sweep immediately.
-pub(super) async fn sweep(
+/// Runs the sweeps of one controller.
+pub(super) struct Sweeper {
     transport: SharedTransport,
+    reconciler: mpsc::Sender<ReconcilerMessage>,
     scopes: Vec<Option<Name>>,
-    mut mandate: Option<MandateSeen>,
-    mut unguarded: watch::Receiver<bool>,
-) {
-    if let Some(mandate) = &mut mandate {
-        while mandate.epoch().is_none() {
-            mandate.changed().await;
+    budget: ListBudget,
+    /// The targets whose last search failed. Partial sweeps repeat them.
+    failed: BTreeSet<Target>,
+    /// The Jobs that need no label, so that each is read only once.
+    skipped: BTreeSet<Uid>,
+    /// The value of `skipped` before the current full sweep.
+    previously_skipped: BTreeSet<Uid>,
+}
+
+impl Sweeper {
+    pub(super) fn new(
+        transport: SharedTransport,
+        reconciler: mpsc::Sender<ReconcilerMessage>,
+        scopes: Vec<Option<Name>>,
+        budget: ListBudget,
+    ) -> Self {
+        Self {
+            transport,
+            reconciler,
+            scopes,
+            budget,
+            failed: BTreeSet::new(),
+            skipped: BTreeSet::new(),
+            previously_skipped: BTreeSet::new(),
         }
     }
 
-    let mut previously_skipped = BTreeSet::new();
-    loop {
-        let started = Instant::now();
-        let is_unguarded = *unguarded.borrow_and_update();
-        let mut skipped = BTreeSet::new();
-        for scope in &scopes {
-            for kind in [HolderKind::Pod, HolderKind::Job] {
-                let scope = scope.as_ref();
-                sweep_once(&transport, kind, scope, &previously_skipped, &mut skipped).await;
+    /// Sweeps from the first term on. `terms` is notified of each new term.
+    pub(super) async fn run(
+        mut self,
+        mut terms: watch::Receiver<Option<Instant>>,
+        mut admission_updates: watch::Receiver<Admission>,
+    ) {
+        changed(&mut terms).await;
+        let mut schedule = Schedule::new(Instant::now());
+        loop {
+            let admission = admission_updates.borrow_and_update().clone();
+            let (due, extent) = schedule.next(&admission, self.budget.interval());
+            let started = Instant::now();
+            if due > started {
+                tokio::select! {
+                    biased;
+                    () = changed(&mut terms) => schedule.on_new_term(),
+                    () = changed(&mut admission_updates) => {}
+                    () = sleep_until(due) => {}
+                }
+                continue;
             }
+
+            match extent {
+                Extent::Full => self.sweep_all().await,
+                Extent::Partial => self.sweep_unprotected(&admission).await,
+            }
+            schedule.record_sweep(extent, &admission, started..Instant::now());
+        }
+    }
+
+    async fn sweep_all(&mut self) {
+        self.previously_skipped = std::mem::take(&mut self.skipped);
+        self.failed.clear();
+        let bytes = ByteCount::default();
+        for target in Target::all(&self.scopes) {
+            self.sweep(target, &bytes).await;
         }
 
-        previously_skipped = skipped;
-        // Cap the delay so that one very slow sweep (on a suspended machine, for example) does not
-        // postpone the next by hours.
-        let delay = if is_unguarded {
-            let delay = started.elapsed().saturating_mul(SWEEP_DELAY_FACTOR);
-            delay.clamp(UNGUARDED_SWEEP_INTERVAL, SWEEP_INTERVAL)
+        self.previously_skipped.clear();
+        self.budget.record(BudgetedList::Sweep, bytes.get());
+    }
+
+    /// Sweeps the namespaces that admission excludes, and repeats the searches that failed.
+    async fn sweep_unprotected(&mut self, admission: &Admission) {
+        let excluded = admission.excluded_namespaces.iter().flatten();
+        let mut scopes: Vec<Option<Name>> = excluded.cloned().map(Some).collect();
+        scopes.retain(|scope| self.scopes.contains(&None) || self.scopes.contains(scope));
+
+        let mut targets = std::mem::take(&mut self.failed);
+        targets.extend(Target::all(&scopes));
+        for target in targets {
+            self.sweep(target, &ByteCount::default()).await;
+        }
+    }
+
+    async fn sweep(&mut self, target: Target, bytes: &ByteCount) {
+        let Err(failure) = self.label_all(&target, bytes).await else {
+            return;
+        };
+        if target.is_forbidden_by(&failure) {
+            debug!(%failure, "failed to list unlabelled Jobs");
         } else {
-            SWEEP_INTERVAL
-        };
-        tokio::select! {
-            biased;
-            () = changed(&mut unguarded) => {}
-            () = sleep(delay) => {}
+            warn!(kind = ?target.kind, %failure, "failed to search for unlabelled objects; will retry within ten minutes");
         }
+        self.failed.insert(target);
+    }
+
+    /// Labels the objects of one target that request slots. A failure for one object does not stop
+    /// the search.
+    async fn label_all(&mut self, target: &Target, bytes: &ByteCount) -> Result<(), Failure> {
+        let transport = self.transport.clone();
+        let mut search = Search::new(&transport, target, bytes.clone());
+        let mut result = Ok(());
+        while let Some(objects) = search.next_page().await? {
+            for object in &objects {
+                result = result.and(self.on_found(target, object).await);
+            }
+        }
+        result
+    }
+
+    async fn on_found(&mut self, target: &Target, object: &PodMetadata) -> Result<(), Failure> {
+        if target.kind == HolderKind::Job {
+            let uid = &object.uid;
+            let was_skipped = self.skipped.contains(uid) || self.previously_skipped.contains(uid);
+            if was_skipped || target.read(&self.transport, object).await?.is_none() {
+                self.skipped.insert(uid.clone());
+                return Ok(());
+            }
+        }
+
+        // The ledger counts an object without its label too, and retries the patch.
+        if !label(&self.transport, target.kind, object).await
+            && let Some(view) = target.read(&self.transport, object).await?
+        {
+            let message = ReconcilerMessage::Command(Command::RequestFound(view));
+            let _ = self.reconciler.send(message).await;
+        }
+        Ok(())
     }
 }
 
-/// Labels the unlabelled objects of one kind that request slots.
-///
-/// `previously_skipped` holds the Jobs that the previous sweep skipped; the Jobs that this sweep
-/// skips are added to `skipped`.
-async fn sweep_once(
-    transport: &SharedTransport,
-    kind: HolderKind,
-    scope: Option<&Name>,
-    previously_skipped: &BTreeSet<Uid>,
-    skipped: &mut BTreeSet<Uid>,
-) {
-    let mut after = None;
-    loop {
-        let page = match kind {
-            HolderKind::Job => transport.page_jobs(scope, after).await,
-            HolderKind::Pod | HolderKind::Claim => transport.page_pods(scope, after).await,
-        };
-        let (found, next) = match page {
-            Ok(page) => page,
-            // The controller may not have permission to list Jobs.
-            Err(failure) if kind == HolderKind::Job => {
-                return debug!(%failure, "failed to list unlabelled Jobs");
-            }
-            Err(failure) => {
-                return warn!(%failure, "failed to list unlabelled pods; will retry on the next sweep");
-            }
-        };
-
-        let missed = |it: &&PodMetadata| it.asks && !it.managed && !it.mirror;
-        for object in found.iter().filter(missed) {
-            if kind != HolderKind::Job
-                || !previously_skipped.contains(&object.uid)
-                    && runs_as_a_whole(transport, object).await
-            {
-                label(transport, kind, object).await;
-            } else {
-                skipped.insert(object.uid.clone());
-            }
-        }
-
-        match next {
-            Some(token) => after = Some(token),
-            None => return,
-        }
-    }
-}
-
-async fn runs_as_a_whole(transport: &SharedTransport, job: &PodMetadata) -> bool {
-    let at = Address::of_request(HolderKind::Job, &job.namespace, &job.name);
-    let Ok(Some(Object::Request(view))) = transport.get(&at).await else {
-        return false;
-    };
-    let requests_slots = matches!(&view.ask, Ask::Wants(wants) if !wants.mentions.is_empty());
-    requests_slots && view.is_gate_open() && view.end() == End::Live
-}
-
-async fn label(transport: &SharedTransport, kind: HolderKind, object: &PodMetadata) {
+/// Adds the managed label. Returns `false` if the patch failed.
+async fn label(transport: &SharedTransport, kind: HolderKind, object: &PodMetadata) -> bool {
     let patch = RequestPatch {
         uid: object.uid.clone(),
         namespace: object.namespace.clone(),
@@ -135,10 +172,12 @@ async fn label(transport: &SharedTransport, kind: HolderKind, object: &PodMetada
     let (subresource, operations) = translate::request_patch(&patch);
     match transport.patch(&at, subresource, &operations).await {
         Ok(_) => {
-            info!(namespace = %patch.namespace, name = %patch.name, ?kind, "labelled an object that admission missed")
+            info!(namespace = %patch.namespace, name = %patch.name, ?kind, "labelled an object that admission missed");
+            true
         }
         Err(failure) => {
-            warn!(namespace = %patch.namespace, name = %patch.name, ?kind, %failure, "failed to label an object that admission missed")
+            warn!(namespace = %patch.namespace, name = %patch.name, ?kind, %failure, "failed to label an object that admission missed");
+            false
         }
     }
 }

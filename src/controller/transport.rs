@@ -6,16 +6,19 @@
 //! [`Failure`]. `kube_transport` implements it for real servers, and `faults` adds fault injection.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
 
+use super::config::POLICY_CHECK_INTERVAL;
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{
-    ChildWrite, ClaimDeletion, HolderKind, LimitKey, LimitKind, LimitObject, Name, RequestView,
-    StatusWrite, Uid,
+    ChildWrite, ClaimDeletion, HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name,
+    RequestView, StatusWrite, Uid,
 };
 
 /// The kinds of object that the controller reads.
@@ -124,9 +127,58 @@ pub enum Object {
         out_of_service: bool,
     },
     /// An enforced admission policy.
-    Policy(Name),
+    Policy(Policy),
     /// An object whose contents are irrelevant.
     Other,
+}
+
+/// An admission policy, together with a binding that enforces it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Policy {
+    /// The policy's name.
+    pub name: Name,
+    /// Changes when the policy or its binding is edited or recreated.
+    pub revision: String,
+    /// When the later of the two was created.
+    pub created: Micros,
+    /// If set, the policy ensures that requests get the managed label in all other namespaces.
+    pub excluded_namespaces: Option<Vec<Name>>,
+}
+
+impl From<&str> for Policy {
+    fn from(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            revision: String::new(),
+            created: Micros(0),
+            excluded_namespaces: None,
+        }
+    }
+}
+
+/// The state of a policy or webhook configuration that keeps pods from starting without slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Installation {
+    /// The object does not exist, or is not enforced.
+    Missing,
+    /// The object was created at this time, rounded down to seconds.
+    Since(Micros),
+}
+
+/// The total size of response bodies. Clones share one count.
+#[derive(Clone, Debug, Default)]
+pub struct ByteCount(Arc<AtomicU64>);
+
+impl ByteCount {
+    /// Adds `bytes` to the count.
+    pub fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the count.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// The objects of a list.
@@ -252,6 +304,17 @@ pub trait Transport: Send + Sync + 'static {
         Box::pin(objects.try_flatten())
     }
 
+    /// Like [`Self::stream_list`], but may omit finished pods. Adds the size of the responses to
+    /// `bytes`.
+    fn list_active<'a>(
+        &'a self,
+        kind: Kind,
+        namespace: Option<&'a Name>,
+        _bytes: &ByteCount,
+    ) -> ObjectStream<'a> {
+        self.stream_list(kind, namespace)
+    }
+
     /// Watches all objects of a kind. The stream never ends, and relists whenever necessary.
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched>;
 
@@ -260,7 +323,13 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Yields whenever an admission policy may have changed. The default makes the controller poll.
     fn policy_changes(&self) -> BoxStream<'static, ()> {
-        Box::pin(futures::stream::repeat(()))
+        let ticks = futures::stream::repeat(POLICY_CHECK_INTERVAL);
+        Box::pin(ticks.then(tokio::time::sleep))
+    }
+
+    /// Reads the configuration of this controller's webhook. Returns `None` if it serves none.
+    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
+        Ok(None)
     }
 
     /// Creates, updates or deletes a derived limit, subject to the preconditions in `write`.
@@ -283,11 +352,13 @@ pub trait Transport: Send + Sync + 'static {
     /// Creates an event.
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure>;
 
-    /// Returns one page of metadata for all pods, managed or not, and the continue token.
+    /// Returns one page of metadata for the pods without the managed label, and the continue token.
+    /// Adds the size of the response to `bytes`.
     async fn page_pods(
         &self,
         namespace: Option<&Name>,
         after: Option<String>,
+        bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure>;
 
     /// Like [`Self::page_pods`], for Jobs. The default suits simulated servers without Jobs.
@@ -295,6 +366,7 @@ pub trait Transport: Send + Sync + 'static {
         &self,
         _namespace: Option<&Name>,
         _after: Option<String>,
+        _bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
         Ok((Vec::new(), None))
     }

@@ -5,39 +5,52 @@
 //! restarted if they differ.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use futures::TryStreamExt as _;
-
-use super::kube_transport::SharedTransport;
-use super::transport::{Kind, Object, Watched};
-use crate::ledger::{Name, Uid, Version};
-
-/// How long the watch may lag behind the list. A slower watch is restarted.
-const LAG_MAX: Duration = Duration::from_secs(5);
+use super::transport::{Object, Watched};
+use crate::ledger::{LimitKey, LimitObject, Uid, Version};
 
 /// The version of each object.
-pub(super) type Versions = BTreeMap<Uid, Version>;
+type Versions = BTreeMap<Uid, Version>;
+
+/// The result of comparing a list with a watch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Finding {
+    /// The events account for the list.
+    Consistent,
+    /// The list has a version that the watch did not deliver.
+    LostEvent,
+    /// The list lacks a version that the watch delivered. Either a deletion was lost, or a backup
+    /// was restored, which affects every watch.
+    RolledBack,
+}
 
 /// The versions that a watch has delivered.
 #[derive(Default)]
 pub(super) struct WatchAudit {
     delivered: Versions,
+    /// The keys of those objects.
+    present: BTreeSet<LimitKey>,
     /// The value of `delivered` before the list started.
     before_list: Versions,
     /// The objects deleted since then.
     deleted: BTreeSet<Uid>,
+    listed: Versions,
 }
 
 impl WatchAudit {
     pub(super) fn record(&mut self, event: &Watched) {
         match event {
-            Watched::Listing => self.delivered.clear(),
+            Watched::Listing => {
+                self.delivered.clear();
+                self.present.clear();
+            }
             Watched::Listed(Object::Limit(limit)) | Watched::Seen(Object::Limit(limit)) => {
                 self.delivered.insert(limit.uid.clone(), limit.version);
+                self.present.insert(limit.key.clone());
             }
             Watched::Gone(Object::Limit(limit)) => {
                 self.delivered.remove(&limit.uid);
+                self.present.remove(&limit.key);
                 self.deleted.insert(limit.uid.clone());
             }
             _ => {}
@@ -48,11 +61,27 @@ impl WatchAudit {
     pub(super) fn start(&mut self) {
         self.before_list = self.delivered.clone();
         self.deleted.clear();
+        self.listed.clear();
     }
 
-    /// Returns `true` if the events account for the list.
-    pub(super) fn matches(&self, listed: &Versions) -> bool {
-        self.precedes(&self.before_list, listed) && self.precedes(listed, &self.delivered)
+    pub(super) fn record_listed(&mut self, limit: &LimitObject) {
+        self.listed.insert(limit.uid.clone(), limit.version);
+    }
+
+    /// Returns the limits that exist according to the watch.
+    pub(super) fn present(&self) -> &BTreeSet<LimitKey> {
+        &self.present
+    }
+
+    /// Compares the complete list with the events.
+    pub(super) fn finding(&self) -> Finding {
+        if !self.precedes(&self.before_list, &self.listed) {
+            Finding::RolledBack
+        } else if !self.precedes(&self.listed, &self.delivered) {
+            Finding::LostEvent
+        } else {
+            Finding::Consistent
+        }
     }
 
     /// Returns `true` if each object of `earlier` was deleted, or is at least as new in `later`.
@@ -62,25 +91,9 @@ impl WatchAudit {
     }
 }
 
-/// Lists the versions, and waits for the watch to catch up. Returns `None` if the list fails.
-pub(super) async fn list(
-    transport: &SharedTransport,
-    kind: Kind,
-    scope: Option<&Name>,
-) -> Option<Versions> {
-    let mut versions = Versions::new();
-    let mut objects = transport.stream_list(kind, scope);
-    while let Some(object) = objects.try_next().await.ok()? {
-        if let Object::Limit(limit) = object {
-            versions.insert(limit.uid, limit.version);
-        }
-    }
-    tokio::time::sleep(LAG_MAX).await;
-    Some(versions)
-}
-
 #[cfg(test)]
 mod tests {
+    use super::Finding::{Consistent, LostEvent, RolledBack};
     use super::*;
     use crate::ledger::server::created;
     use crate::ledger::testing::{limit_spec, server::limit};
@@ -98,31 +111,40 @@ mod tests {
     fn only_lost_events_and_restores_are_mismatches() {
         let seen = |uid, version| vec![Watched::Seen(object(uid, version))];
         let gone = vec![Watched::Gone(object("a", 6))];
-        for (case, listed, events, matches) in [
-            ("unchanged", vec![("a", 5)], vec![], true),
+        for (case, listed, events, finding) in [
+            ("unchanged", vec![("a", 5)], vec![], Consistent),
             (
                 "updated before the list",
                 vec![("a", 6)],
                 seen("a", 6),
-                true,
+                Consistent,
             ),
-            ("updated after the list", vec![("a", 5)], seen("a", 6), true),
-            ("created after the list", vec![("a", 5)], seen("b", 6), true),
-            ("deleted before the list", vec![], gone.clone(), true),
-            ("deleted after the list", vec![("a", 5)], gone, true),
-            ("lost update", vec![("a", 6)], vec![], false),
-            ("lost creation", vec![("a", 5), ("b", 6)], vec![], false),
-            ("lost deletion", vec![], vec![], false),
-            ("restored backup", vec![("a", 4)], vec![], false),
+            (
+                "updated after the list",
+                vec![("a", 5)],
+                seen("a", 6),
+                Consistent,
+            ),
+            (
+                "created after the list",
+                vec![("a", 5)],
+                seen("b", 6),
+                Consistent,
+            ),
+            ("deleted before the list", vec![], gone.clone(), Consistent),
+            ("deleted after the list", vec![("a", 5)], gone, Consistent),
+            ("lost update", vec![("a", 6)], vec![], LostEvent),
+            ("lost creation", vec![("a", 5), ("b", 6)], vec![], LostEvent),
+            ("lost deletion", vec![], vec![], RolledBack),
+            ("restored backup", vec![("a", 4)], vec![], RolledBack),
         ] {
             let mut audit = WatchAudit::default();
             audit.record(&Watched::Listed(object("a", 5)));
             audit.start();
             events.iter().for_each(|event| audit.record(event));
-            let listed = listed
-                .into_iter()
-                .map(|(uid, it)| (uid.into(), Version(it)));
-            assert_eq!(audit.matches(&listed.collect()), matches, "{case}");
+            let listed = listed.into_iter();
+            audit.listed = listed.map(|(uid, it)| (uid.into(), Version(it))).collect();
+            assert_eq!(audit.finding(), finding, "{case}");
         }
     }
 }

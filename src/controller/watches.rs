@@ -3,165 +3,255 @@
 //! One task runs per kind and served namespace, and no objects are cached. The end of each list
 //! produces a command that marks it complete. An object that fails to parse is logged and skipped
 //! without stopping the watch.
+//!
+//! Periodic lists run beside the watch, which is restarted only if an audit shows that it is broken.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use futures::future::Fuse;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{StreamExt as _, stream};
 use tokio::sync::mpsc::Sender;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tracing::warn;
 
-use super::config::RELIST_INTERVAL;
 use super::kube_transport::SharedTransport;
+use super::list_budget::ListBudget;
 use super::metrics::Metrics;
+use super::periodic_list;
+use super::relist::Relist;
 use super::transport::{Kind, Object, Watched};
-use super::watch_audit::{self, WatchAudit};
+use super::watch_audit::{Finding, WatchAudit};
 use super::wire::limit_kind;
-use crate::ledger::{Command, End, HolderKind, LimitObject, Name, Uid};
+use crate::ledger::{Command, HolderKind, LimitObject, Name};
 
 /// A message to the reconciler.
 #[derive(Debug)]
 pub(super) enum ReconcilerMessage {
     /// A command for the ledger.
     Command(Command),
-    /// One watch has completed its initial list.
+    /// One watch has completed its initial list, or the check for a reinstall has finished.
     InitialListDone,
 }
 
+/// The state that all watches share.
+#[derive(Clone)]
+pub(super) struct WatchContext {
+    pub(super) transport: SharedTransport,
+    pub(super) reconciler: Sender<ReconcilerMessage>,
+    pub(super) metrics: Metrics,
+    pub(super) budget: ListBudget,
+    /// When this process became the leader.
+    pub(super) leader_since: watch::Receiver<Option<Instant>>,
+    /// Restarts every watch. After a restore, a watch waits silently for a version that does not
+    /// exist yet.
+    pub(super) rollback: Arc<Notify>,
+}
+
 /// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped.
-///
-/// Relists periodically to recover from lost events, which watch caches have been known to cause.
-pub(super) async fn watch(
-    transport: SharedTransport,
+pub(super) async fn watch(context: WatchContext, kind: Kind, scope: Option<Name>) {
+    let mut watcher = Watcher {
+        context: &context,
+        kind,
+        scope: scope.as_ref(),
+        is_synced: false,
+        limits: Vec::new(),
+        relist: None,
+        audit: WatchAudit::default(),
+    };
+    while watcher.run().await == Exit::Restart {}
+}
+
+/// Why a watch ended.
+#[derive(PartialEq, Eq)]
+enum Exit {
+    Restart,
+    Shutdown,
+}
+
+struct Watcher<'a> {
+    context: &'a WatchContext,
     kind: Kind,
-    scope: Option<Name>,
-    reconciler: Sender<ReconcilerMessage>,
-    metrics: Metrics,
-) {
-    let mut first = true;
-    while !reconciler.is_closed() {
-        let mut relist_at = next_relist();
-        let mut audit = WatchAudit::default();
-        let mut audit_list = Fuse::terminated();
-        let mut events = transport.watch(kind, scope.as_ref());
-        let mut listing = Some(Listing::default());
-        loop {
-            let event = tokio::select! {
+    scope: Option<&'a Name>,
+    /// Whether the reconciler has stopped waiting for the initial list.
+    is_synced: bool,
+    /// The limits received so far in the watch's own list.
+    limits: Vec<LimitObject>,
+    /// The list in progress, whether the watch's own or a periodic one.
+    relist: Option<Relist>,
+    audit: WatchAudit,
+}
+
+impl Watcher<'_> {
+    async fn run(&mut self) -> Exit {
+        let context = self.context;
+        let mut rollback = std::pin::pin!(context.rollback.notified());
+        let mut events = context.transport.watch(self.kind, self.scope);
+        let mut periodic = stream::pending().boxed();
+        while !context.reconciler.is_closed() {
+            tokio::select! {
                 biased;
-                event = events.next() => event,
-                () = sleep_until(relist_at), if listing.is_none() => {
-                    if !matches!(kind, Kind::Limit | Kind::Lock) {
-                        break;
+                () = &mut rollback => return Exit::Restart,
+                event = events.next() => {
+                    let Some(event) = event else { break };
+                    // The watch's own list replaces a periodic one.
+                    if event == Watched::Listing {
+                        periodic = stream::pending().boxed();
+                    } else if event == Watched::ListEnd {
+                        periodic = periodic_list::lists(context, self.kind, self.scope);
                     }
-                    relist_at = next_relist();
-                    audit.start();
-                    audit_list = watch_audit::list(&transport, kind, scope.as_ref()).boxed().fuse();
-                    continue;
+                    self.on_watch_event(event).await;
                 }
-                listed = &mut audit_list => match listed {
-                    Some(versions) if audit.matches(&versions) => continue,
-                    _ => break,
-                },
-            };
-
-            let Some(event) = event else { return };
-            audit.record(&event);
-            let complete = event == Watched::ListEnd;
-            let command = match event {
-                Watched::Listing => {
-                    listing = Some(Listing::default());
-                    None
-                }
-                Watched::Listed(object) => listing.get_or_insert_default().push(object),
-                Watched::ListEnd => {
-                    let listed = listing.take().unwrap_or_default();
-                    listed.finish(kind, scope.clone())
-                }
-                Watched::Seen(object) => on_applied(object),
-                Watched::Gone(object) => on_deleted(object),
-                Watched::Broken(why) => {
-                    metrics.record_watch_error(kind.as_str());
-                    warn!(?kind, %why, "watch reported an error");
-                    // A controller without permission to list Jobs still serves pods and claims.
-                    if kind == Kind::Job && std::mem::take(&mut first) {
-                        let _ = reconciler.send(ReconcilerMessage::InitialListDone).await;
+                Some(item) = periodic.next() => {
+                    if item == Watched::ListEnd && !self.passes_audit() {
+                        return Exit::Restart;
                     }
-                    continue;
+                    self.on_periodic_item(item).await;
                 }
-            };
-            if let Some(command) = command
-                && reconciler
-                    .send(ReconcilerMessage::Command(command))
-                    .await
-                    .is_err()
-            {
-                return;
             }
+        }
+        Exit::Shutdown
+    }
 
-            if complete
-                && std::mem::take(&mut first)
-                && reconciler
-                    .send(ReconcilerMessage::InitialListDone)
-                    .await
-                    .is_err()
-            {
-                return;
+    async fn on_watch_event(&mut self, event: Watched) {
+        self.audit.record(&event);
+        if let Some(relist) = &mut self.relist {
+            relist.on_watch_event(&event);
+        }
+
+        match event {
+            Watched::Listing => {
+                self.limits.clear();
+                self.relist = Some(Relist::default());
+            }
+            Watched::Listed(Object::Limit(limit)) => self.limits.push(*limit),
+            Watched::Listed(object) => self.on_listed(object).await,
+            Watched::ListEnd => {
+                let command = self.finish_own_list();
+                self.send(command).await;
+                self.mark_synced().await;
+            }
+            Watched::Seen(object) => self.send(on_applied(object)).await,
+            Watched::Gone(object) => self.send(on_deleted(object)).await,
+            Watched::Broken(why) => {
+                self.context.metrics.record_watch_error(self.kind.as_str());
+                warn!(kind = ?self.kind, %why, "watch reported an error");
+                // A controller without permission to list Jobs still serves pods and claims.
+                if self.kind == Kind::Job {
+                    self.mark_synced().await;
+                }
             }
         }
     }
-}
 
-/// Returns the time of the next relist. Jitter separates replicas that started together.
-fn next_relist() -> Instant {
-    Instant::now() + RELIST_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0)
-}
-
-/// The objects received so far in a list.
-#[derive(Default)]
-struct Listing {
-    limits: Vec<LimitObject>,
-    requests: BTreeSet<Uid>,
-}
-
-impl Listing {
-    fn push(&mut self, object: Object) -> Option<Command> {
-        match object {
-            Object::Limit(limit) => {
-                self.limits.push(*limit);
-                None
+    async fn on_periodic_item(&mut self, item: Watched) {
+        match item {
+            Watched::Listing => {
+                self.audit.start();
+                self.relist = Some(Relist::default());
             }
+            Watched::Listed(Object::Limit(limit)) => self.audit.record_listed(&limit),
+            Watched::Listed(object) => self.on_listed(object).await,
+            Watched::ListEnd => {
+                let command = self.finish_periodic_list();
+                self.send(command).await;
+            }
+            Watched::Broken(why) => {
+                self.relist = None;
+                self.context.metrics.record_watch_error(self.kind.as_str());
+                warn!(kind = ?self.kind, %why, "failed to check a watch for lost events; will retry");
+            }
+            Watched::Seen(_) | Watched::Gone(_) => {}
+        }
+    }
+
+    /// Returns `false` if the periodic list shows that this watch of limits or locks is broken.
+    fn passes_audit(&self) -> bool {
+        let finding = self.audit.finding();
+        if finding == Finding::Consistent {
+            return true;
+        }
+
+        warn!(kind = ?self.kind, ?finding, "watch differs from a list; restarting it");
+        if finding == Finding::RolledBack {
+            self.context.rollback.notify_waiters();
+        }
+        false
+    }
+
+    async fn on_listed(&mut self, object: Object) {
+        let relist = self.relist.get_or_insert_default();
+        if relist.is_outdated(&object) {
+            return;
+        }
+
+        let command = match object {
             Object::Request(view) => {
-                // The set must not grow with the cluster's history. Omitting a finished request
-                // costs at most a live read, if it still has a lease.
-                if view.end() != End::Confirmed || view.needs_cleanup() {
-                    self.requests.insert(view.uid.clone());
-                }
+                relist.record_listed(&view);
                 Some(Command::RequestRelisted(view))
             }
             other => on_applied(other),
+        };
+        self.send(command).await;
+    }
+
+    fn finish_own_list(&mut self) -> Option<Command> {
+        let present = self.relist.take().unwrap_or_default().into_present();
+        let scope = self.scope.cloned();
+        if matches!(self.kind, Kind::Limit | Kind::Lock) {
+            return Some(Command::LimitsListed {
+                kind: limit_kind(self.kind),
+                scope,
+                objects: std::mem::take(&mut self.limits),
+            });
+        }
+        Some(Command::RequestsRelisted {
+            kind: holder_kind(self.kind)?,
+            scope,
+            present,
+        })
+    }
+
+    fn finish_periodic_list(&mut self) -> Option<Command> {
+        let present = self.relist.take().unwrap_or_default().into_present();
+        let scope = self.scope.cloned();
+        if matches!(self.kind, Kind::Limit | Kind::Lock) {
+            return Some(Command::LimitsAudited {
+                kind: limit_kind(self.kind),
+                scope,
+                present: self.audit.present().clone(),
+            });
+        }
+        Some(Command::RequestsAudited {
+            kind: holder_kind(self.kind)?,
+            scope,
+            present,
+        })
+    }
+
+    async fn mark_synced(&mut self) {
+        if !std::mem::replace(&mut self.is_synced, true) {
+            let message = ReconcilerMessage::InitialListDone;
+            let _ = self.context.reconciler.send(message).await;
         }
     }
 
-    fn finish(self, kind: Kind, scope: Option<Name>) -> Option<Command> {
-        let kind = match kind {
-            Kind::Limit | Kind::Lock => {
-                return Some(Command::LimitsListed {
-                    kind: limit_kind(kind),
-                    scope,
-                    objects: self.limits,
-                });
-            }
-            Kind::Pod => HolderKind::Pod,
-            Kind::Claim => HolderKind::Claim,
-            Kind::Job => HolderKind::Job,
-            Kind::Namespace | Kind::Node | Kind::Policy | Kind::Lease => return None,
-        };
-        Some(Command::RequestsRelisted {
-            kind,
-            scope,
-            present: self.requests,
-        })
+    async fn send(&self, command: Option<Command>) {
+        if let Some(command) = command {
+            // The receiver is gone during shutdown.
+            let message = ReconcilerMessage::Command(command);
+            let _ = self.context.reconciler.send(message).await;
+        }
+    }
+}
+
+fn holder_kind(kind: Kind) -> Option<HolderKind> {
+    match kind {
+        Kind::Pod => Some(HolderKind::Pod),
+        Kind::Claim => Some(HolderKind::Claim),
+        Kind::Job => Some(HolderKind::Job),
+        Kind::Limit | Kind::Lock | Kind::Namespace | Kind::Node | Kind::Policy | Kind::Lease => {
+            None
+        }
     }
 }
 

@@ -171,6 +171,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, clock) = client::connect_with(server)?;
     let host = std::env::var("HOSTNAME").ok();
     let webhook = arguments.webhook;
+    let webhook_configuration = webhook.configuration();
     let webhook = webhook.start(&client, &clock, host.clone()).await?;
     let election = arguments.leader_elect.then(|| Election {
         namespace: arguments.lease_namespace.map_or_else(
@@ -181,7 +182,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         host,
         timing,
     });
-    let transport = KubeTransport::new(client, clock, arguments.max_priority);
+    let transport = KubeTransport::new(client, clock, arguments.max_priority)
+        .with_webhook(webhook_configuration);
     let config = Config {
         namespaces: arguments
             .namespaces

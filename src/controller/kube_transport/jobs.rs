@@ -17,10 +17,11 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::{KubeTransport, managed_selector, skip_invalid};
-use crate::controller::lists;
+use super::listing::skip_invalid;
+use super::{KubeTransport, managed_selector};
+use crate::controller::lists::{self, Method};
 use crate::controller::translate::{self, JobWire, ParseGuard, PodWire};
-use crate::controller::transport::{Failure, Kind, Object, ObjectStream, Watched};
+use crate::controller::transport::{ByteCount, Failure, Kind, Object, ObjectStream, Watched};
 use crate::controller::wire::watched;
 use crate::ledger::{End, Name, RequestView, Uid};
 
@@ -68,8 +69,10 @@ impl KubeTransport {
         })
     }
 
-    pub(super) fn list_jobs(&self, namespace: Option<&Name>) -> ObjectStream<'_> {
-        let listed = lists::list(self.api(Kind::Job, namespace), Some(&managed_selector()));
+    pub(super) fn list_jobs(&self, namespace: Option<&Name>, bytes: ByteCount) -> ObjectStream<'_> {
+        let api = self.api(Kind::Job, namespace);
+        let managed = Config::default().labels(&managed_selector());
+        let listed = lists::list(&api, managed, Method::Streamed, bytes);
         let jobs = skip_invalid(listed).enumerate();
         let jobs = jobs.filter_map(move |(index, listed)| async move {
             match listed {
@@ -92,8 +95,9 @@ impl KubeTransport {
         job: &Uid,
     ) -> Result<Vec<RequestView>, Failure> {
         let api: Api<ParseGuard<PodWire>> = self.api(Kind::Pod, Some(namespace));
-        let label = format!("{CONTROLLER_UID}={job}");
-        let mut pods = lists::list(api, Some(&label));
+        let of_job = Config::default().labels(&format!("{CONTROLLER_UID}={job}"));
+        // A streaming list would make the server visit every pod in the cluster.
+        let mut pods = lists::list(&api, of_job, Method::Unpaged, ByteCount::default());
         let mut live = Vec::new();
         while let Some(pod) = pods.try_next().await? {
             // A pod that fails to parse may still be running, so fail the whole list.

@@ -32,9 +32,12 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
     cluster.create_granted_pod("granted").await;
     cluster.create_waiting_pod("waiting").await;
 
+    let namespace = &cluster.namespace;
+    let label = format!("run: kubectl label pod plain -n {namespace} sluice.dev/managed=true");
     let unknown = "is unknown and has no effect; supported";
     for (object, annotation, warning) in [
         ("pod/plain", "sluice.dev/slots=db", LATE),
+        ("pod/plain", "sluice.dev/slots=db", &label),
         (
             "pod/granted",
             "sluice.dev/slots=db",

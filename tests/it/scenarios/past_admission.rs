@@ -31,3 +31,28 @@ async fn ungated_unlabelled_pods_are_found_at_startup() {
     fixture.used("gpu", 2, 0).await;
     fixture.finish().await;
 }
+
+#[tokio::test]
+#[ignore = "full"]
+async fn reinstall_grants_nothing_before_it_counts_ungated_pods() {
+    // With the check enabled, the gate policy is missing, as early in an install.
+    let builder = Fixture::builder("reinstall").guarded().leader_election();
+    let fixture = builder.start().await;
+    fixture.limit("gpu", 1).await;
+    fixture.pod("before").slots("gpu").create().await;
+    fixture.holders("gpu", ["before"]).await;
+    fixture.end("before").await;
+    fixture.used("gpu", 0, 0).await;
+
+    fixture.kill_controllers();
+    fixture.pod("ungated").slots("gpu").ungated().create().await;
+    fixture.running("ungated").await;
+    fixture.pod("waiting").slots("gpu").create().await;
+    fixture.start_controller();
+    fixture.used("gpu", 1, 1).await;
+    fixture.holders("gpu", ["ungated"]).await;
+
+    fixture.end("ungated").await;
+    fixture.holders("gpu", ["waiting"]).await;
+    fixture.finish().await;
+}

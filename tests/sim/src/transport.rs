@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use sluice::controller::transport::{
-    Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
-    Watched,
+    Address, ByteCount, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource,
+    Transport, Watched,
 };
 use sluice::election::{LeaseNews, LeaseObject, Record};
 use sluice::ledger::{ChildWrite, ClaimDeletion, Name, StatusWrite};
@@ -202,6 +202,7 @@ impl<W: Connection> Transport for ModelTransport<W> {
         &self,
         namespace: Option<&Name>,
         _after: Option<String>,
+        _bytes: &ByteCount,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure> {
         match self.0.send(Call::Page(namespace.cloned())).await? {
             Reply::Page(pods) => Ok((pods, None)),

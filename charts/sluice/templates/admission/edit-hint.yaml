@@ -38,6 +38,13 @@ spec:
       variables.changed.filter(k, {{ include "sluice.isUnknownKey" "k" }})
   - name: slotNames
     expression: variables.changed.filter(k, k.startsWith({{ include "sluice.keys.slotNamesPrefix" . }}))
+  # On a large cluster, the controller searches for unlabelled pods only every few hours.
+  - name: labelAdvice
+    expression: >-
+      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+      || ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.annotations) ? ''
+      : '. To count this pod now instead of at the next sweep, run: kubectl label pod ' + request.name
+        + ' -n ' + request.namespace + ' sluice.dev/managed=true --overwrite'
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
@@ -47,7 +54,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
       ? ' has no effect, because the pod already has its slots; create a new pod'
-      : ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}')
+      : ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}' + variables.labelAdvice)
   - expression: variables.slotNames.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.slotNames[0] + ' now differs from the names that Sluice granted, so two pods may use the'

@@ -5,6 +5,11 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ include "sluice.fullname" . }}-request
   labels: {{- include "sluice.labels" . | nindent 4 }}
+  {{- if include "sluice.mutates" . }}
+  annotations:
+    # The controller searches these namespaces for unlabelled pods every ten minutes, however large the cluster is.
+    sluice.dev/excluded-namespaces: {{ include "sluice.strings" .Values.admission.excludedNamespaces | fromJsonArray | join "," | quote }}
+  {{- end }}
 spec:
   failurePolicy: Fail
   matchConstraints:
