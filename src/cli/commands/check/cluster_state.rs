@@ -248,7 +248,10 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
         return Finding::warning(
             "pods",
             format!("running without being counted: {}", join_truncated(&soon)),
-            format!("{CAUSE}; a controller will count them within ten minutes; {more}"),
+            format!(
+                "{CAUSE}; a controller will count them within ten minutes, or later on a large \
+                 cluster; {more}"
+            ),
         );
     }
     let mut found = format!(
@@ -257,7 +260,7 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
     );
     if !soon.is_empty() {
         found.push_str(&format!(
-            "; will be counted within ten minutes: {}",
+            "; will be counted at the next sweep: {}",
             join_truncated(&soon)
         ));
     }
@@ -357,7 +360,7 @@ mod tests {
         assert_eq!(
             finding.found,
             "running without slots and cannot be counted as configured: other/b \
-             (NamespaceNotAllowed); will be counted within ten minutes: team/a"
+             (NamespaceNotAllowed); will be counted at the next sweep: team/a"
         );
         assert!(!finding.remedy.unwrap().contains("ten minutes"));
     }

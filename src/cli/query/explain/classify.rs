@@ -60,7 +60,7 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
             "NotManaged".into(),
             "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\" \
              that controllers use to find pods; a controller adds the label at startup and \
-             every ten minutes"
+             every ten minutes, or less often on a large cluster"
                 .to_owned(),
         );
     }
@@ -131,7 +131,8 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
                 format!("{key} does not count it, and will not: {cause}")
             }
             Some(_) => format!(
-                "{key} does not count it yet; a controller will count it within ten minutes"
+                "{key} does not count it yet; a controller will count it within ten minutes, \
+                 or later on a large cluster"
             ),
         });
     }
@@ -218,14 +219,14 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
         ),
         (false, None) => format!(
             "{bypassed}. It is not counted yet: the controller finds such pods at startup and \
-             every ten minutes"
+             every ten minutes, or less often on a large cluster"
         ),
         (true, Some(why)) => format!("{bypassed}. It is not counted, and will not be: {why}"),
         (false, Some(why)) => {
             let soon: Vec<String> = uncounted.soon.iter().map(ToString::to_string).collect();
             let soon = soon.join(", ");
             format!(
-                "{bypassed}. A controller will count it in {soon} within ten minutes, but not \
+                "{bypassed}. A controller will count it in {soon} at its next sweep, but not \
                  everywhere: {why}"
             )
         }
@@ -249,7 +250,7 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
             State::Held,
             "NotCounted".into(),
             "it was granted but is not counted yet. A controller counts such claims at startup \
-             and every ten minutes"
+             and every ten minutes, or less often on a large cluster"
                 .to_owned(),
         ),
     }
