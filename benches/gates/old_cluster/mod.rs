@@ -1,5 +1,6 @@
 //! Part (s): two cluster-wide replicas beside finished, unrelated and waiting pods.
 
+mod periodic;
 mod pods;
 mod proxy;
 
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_testenv::ControllerProcess;
 
-use super::controller::{Controller, binary};
+use super::controller::{Controller, binary, log_path};
 use super::report::{About, Goal, Report, median, milliseconds};
 use super::stage::{LIMIT, Stage, eventually, memory};
 use super::{Result, policies};
@@ -26,19 +27,25 @@ const CONTROLLER_USER: &str = "system:serviceaccount:sluice-system:sluice";
 const LIMIT_MIB: f64 = 256.0;
 /// A multiple of the duration of every watch.
 const IDLE_FOR: Duration = Duration::from_secs(120);
-/// The controller relists and sweeps every ten minutes.
-const LISTS_PER_HOUR: f64 = 6.0;
+/// The memory that a replica may use with [`ADMITTED_MIN`] waiting pods.
+const ADMITTED_PEAK_MIB: f64 = 195.0;
 /// The number of waiting pods that the default quota must admit.
 const ADMITTED_MIN: usize = 50_000;
 const SAMPLES: usize = 9;
 
 /// The size of a cluster.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct Size {
     /// The number of finished pods, which is also that of unrelated pods.
     finished: usize,
     waiting: usize,
 }
+
+/// The only size at which the benchmark waits for the periodic lists, which takes 13 minutes.
+const LARGEST: Size = Size {
+    finished: 50_000,
+    waiting: ADMITTED_MIN,
+};
 
 /// The results for an empty cluster.
 struct Baseline {
@@ -74,7 +81,11 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     for namespace in NAMESPACES {
         create(&stage, namespace, pods::requesting("waiting", LIMIT)).await?;
     }
-    for (finished, waiting) in [(5_000, 5_000), (50_000, ADMITTED_MIN), (5_000, 60_000)] {
+    for (finished, waiting) in [
+        (5_000, 5_000),
+        (LARGEST.finished, LARGEST.waiting),
+        (5_000, 60_000),
+    ] {
         measure(&stage, Size { finished, waiting }, &mut baseline, report).await?;
     }
     Ok(())
@@ -116,7 +127,7 @@ async fn populate(stage: &Stage) -> Result<()> {
     controller.stop().await
 }
 
-/// Takes two replicas through a sweep, a recount, a relist and a failover.
+/// Takes two replicas through a sweep, a recount, an expired watch and a failover.
 async fn measure(
     stage: &Stage,
     size: Size,
@@ -127,9 +138,11 @@ async fn measure(
     let mut report = report.about(format!(
         "(s) {finished} finished, {finished} unrelated, {waiting} waiting: "
     ));
+    // A large first sweep would postpone the first relist by hours, so `periodic` adds the copies.
+    let unrelated = if size == LARGEST { 0 } else { finished };
     let counts = [
         ("finished", finished),
-        ("unrelated", finished),
+        ("unrelated", unrelated),
         ("waiting", waiting / NAMESPACES.len()),
     ];
     let kubeconfig = stage
@@ -139,25 +152,26 @@ async fn measure(
         .await?
         .try_into()?;
     let proxy = Proxy::start(upstream, counts.into(), stage.directory()).await?;
-    let leader = start_replica(stage, &proxy, "leader").await?;
-    eventually("the sweep", async || {
-        Ok(proxy.counters().paginated_lists > 0)
-    })
-    .await?;
-    let standby = start_replica(stage, &proxy, "standby").await?;
-    let startup = *proxy.counters();
-
-    let name = format!("new-{finished}-{waiting}");
+    let leader = start_replica(stage, &proxy, &format!("leader-{finished}-{waiting}")).await?;
     let started = Instant::now();
-    create_limit(stage, &name).await?;
-    eventually("the recount", async || {
-        let status = stage.limits(HOME).get(&name).await?.status;
-        Ok(status.is_some_and(|it| it.ledger.fenced))
+    // The first streaming list started the watch.
+    eventually("the new leader's list and sweep", async || {
+        let counters = proxy.counters();
+        Ok(counters.streamed_lists >= 2 && counters.paginated_lists > 0)
     })
     .await?;
     report.note(
-        "recount of a new leader's first new limit",
+        "from ready to the end of a new leader's list",
         milliseconds(started.elapsed()),
+        "ms",
+    );
+    let standby = start_replica(stage, &proxy, "standby").await?;
+    let standby_started = Instant::now();
+
+    let name = format!("new-{finished}-{waiting}");
+    report.note(
+        "recount of the first new limit",
+        measure_recount(stage, &name).await?,
         "ms",
     );
 
@@ -179,18 +193,25 @@ async fn measure(
             }),
         };
         report_latency(&mut report, latency, baseline.latency);
-        // A start reads what the periodic lists read. Policies are read once per hour.
-        let per_hour = |part: fn(Traffic) -> f64| {
-            part(baseline.continuous_per_hour)
-                + part(startup.policy_reads)
-                + LISTS_PER_HOUR * part(startup.other_reads)
-        };
-        report.note("requests per idle hour", per_hour(|it| it.requests), "");
-        report.note(
-            "responses per idle hour",
-            per_hour(|it| it.bytes) / 1e6,
-            "MB",
-        );
+        let continuous = baseline.continuous_per_hour;
+        if size == LARGEST {
+            let measurement = periodic::Measurement {
+                stage,
+                proxy: &proxy,
+                leader_log: leader.log(),
+                standby_started,
+                continuous_per_hour: continuous,
+                usual_handover: latency.handover,
+            };
+            measurement.run(&mut report).await?;
+        } else if finished == 0 {
+            report.note("requests per hour without lists", continuous.requests, "");
+            report.note(
+                "responses per hour without lists",
+                continuous.bytes / 1e6,
+                "MB",
+            );
+        }
     }
 
     measure_failover(&proxy, [leader, standby], waiting, &mut report).await?;
@@ -208,6 +229,18 @@ async fn measure(
     Ok(())
 }
 
+/// Creates a limit, and returns the milliseconds until its recount is complete.
+async fn measure_recount(stage: &Stage, name: &str) -> Result<f64> {
+    let started = Instant::now();
+    create_limit(stage, name).await?;
+    eventually("the recount", async || {
+        let status = stage.limits(HOME).get(name).await?.status;
+        Ok(status.is_some_and(|it| it.ledger.fenced))
+    })
+    .await?;
+    Ok(milliseconds(started.elapsed()))
+}
+
 /// Kills the leader, and reports the peak memory of both replicas.
 async fn measure_failover(
     proxy: &Proxy,
@@ -215,7 +248,11 @@ async fn measure_failover(
     waiting: usize,
     report: &mut About<'_>,
 ) -> Result<()> {
-    let peak_max = if waiting == 0 { 64.0 } else { 0.85 * LIMIT_MIB };
+    let peak_max = match waiting {
+        0 => 64.0,
+        1..=ADMITTED_MIN => ADMITTED_PEAK_MIB,
+        _ => 0.85 * LIMIT_MIB,
+    };
     if !leader.is_leader().await {
         return Err("the leader has lost its Lease; run the benchmark on an idle machine".into());
     }
@@ -226,10 +263,12 @@ async fn measure_failover(
         Goal::AtMost(peak_max),
     );
 
-    let sweeps = proxy.counters().paginated_lists;
+    let before = *proxy.counters();
     leader.kill();
-    eventually("the next leader's sweep", async || {
-        Ok(proxy.counters().paginated_lists > sweeps)
+    eventually("the next leader's list and sweep", async || {
+        let counters = proxy.counters();
+        Ok(counters.streamed_lists > before.streamed_lists
+            && counters.paginated_lists > before.paginated_lists)
     })
     .await?;
     let metrics = standby.metrics().await?;
@@ -261,8 +300,7 @@ async fn start_replica(stage: &Stage, proxy: &Proxy, role: &str) -> Result<Contr
     let script = format!(
         "mount -t tmpfs none /sys/fs/cgroup && echo {limit} >/sys/fs/cgroup/memory.max && exec \"$@\""
     );
-    let log = stage.directory().join(format!("sluice-{role}.log"));
-    let replica = ControllerProcess::spawn(&log, |addresses| {
+    let replica = ControllerProcess::spawn(&log_path(stage, role), |addresses| {
         let mut command = Command::new("unshare");
         command
             .args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"])
@@ -286,11 +324,7 @@ async fn measure_idle(proxy: &Proxy) -> Traffic {
     let before = proxy.counters().continuous;
     tokio::time::sleep(IDLE_FOR).await;
     let after = proxy.counters().continuous;
-    let hours = IDLE_FOR.as_secs_f64() / 3600.0;
-    Traffic {
-        requests: (after.requests - before.requests) / hours,
-        bytes: (after.bytes - before.bytes) / hours,
-    }
+    after.since(before).per_hour(IDLE_FOR)
 }
 
 /// Times the first grant of new limits, and the handover to a second pod.
@@ -305,17 +339,23 @@ async fn measure_latency(stage: &Stage, prefix: &str) -> Result<Latency> {
         wait_for_grant(stage, HOME, "first").await?;
         first_grants.push(milliseconds(started.elapsed()));
 
-        create(stage, HOME, pods::requesting("second", &limit)).await?;
-        let started = Instant::now();
-        stage.delete_pods(HOME, ["first"]).await?;
-        wait_for_grant(stage, HOME, "second").await?;
-        handovers.push(milliseconds(started.elapsed()));
-        stage.delete_pods(HOME, ["second"]).await?;
+        handovers.push(measure_handover(stage, &limit).await?);
     }
     Ok(Latency {
         first_grant: median(first_grants),
         handover: median(handovers),
     })
+}
+
+/// Deletes the holder `first`, and returns the milliseconds until a waiting pod is granted.
+async fn measure_handover(stage: &Stage, limit: &str) -> Result<f64> {
+    create(stage, HOME, pods::requesting("second", limit)).await?;
+    let started = Instant::now();
+    stage.delete_pods(HOME, ["first"]).await?;
+    wait_for_grant(stage, HOME, "second").await?;
+    let handover = milliseconds(started.elapsed());
+    stage.delete_pods(HOME, ["second"]).await?;
+    Ok(handover)
 }
 
 fn report_latency(report: &mut About<'_>, latency: Latency, empty: Latency) {

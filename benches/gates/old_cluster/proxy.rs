@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _};
@@ -34,12 +35,41 @@ pub(super) struct Traffic {
     pub(super) bytes: f64,
 }
 
+impl Traffic {
+    pub(super) fn since(self, earlier: Self) -> Self {
+        Self {
+            requests: self.requests - earlier.requests,
+            bytes: self.bytes - earlier.bytes,
+        }
+    }
+
+    /// Returns the hourly traffic if this traffic recurs at `interval`.
+    pub(super) fn per_hour(self, interval: Duration) -> Self {
+        let hours = interval.as_secs_f64() / 3600.0;
+        Self {
+            requests: self.requests / hours,
+            bytes: self.bytes / hours,
+        }
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            requests: self.requests + other.requests,
+            bytes: self.bytes + other.bytes,
+        }
+    }
+}
+
 /// What has passed through a proxy.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Counters {
     /// Watches after their initial list, and writes.
     pub(super) continuous: Traffic,
     pub(super) policy_reads: Traffic,
+    /// Periodic lists of the pods that have not finished.
+    pub(super) relists: Traffic,
+    /// Cluster-wide lists of unlabelled pods.
+    pub(super) sweeps: Traffic,
     pub(super) other_reads: Traffic,
     /// Complete streaming lists of pods.
     pub(super) streamed_lists: usize,
@@ -50,7 +80,7 @@ pub(super) struct Counters {
 pub(super) struct Proxy {
     upstream: kube::Client,
     /// How often each pod appears in a list, by its name.
-    counts: BTreeMap<&'static str, usize>,
+    counts: Mutex<BTreeMap<&'static str, usize>>,
     counters: Mutex<Counters>,
     expiry: watch::Sender<()>,
     pub(super) kubeconfig: PathBuf,
@@ -76,7 +106,7 @@ impl Proxy {
 
         let proxy = Arc::new(Self {
             upstream,
-            counts,
+            counts: Mutex::new(counts),
             counters: Mutex::default(),
             expiry: watch::Sender::new(()),
             kubeconfig,
@@ -87,6 +117,15 @@ impl Proxy {
 
     pub(super) fn counters(&self) -> MutexGuard<'_, Counters> {
         self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets how often the pod with this name appears in later lists.
+    pub(super) fn set_count(&self, name: &'static str, count: usize) {
+        self.counts().insert(name, count);
+    }
+
+    fn counts(&self) -> MutexGuard<'_, BTreeMap<&'static str, usize>> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ends the open pod watches with 410, which makes their clients list again.
@@ -118,6 +157,10 @@ impl Proxy {
             |it| &mut it.continuous
         } else if uri.path().contains("admissionpolic") {
             |it| &mut it.policy_reads
+        } else if query.contains("status.phase") {
+            |it| &mut it.relists
+        } else if uri.path() == "/api/v1/pods" && query.contains("managed%21%3D") {
+            |it| &mut it.sweeps
         } else {
             |it| &mut it.other_reads
         };
@@ -215,7 +258,7 @@ impl Proxy {
 
     fn template(&self, pod: &Value) -> Template {
         let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
-        let count = self.counts.get(text("name")).copied();
+        let count = self.counts().get(text("name")).copied();
         let mut marked = pod.clone();
         if count.is_some() {
             marked["metadata"]["name"] =
