@@ -301,7 +301,7 @@ async fn sweep_retries_pages_and_lists_excluded_namespaces_separately() {
     let mut cluster = Cluster::new();
     let context = cluster.context.clone();
     let relist = BudgetedList::Relist(Kind::Pod, None);
-    context.budget.record(relist, 200_000_000);
+    context.budget.record(relist, 201_000_000);
     let (_admission, admission) = watch::channel(Admission {
         excluded_namespaces: Some(vec!["kube-system".into()]),
         ..Admission::default()

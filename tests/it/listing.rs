@@ -1,7 +1,7 @@
-//! Tests listing more objects than fit on one page: streamed, and paginated when the server has
-//! streaming lists disabled.
+//! Tests listing many objects: streamed, and with an ordinary list when the
+//! server has streaming lists disabled.
 //!
-//! `src/controller/lists.rs` tests that streaming is attempted first.
+//! `src/controller/lists/tests.rs` tests the order of the fallbacks, and pagination.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kube::api::{Api, PostParams};
@@ -14,7 +14,6 @@ use sluice_testenv::ControlPlane;
 
 use crate::crds;
 
-/// More than two pages.
 const CLAIMS: usize = 120;
 /// Number of concurrent create requests.
 const CONCURRENCY: usize = 16;
@@ -27,7 +26,7 @@ async fn streaming_list_returns_all_objects() {
 
 #[tokio::test]
 #[ignore = "full"]
-async fn paginated_list_returns_all_objects() {
+async fn unpaged_list_returns_all_objects() {
     assert_lists_all(crds::oldest().await).await;
 }
 
