@@ -138,7 +138,6 @@ spec:
                     description: 'Label selector for the allowed namespaces. Required
                       with `from: Selector` and ignored otherwise. An empty selector
                       matches every namespace.'
-                    nullable: true
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector
@@ -185,7 +184,6 @@ spec:
               decay:
                 description: Refill rate. If set, this is a rate limit. Held slots
                   start to refill after they are released.
-                nullable: true
                 properties:
                   perSeconds:
                     default: 1
@@ -270,7 +268,6 @@ spec:
               perWorker:
                 description: If set, each worker gets a separate limit with `slots`
                   slots.
-                nullable: true
                 properties:
                   idleSeconds:
                     default: 600
@@ -1026,7 +1023,6 @@ spec:
                     description: 'Label selector for the allowed namespaces. Required
                       with `from: Selector` and ignored otherwise. An empty selector
                       matches every namespace.'
-                    nullable: true
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector
@@ -1652,7 +1648,6 @@ spec:
               podRef:
                 description: Pod that the holder runs in. If set, the claim lasts
                   as long as that pod and needs no renewals.
-                nullable: true
                 properties:
                   name:
                     description: Name of the pod.

@@ -131,7 +131,6 @@ spec:
                 type: string
               podRef:
                 description: Pod that the holder runs in. If set, the claim lasts as long as that pod and needs no renewals.
-                nullable: true
                 properties:
                   name:
                     description: Name of the pod.

@@ -6,7 +6,7 @@
 //! apiVersion: sluice.dev/v1alpha1
 //! kind: ConcurrencyLimit
 //! metadata: {name: train}
-//! spec: {slots: 2, perWorker: {}}
+//! spec: {slots: 2, perWorker: {podLabel: sluice.dev/worker}}
 //! END
 //! SLUICE_WORKER=worker-1 cargo run --example worker        # or: -- FAMILY JOBS
 //! ```

@@ -114,6 +114,18 @@ mod tests {
     }
 
     #[test]
+    fn no_object_in_a_spec_is_nullable() {
+        for crd in all_crds() {
+            let crd = serde_json::to_value(crd).unwrap();
+            let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+            walk("spec", &root["properties"]["spec"], &mut |path, schema| {
+                let is_null_object = schema["type"] == "object" && schema["nullable"] == true;
+                assert!(!is_null_object, "server-side apply can set {path} to null");
+            });
+        }
+    }
+
+    #[test]
     fn schemas_are_bounded_structural_and_documented() {
         for crd in all_crds() {
             let crd = serde_json::to_value(crd).unwrap();

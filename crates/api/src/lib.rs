@@ -50,7 +50,7 @@ pub mod crds;
 pub mod reference;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON, JSONSchemaProps,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
 };
 use kube::CustomResourceExt;
 
@@ -79,14 +79,39 @@ pub use status::{
 
 /// Returns the CRDs of all kinds.
 pub fn all_crds() -> Vec<CustomResourceDefinition> {
-    vec![
+    let mut crds = vec![
         complete_spec(
             ConcurrencyLimit::crd(),
             limit_extension::extend_limit_schema,
         ),
         complete_spec(Lock::crd(), limit_extension::extend_lock_schema),
         claim::crd(),
-    ]
+    ];
+
+    let versions = crds.iter_mut().flat_map(|crd| &mut crd.spec.versions);
+    for root in versions.filter_map(|it| it.schema.as_mut()?.open_api_v3_schema.as_mut()) {
+        if let Some(spec) = root.properties.as_mut().and_then(|it| it.get_mut("spec")) {
+            forbid_null_objects(spec);
+        }
+    }
+    crds
+}
+
+/// Removes `nullable` from every object in a schema.
+///
+/// Server-side apply turns an object into null when it removes the object's last field, as it does
+/// with the defaults in `perWorker: {}` (<https://github.com/kubernetes/kubernetes/issues/135841>).
+/// A nullable schema would store that null, which means that the object is not set.
+fn forbid_null_objects(schema: &mut JSONSchemaProps) {
+    if schema.type_.as_deref() == Some("object") {
+        schema.nullable = None;
+    }
+    for field in schema.properties.iter_mut().flat_map(|it| it.values_mut()) {
+        forbid_null_objects(field);
+    }
+    if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
+        forbid_null_objects(item);
+    }
 }
 
 /// Defaults `spec` to `{}`, so that an object can be created without one. Every field of the spec

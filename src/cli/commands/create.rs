@@ -395,8 +395,11 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
             .map_err(|why| format!("--override {entry}: invalid worker name {worker:?}; {why}"))?;
         overrides.insert(worker.to_owned(), slots.into());
     }
+    // Server-side apply cannot take over an empty `perWorker` from client-side apply.
+    let pod_label = arguments.pod_label.as_deref();
+    let pod_label = pod_label.unwrap_or(crate::api::names::WORKER);
     Ok(json_object([
-        ("podLabel", text(&arguments.pod_label)),
+        ("podLabel", Some(pod_label.into())),
         (
             "overrides",
             (!overrides.is_empty()).then(|| overrides.into()),
@@ -472,7 +475,7 @@ mod tests {
         assert_eq!(family["metadata"]["namespace"], "ops");
         assert_eq!(
             family["spec"],
-            json!({"slots": 2, "perWorker": {"overrides": {"w": 4}, "maxWorkers": 9}})
+            json!({"slots": 2, "perWorker": {"podLabel": "sluice.dev/worker", "overrides": {"w": 4}, "maxWorkers": 9}})
         );
         let rate = "api --slots 10 --decay 100/1m --lease 30 --lock-delay 5";
         assert_eq!(
@@ -519,7 +522,7 @@ mod tests {
             ),
             (
                 "gpu --names 0..3 --per-worker",
-                json!({"slots": 4, "slotNames": ["0..3"], "perWorker": {}}),
+                json!({"slots": 4, "slotNames": ["0..3"], "perWorker": {"podLabel": "sluice.dev/worker"}}),
             ),
         ] {
             assert_eq!(build_manifest("", line).unwrap()["spec"], spec);

@@ -1,7 +1,12 @@
-//! Tests that the server accepts the manifests in `examples/`.
+//! Tests that the server accepts the manifests in `examples/`, and that applying a manifest again
+//! changes nothing.
+
+use serde_json::Value;
 
 use super::cluster::policy_cluster;
+use crate::docs::files;
 use crate::support::repository;
+use crate::support::tools::run_to_exit;
 
 #[tokio::test]
 #[ignore = "full"]
@@ -35,4 +40,118 @@ async fn server_accepts_every_example() {
         );
     }
     assert!(seen >= 4, "{seen} manifests");
+}
+
+/// Manifests whose optional objects are empty, or have only their required fields.
+const MINIMAL_OBJECTS: [(&str, &str); 11] = [
+    ("ConcurrencyLimit", "{}"),
+    ("ConcurrencyLimit", "{perWorker: {}}"),
+    ("ConcurrencyLimit", "{perWorker: {overrides: {}}}"),
+    ("ConcurrencyLimit", "{decay: {slots: 1}}"),
+    ("ConcurrencyLimit", "{startup: {until: Ready}}"),
+    ("ConcurrencyLimit", "{slotNames: [a], pausedNames: {}}"),
+    ("ConcurrencyLimit", "{allowedNamespaces: {}}"),
+    (
+        "ConcurrencyLimit",
+        "{allowedNamespaces: {from: Selector, selector: {}}}",
+    ),
+    ("Lock", "{allowedNamespaces: {}}"),
+    (
+        "Lock",
+        "{allowedNamespaces: {from: Selector, selector: {matchLabels: {}}}}",
+    ),
+    ("SlotClaim", "{slots: [{limit: gpu}], renew: {}}"),
+];
+
+/// The values of `--server-side` in successive applies of one manifest.
+const ORDERS: [[bool; 3]; 2] = [[false, true, true], [true, false, true]];
+
+#[tokio::test]
+#[ignore = "full"]
+async fn applying_an_example_again_changes_nothing() {
+    let mut examples = Vec::new();
+    files(&repository().join("examples"), "yaml", &mut examples);
+    let texts = examples
+        .iter()
+        .map(|it| std::fs::read_to_string(it).unwrap());
+    let mut objects: Vec<Value> = texts.flat_map(|it| parse_objects(&it)).collect();
+
+    let mut pages = vec![repository().join("README.md")];
+    files(&repository().join("docs"), "md", &mut pages);
+    for page in pages {
+        let text = std::fs::read_to_string(page).unwrap();
+        let blocks = text.split("```yaml\n").skip(1);
+        let blocks = blocks.filter_map(|rest| rest.split("```").next());
+        let is_ours = |object: &Value| object["apiVersion"] == "sluice.dev/v1alpha1";
+        objects.extend(blocks.flat_map(parse_objects).filter(is_ours));
+    }
+    assert!(objects.len() >= 25, "only {} objects", objects.len());
+
+    for order in ORDERS {
+        // Other errors are expected: a claim is immutable, and Kubernetes reports a conflict for
+        // an atomic field with defaults, such as `fieldRef`.
+        let stderr = apply_repeatedly(&objects, order).await;
+        let has_empty_object = stderr.contains("must be of type object");
+        assert!(!has_empty_object, "{order:?}: {stderr}");
+    }
+}
+
+/// The server may reject an apply that would empty an object, but must not store it.
+#[tokio::test]
+#[ignore = "full"]
+async fn applying_an_empty_object_again_changes_nothing() {
+    let manifest = |(kind, spec)| {
+        format!(
+            "{{apiVersion: sluice.dev/v1alpha1, kind: {kind}, metadata: {{name: a}}, spec: {spec}}}"
+        )
+    };
+    let manifests = MINIMAL_OBJECTS.map(manifest);
+    let objects: Vec<Value> = manifests.iter().flat_map(|it| parse_objects(it)).collect();
+    assert_eq!(objects.len(), MINIMAL_OBJECTS.len());
+    for order in ORDERS {
+        apply_repeatedly(&objects, order).await;
+    }
+}
+
+/// Returns the Kubernetes objects in YAML documents, without chart values and fragments.
+fn parse_objects(text: &str) -> Vec<Value> {
+    let documents = text.split("\n---\n");
+    let parsed = documents.filter_map(|it| serde_yaml::from_str::<Value>(it).ok());
+    parsed.filter(|it| it["kind"].is_string()).collect()
+}
+
+/// Applies the objects in a new namespace, and asserts that only the first apply changes a spec.
+/// Returns kubectl's errors and warnings.
+async fn apply_repeatedly(objects: &[Value], order: [bool; 3]) -> String {
+    let cluster = policy_cluster("reapply").await;
+    let mut objects = objects.to_vec();
+    for (index, object) in objects.iter_mut().enumerate() {
+        let name = object["metadata"]["name"].as_str().unwrap();
+        object["metadata"]["name"] = format!("n{index}-{name}").into();
+        object["metadata"]["namespace"] = cluster.namespace.as_str().into();
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let lines: Vec<String> = objects.iter().map(Value::to_string).collect();
+    std::fs::write(&file, lines.join("\n")).unwrap();
+    let path = file.path().to_str().unwrap();
+    let kubectl = |verb: &str, flag: &str| {
+        run_to_exit(&mut cluster.plane.kubectl(&[verb, flag, "-f", path]).unwrap())
+    };
+
+    let mut first = None;
+    let mut all_stderr = String::new();
+    for is_server_side in order {
+        let (_, _, stderr) = kubectl("apply", &format!("--server-side={is_server_side}"));
+        all_stderr.push_str(&stderr);
+
+        let (code, stored, _) = kubectl("get", "--output=json");
+        assert_eq!(code, Some(0), "{order:?}: {all_stderr}");
+        let stored: Value = serde_json::from_str(&stored).unwrap();
+        let stored = stored["items"].as_array().unwrap().clone();
+        for (now, before) in stored.iter().zip(first.get_or_insert(stored.clone())) {
+            let name = &now["metadata"]["name"];
+            assert_eq!(now["spec"], before["spec"], "{name} in {order:?}");
+        }
+    }
+    all_stderr
 }

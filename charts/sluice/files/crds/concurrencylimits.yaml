@@ -77,7 +77,6 @@ spec:
                     type: string
                   selector:
                     description: 'Label selector for the allowed namespaces. Required with `from: Selector` and ignored otherwise. An empty selector matches every namespace.'
-                    nullable: true
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
@@ -109,7 +108,6 @@ spec:
                 type: object
               decay:
                 description: Refill rate. If set, this is a rate limit. Held slots start to refill after they are released.
-                nullable: true
                 properties:
                   perSeconds:
                     default: 1
@@ -177,7 +175,6 @@ spec:
                   rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
               perWorker:
                 description: If set, each worker gets a separate limit with `slots` slots.
-                nullable: true
                 properties:
                   idleSeconds:
                     default: 600

@@ -55,7 +55,6 @@ spec:
                     type: string
                   selector:
                     description: 'Label selector for the allowed namespaces. Required with `from: Selector` and ignored otherwise. An empty selector matches every namespace.'
-                    nullable: true
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
