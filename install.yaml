@@ -88,8 +88,12 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .spec.perWorker.podLabel
+      name: Per-Worker
+      type: string
     - jsonPath: .metadata.annotations.sluice\.dev/outside
       name: Outside
+      priority: 1
       type: string
     - jsonPath: .spec.slotNames
       name: Names

@@ -68,8 +68,10 @@ pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    // A family's slots are per worker, and its usage is a total.
+    printcolumn(name = "Per-Worker", type_ = "string", json_path = ".spec.perWorker.podLabel"),
     // The last report of `sluice report`, with its time, so that a stale report is recognizable.
-    printcolumn(name = "Outside", type_ = "string", json_path = ".metadata.annotations.sluice\\.dev/outside"),
+    printcolumn(name = "Outside", type_ = "string", json_path = ".metadata.annotations.sluice\\.dev/outside", priority = 1),
     printcolumn(name = "Names", type_ = "string", json_path = ".spec.slotNames", priority = 1),
     printcolumn(name = "Paused-Names", type_ = "string", json_path = ".spec.pausedNames", priority = 1),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].reason", priority = 1),

@@ -68,8 +68,7 @@ async fn wide_output_displays_names_paused_names_and_reasons() {
 
     let wide = kubectl(plane, &namespace, "get climit -o wide");
     let rows = words(&wide);
-    let header =
-        "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE NAMES PAUSED-NAMES REASON WORKER";
+    let header = "NAME SLOTS IN-USE WAITING MODE READY AGE PER-WORKER OUTSIDE NAMES PAUSED-NAMES REASON WORKER";
     assert_eq!(rows[0].join(" "), header, "{wide}");
     let cells = [
         "98",

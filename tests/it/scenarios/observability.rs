@@ -152,6 +152,7 @@ async fn kubectl_get_displays_usage_columns() {
     fixture
         .apply(
             "apiVersion: sluice.dev/v1alpha1\nkind: ConcurrencyLimit\nmetadata: {name: gpu}\nspec: {slots: 3}\n---\n\
+             apiVersion: sluice.dev/v1alpha1\nkind: ConcurrencyLimit\nmetadata: {name: tpu}\nspec: {perWorker: {podLabel: host}}\n---\n\
              apiVersion: sluice.dev/v1alpha1\nkind: Lock\nmetadata: {name: door}\nspec: {}\n",
         )
         .await;
@@ -168,8 +169,9 @@ async fn kubectl_get_displays_usage_columns() {
         .await;
     fixture.pod("alone").locks("door").create().await;
     // The fourth pod requests the limit and the lock, and waits for the limit.
-    let expected = "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE
+    let expected = "NAME SLOTS IN-USE WAITING MODE READY AGE PER-WORKER
         concurrencylimit.sluice.dev/gpu 3 3 1 Active True
+        concurrencylimit.sluice.dev/tpu 1 0 0 Active True host
         NAME IN-USE WAITING MODE READY AGE
         lock.sluice.dev/door 3 1 Active True";
     let expected: Vec<&str> = expected.split_whitespace().collect();
@@ -184,7 +186,11 @@ async fn kubectl_get_displays_usage_columns() {
         })
         .await;
     let all = fixture.kubectl("get sluice -o name");
-    let names = ["concurrencylimit.sluice.dev/gpu", "lock.sluice.dev/door"];
+    let names = [
+        "concurrencylimit.sluice.dev/gpu",
+        "concurrencylimit.sluice.dev/tpu",
+        "lock.sluice.dev/door",
+    ];
     assert_eq!(all.split_whitespace().collect::<Vec<_>>(), names);
     let held = fixture.limit_now("gpu").await;
     assert_eq!(held.holds("Saturated"), Some("Full"));
