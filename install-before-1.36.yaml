@@ -929,6 +929,11 @@ spec:
         x-kubernetes-validations:
         - message: 'the name must be a valid key: segments of a-z and 0-9 separated
             by a single ''-'' or ''.'', joined by ''--'''
+          messageExpression: 'self.metadata.name.contains('':'') ? "a name cannot
+            contain \":\". For a limit per worker, such as gpu:worker-1, name it gpu
+            and set spec.perWorker. For a single limit with that key, write -- in
+            place of the colon" : "the name must be a valid key: segments of a-z and
+            0-9 separated by a single ''-'' or ''.'', joined by ''--''"'
           rule: self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')
         - message: spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from
             is Selector
@@ -3159,6 +3164,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badSlots[0].size() <= 253 && variables.badSlots[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badSlots[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badSlots[0].find('^.*/') + variables.badSlots[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !variables.guarded || variables.badRates.size() == 0
@@ -3174,6 +3182,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badRates[0].size() <= 253 && variables.badRates[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badRates[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badRates[0].find('^.*/') + variables.badRates[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !variables.guarded || variables.bothWays.size() == 0
@@ -3193,6 +3204,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badLocks[0].size() <= 253 && variables.badLocks[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badLocks[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badLocks[0].find('^.*/') + variables.badLocks[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !variables.guarded || !('sluice.dev/timeout' in variables.judged)
@@ -4014,6 +4028,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badSlots[0].size() <= 253 && variables.badSlots[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badSlots[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badSlots[0].find('^.*/') + variables.badSlots[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       variables.badRates.size() == 0
@@ -4029,6 +4046,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badRates[0].size() <= 253 && variables.badRates[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badRates[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badRates[0].find('^.*/') + variables.badRates[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       variables.bothWays.size() == 0
@@ -4048,6 +4068,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badLocks[0].size() <= 253 && variables.badLocks[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badLocks[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badLocks[0].find('^.*/') + variables.badLocks[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
@@ -4411,6 +4434,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badSlots[0].size() <= 253 && variables.badSlots[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badSlots[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badSlots[0].find('^.*/') + variables.badSlots[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       variables.badRates.size() == 0
@@ -4426,6 +4452,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badRates[0].size() <= 253 && variables.badRates[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badRates[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badRates[0].find('^.*/') + variables.badRates[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       variables.bothWays.size() == 0
@@ -4445,6 +4474,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badLocks[0].size() <= 253 && variables.badLocks[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badLocks[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badLocks[0].find('^.*/') + variables.badLocks[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
@@ -4682,6 +4714,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badSlots[0].size() <= 253 && variables.badSlots[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badSlots[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badSlots[0].find('^.*/') + variables.badSlots[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       variables.badRates.size() == 0
@@ -4697,6 +4732,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badRates[0].size() <= 253 && variables.badRates[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badRates[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badRates[0].find('^.*/') + variables.badRates[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       variables.bothWays.size() == 0
@@ -4716,6 +4754,9 @@ spec:
         ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
         : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
         ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : variables.badLocks[0].size() <= 253 && variables.badLocks[0].matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+          && variables.badLocks[0].matches('--[^/]*$')
+        ? '"--" is only for object names: write ' + variables.badLocks[0].find('^.*/') + variables.badLocks[0].find('[^/]*$').replace('--', ':')
         : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)

@@ -700,6 +700,7 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: 'the name must be a valid key: segments of a-z and 0-9 separated by a single ''-'' or ''.'', joined by ''--'''
+          messageExpression: 'self.metadata.name.contains('':'') ? "a name cannot contain \":\". For a limit per worker, such as gpu:worker-1, name it gpu and set spec.perWorker. For a single limit with that key, write -- in place of the colon" : "the name must be a valid key: segments of a-z and 0-9 separated by a single ''-'' or ''.'', joined by ''--''"'
           rule: self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')
         - message: spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from is Selector
           rule: self.spec.allowedNamespaces.from != 'Selector' || has(self.spec.allowedNamespaces.selector)

@@ -46,7 +46,8 @@
 - {annotation: sluice.dev/slots, value: "GPU=1", error: "entry \"GPU=1\": 'G' is not allowed"}
 - {annotation: sluice.dev/slots, value: "db=1, gPu", error: "entry \"gPu\": 'P' is not allowed"}
 - {annotation: sluice.dev/slots, value: "gpu_1", error: "'_' is not allowed", advice: "a-z"}
-- {annotation: sluice.dev/slots, value: "gpu--worker-1", error: "\"gpu--worker-1\""}
+- {annotation: sluice.dev/slots, value: "gpu--worker-1", error: "\"gpu--worker-1\"", advice: "write gpu:worker-1"}
+- {annotation: sluice.dev/slots, value: "a--b/gpu--w=2", error: "\"gpu--w\"", advice: "gpu:w"}
 - {annotation: sluice.dev/slots, value: "a..b", error: "between two letters or digits"}
 - {annotation: sluice.dev/slots, value: "a.-b", error: "between two letters or digits"}
 - {annotation: sluice.dev/slots, value: "-gpu", error: "between two letters or digits"}
@@ -126,7 +127,7 @@
 - {annotation: sluice.dev/locks, value: "schema=1", error: "a lock takes no slot count", advice: "use the name alone"}
 - {annotation: sluice.dev/locks, value: "amd.com/gpu", error: "is not a valid namespace", advice: "use resources.limits in the container"}
 - {annotation: sluice.dev/locks, value: "schema:shared=1", error: "a lock takes no slot count"}
-- {annotation: sluice.dev/locks, value: "a--b", error: "\"a--b\""}
+- {annotation: sluice.dev/locks, value: "a--b", error: "\"a--b\"", advice: "write a:b"}
 - {annotation: sluice.dev/locks, value: "a:", times: 253, end: "a", error: "too long", advice: "at most 253 characters"}
 - {annotation: sluice.dev/locks, value: "a,", times: 64, end: "a", error: "has 65 entries"}
 
@@ -150,7 +151,7 @@
 - {annotation: sluice.dev/rate-limits, value: "api=3/s", error: "after '='", advice: "set the rate in spec.decay of the limit"}
 - {annotation: sluice.dev/rate-limits, value: "nvidia.com/gpu", error: "is not a valid namespace", advice: "use resources.limits in the container"}
 - {annotation: sluice.dev/rate-limits, value: "a/b/c", error: "'/' is not allowed"}
-- {annotation: sluice.dev/rate-limits, value: "a--b", error: "\"a--b\""}
+- {annotation: sluice.dev/rate-limits, value: "a--b", error: "\"a--b\"", advice: "write a:b"}
 - {annotation: sluice.dev/rate-limits, value: "a,", times: 64, end: "a", error: "has 65 entries"}
 - {annotation: sluice.dev/rate-limits, value: " ", times: 4094, end: "api", error: "at most 4096 bytes are allowed"}
 # Both ways: held, and taken for a rate.

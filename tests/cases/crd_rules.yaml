@@ -201,6 +201,8 @@
 - {story: a limit called shared, rule: name-is-key, kinds: [limit], name: shared, verdict: accepted}
 - {story: an empty segment, rule: name-is-key, kinds: [limit], name: a----b, verdict: refused}
 - {story: a segment that begins with a dash, rule: name-is-key, kinds: [limit], name: a---b, verdict: refused}
+- {story: the key of a worker, rule: name-is-key, kinds: [limit], name: "gpu:worker-1", verdict: refused,
+   message: name it gpu and set spec.perWorker}
 - {story: a name that is no name of Kubernetes, kinds: [limit, lock], name: a..b, verdict: refused, message: RFC 1123}
 - {story: a key of several segments, rule: name-is-lock-key, kinds: [lock], name: tag--etl, verdict: accepted}
 - {story: a lock whose first segment is a mode, rule: name-is-lock-key, kinds: [lock], name: shared--x, verdict: accepted}

@@ -125,6 +125,9 @@ the Sluice controller's annotations; make them smaller, or move large data to a 
       ? 'the part before "/" is not a namespace, which cannot contain "."; {{ include "sluice.grammar.nodeResource" . }}'
       : {{ . }}.matches('^{{ include "sluice.grammar.key" . }}(=|$)')
       ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+      : {{ . }}.size() <= 253 && {{ . }}.matches('^([-a-z0-9]+/)?[a-z0-9]+((--|[-.:])[a-z0-9]+)*(=[0-9]+)?$')
+        && {{ . }}.matches('--[^/]*$')
+      ? '"--" is only for object names: write ' + {{ . }}.find('^.*/') + {{ . }}.find('[^/]*$').replace('--', ':')
       : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries')
 {{- end -}}
 

@@ -54,8 +54,8 @@ pub enum BadKey {
     },
     /// A segment starts or ends with `-` or `.`, or has two of them in a row.
     #[error(
-        "segment {segment} is not allowed: each '-' or '.' must be between two letters or digits \
-         (\"--\" represents ':' in object names)"
+        "segment {segment} is not allowed: each '-' or '.' must be between two letters or digits{}",
+        object_name_hint(.segment)
     )]
     Punctuation {
         /// The segment, quoted.
@@ -239,6 +239,14 @@ fn resource_hint(namespace: &str) -> &'static str {
         "; to request a resource of a node, use resources.limits in the container"
     } else {
         ""
+    }
+}
+
+/// Returns advice if a quoted segment is an object name, as kubectl lists it.
+fn object_name_hint(segment: &str) -> String {
+    match Key::from_object_name(segment.trim_matches('"')) {
+        Ok(key) => format!("; \"--\" is only for object names: write {key}"),
+        Err(_) => String::new(),
     }
 }
 

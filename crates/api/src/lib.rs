@@ -90,6 +90,7 @@ pub fn all_crds() -> Vec<CustomResourceDefinition> {
 
     let versions = crds.iter_mut().flat_map(|crd| &mut crd.spec.versions);
     for root in versions.filter_map(|it| it.schema.as_mut()?.open_api_v3_schema.as_mut()) {
+        rules::explain_colon_in_name(root);
         if let Some(spec) = root.properties.as_mut().and_then(|it| it.get_mut("spec")) {
             forbid_null_objects(spec);
         }

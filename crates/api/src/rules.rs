@@ -20,6 +20,7 @@
 
 mod named;
 
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 use kube::core::Rule;
 use serde_json::{Value, json};
 
@@ -112,6 +113,22 @@ pub const NAME_IS_KEY: SchemaRule = SchemaRule {
     message: "the name must be a valid key: segments of a-z and 0-9 separated by a single '-' or '.', joined by '--'",
     cel: "self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')",
 };
+
+/// The advice for a limit that is named like a worker's key. The rule's own message would suggest
+/// `gpu--worker-1`, which is a plain limit that blocks the family's worker.
+const COLON_IN_NAME: &str = "a name cannot contain \":\". For a limit per worker, such as gpu:worker-1, \
+     name it gpu and set spec.perWorker. For a single limit with that key, write -- in place of the colon";
+
+/// Makes [`NAME_IS_KEY`] report [`COLON_IN_NAME`] where it applies. `root` is the schema of a kind.
+pub(crate) fn explain_colon_in_name(root: &mut JSONSchemaProps) {
+    let validations = root.x_kubernetes_validations.iter_mut().flatten();
+    for validation in validations.filter(|it| it.rule == NAME_IS_KEY.cel) {
+        let otherwise = NAME_IS_KEY.message;
+        validation.message_expression = Some(format!(
+            "self.metadata.name.contains(':') ? {COLON_IN_NAME:?} : {otherwise:?}"
+        ));
+    }
+}
 
 /// Locks: the name must map to a key whose last segment is not a lock mode.
 pub const NAME_IS_LOCK_KEY: SchemaRule = SchemaRule {

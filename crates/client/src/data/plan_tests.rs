@@ -43,6 +43,8 @@ fn invalid_requests_are_rejected_locally() {
     assert!(with(|it| it.slots[0].0 = "A b".to_owned()).contains("limit \"A b\""));
     let proposes = with(|it| it.slots[0].0 = "team/DB_writes".to_owned());
     assert!(proposes.ends_with("; use team/db-writes"), "{proposes}");
+    let listed = with(|it| it.slots[0].0 = "gpu--worker-1".to_owned());
+    assert!(listed.ends_with("write gpu:worker-1"), "{listed}");
     assert!(with(|it| it.locks[0].0 = "a:shared".to_owned()).contains("modes"));
     assert!(with(|it| it.lease = Some(Duration::from_secs(14))).contains("lease of 14 s"));
     assert!(with(|it| it.id = Some("Upper".to_owned())).contains("id \"Upper\""));

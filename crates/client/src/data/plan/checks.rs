@@ -14,6 +14,10 @@ use crate::data::{AcquireError, keys};
 fn suggestion(text: &str) -> String {
     let (name, slots) = text.split_at(text.find('=').unwrap_or(text.len()));
     let (namespace, key) = name.split_at(name.rfind('/').map_or(0, |at| at + 1));
+    // The error already names the key of an object name, which `like` would turn into another key.
+    if Key::from_object_name(&key.replace(':', "--")).is_ok() {
+        return String::new();
+    }
     match Key::like(key) {
         Some(like) if like.as_str() != key => {
             let (namespace, slots) = (namespace.escape_debug(), slots.escape_debug());
