@@ -200,12 +200,7 @@ impl Cause {
             Self::Reserved(limit) => {
                 format!("capacity in {limit} is reserved for another request")
             }
-            Self::NotFound(limit) => match limit.meant_as_slots() {
-                Some(meant) => format!("{limit} does not exist; {meant}"),
-                None => format!(
-                    "{limit} does not exist; create it, or run without it (if-missing: Ignore)"
-                ),
-            },
+            Self::NotFound(limit) => not_found(limit),
             Self::ExceedsLimit(limit) => {
                 format!("requested more slots than {limit} has; {REQUEST_FEWER}")
             }
@@ -312,4 +307,19 @@ impl Cause {
             }
         }
     }
+}
+
+/// Returns the message for a missing limit or lock.
+fn not_found(limit: &LimitKey) -> String {
+    if let Some(meant) = limit.meant_as_slots() {
+        return format!("{limit} does not exist; {meant}");
+    }
+
+    // The SDKs replace everything from `; create it` with their own advice.
+    let family = limit.intended_family().map(|it| it.text());
+    let family = family.map(|name| format!(", nor does a limit {name} with spec.perWorker"));
+    format!(
+        "{limit} does not exist{}; create it, or run without it (if-missing: Ignore)",
+        family.unwrap_or_default()
+    )
 }

@@ -34,6 +34,6 @@ pub use request_status::{
 pub use stall::StallLocation;
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
-    Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out,
-    too_large,
+    Ahead, WaitContext, WaitMessage, explain, how_to_resume, in_namespace, misspelt,
+    not_per_worker, other_kind, timed_out, too_large,
 };

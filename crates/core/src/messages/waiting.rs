@@ -8,7 +8,7 @@ use super::cause::REQUEST_FEWER;
 use super::text::duration;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
-    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, LimitState, Micros, Span, Units,
+    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, LimitState, Micros, Name, Span, Units,
 };
 
 /// The suffix that follows the queue position.
@@ -137,6 +137,25 @@ pub(crate) fn other_kind(existing: &LimitKey) -> String {
 /// Returns the hint for a name that closely resembles an existing limit or lock.
 pub(crate) fn misspelt(existing: &LimitKey) -> String {
     format!("did you mean {}?", existing.text())
+}
+
+/// Returns the hint for a worker's key whose first part names a plain limit. `namespace` is that of
+/// the request.
+pub(crate) fn not_per_worker(existing: &LimitKey, namespace: &Name) -> String {
+    let mut name = existing.text();
+    if existing.namespace != *namespace {
+        name = format!("{}/{name}", existing.namespace);
+    }
+    format!("{existing} is not per worker: set its spec.perWorker, or request {name}")
+}
+
+/// Returns the hint for a paused limit or lock.
+pub(crate) fn how_to_resume(paused: &LimitKey) -> String {
+    let name = paused.short();
+    format!(
+        "to resume, run `sluice resume {name} -n {}`",
+        paused.namespace
+    )
 }
 
 /// Returns the hint for a limit or lock of the same name in another namespace that the request may

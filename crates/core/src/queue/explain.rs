@@ -9,8 +9,8 @@ use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{Amount, LimitKey, Mode, Name, Uid, Units, is_misspelt};
 use crate::limit::{Limit, Standing};
 use crate::messages::{
-    Cause, Holders, WaitContext, WaitMessage, explain, in_namespace, misspelt, names_suffix,
-    other_kind, too_large,
+    Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace, misspelt,
+    names_suffix, not_per_worker, other_kind, too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -309,10 +309,33 @@ impl Context {
             return Some(in_namespace(found));
         }
 
+        if let Some(plain) = missing.intended_family()
+            && is_usable(&plain)
+            && self.limits.family(&plain).is_none()
+        {
+            return Some(not_per_worker(&plain, namespace));
+        }
+
         let siblings = self.limits.siblings(missing).take(COMPARED_MAX);
         let mut similar =
             siblings.filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
         similar.find(|key| is_usable(key)).map(misspelt)
+    }
+
+    /// Returns the message for a missing or paused limit, if other limits determine the fix.
+    fn with_hint(&self, cause: &Cause, namespace: &Name) -> Option<String> {
+        if let Cause::NotFound(key) = cause {
+            let suggestion = self.suggestion(key, namespace)?;
+            return Some(format!("{key} does not exist; {suggestion}"));
+        }
+        let Cause::Paused(key) = cause else {
+            return None;
+        };
+
+        // A worker's mode follows its family.
+        let family = self.limits.parent_family(key);
+        let paused = family.as_ref().map_or(key, |(family, _)| family);
+        Some(format!("{}; {}", cause.sentence(), how_to_resume(paused)))
     }
 
     /// Returns a message that explains `cause` with the current numbers.
@@ -338,10 +361,8 @@ impl Context {
         knows_all: bool,
         reserver: Option<String>,
     ) -> WaitMessage {
-        if let Cause::NotFound(key) = cause
-            && let Some(suggestion) = self.suggestion(key, namespace)
-        {
-            return format!("{key} does not exist; {suggestion}").into();
+        if let Some(message) = self.with_hint(cause, namespace) {
+            return message.into();
         }
 
         if let Cause::BackingOff(key) = cause
@@ -419,9 +440,27 @@ impl Context {
 
 #[cfg(test)]
 mod tests {
-    use crate::data::{Admits, LimitKey, LimitKind, LimitSpec, Operator, Requirement};
+    use crate::data::{Admits, LimitKey, LimitKind, LimitSpec, Mode, Operator, Requirement};
     use crate::testing::harness::Harness;
+    use crate::testing::random::family;
     use crate::testing::{limit_spec, pod};
+
+    #[test]
+    fn paused_worker_is_resumed_through_its_family() {
+        let mut harness = Harness::new(1, 0, 1);
+        let key = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu".into());
+        let spec = LimitSpec {
+            mode: Mode::Paused,
+            family: Some(family("worker")),
+            ..limit_spec(1)
+        };
+        harness.server.create_limit(key, spec);
+        let uid = harness.server.put_pod(pod("a", "gpu:w")).uid;
+        harness.settle(1);
+        let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
+        let advice = "is paused; to resume, run `sluice resume gpu -n ns`";
+        assert!(status.message.ends_with(advice), "{}", status.message);
+    }
 
     #[test]
     fn foreign_limit_is_suggested_only_to_admitted_namespaces() {

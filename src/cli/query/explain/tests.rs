@@ -94,7 +94,11 @@ fn every_wait_cause_has_a_message() {
             "limit team/nowhere does not exist",
         ),
         ("small=2", "ExceedsLimit", "raise spec.slots"),
-        ("paused", "LimitPaused", "limit team/paused is paused"),
+        (
+            "paused",
+            "LimitPaused",
+            "limit team/paused is paused; to resume, run `sluice resume paused -n team`",
+        ),
         (
             "family",
             "WorkerUnknown",
