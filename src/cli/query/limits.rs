@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::lock_names::LockNames;
 use super::request;
+use super::suggest;
 use super::workload::Workload;
 use crate::api::ConcurrencyLimitSpec;
 use crate::apiserver;
@@ -169,19 +170,19 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             "{candidate} exists and serves namespace {}: use {}/{name} to refer to it",
             server.namespace, candidate.namespace
         )
+    } else if let Some(hint) = meant_as_worker(server, target).await {
+        hint
     } else if let Some(candidate) = find_similar(server, target).await {
         format!(
             "did you mean {candidate}? Run `sluice limits -n {namespace}` to list limits and locks"
         )
     } else {
-        let slots = match target.kind {
-            LimitKind::Limit => " --slots N",
-            LimitKind::Lock => "",
+        let create = match target.kind {
+            LimitKind::Limit => suggest::create_limit(target, false, ""),
+            LimitKind::Lock => format!("sluice create {} -n {namespace}", target.short()),
         };
-        let short = target.short();
         format!(
-            "run `sluice limits -n {namespace}` to list limits and locks, or `sluice create \
-             {short}{slots} -n {namespace}` to create it"
+            "run `sluice limits -n {namespace}` to list limits and locks, or `{create}` to create it"
         )
     };
     CliError::Missing(format!("{target} does not exist; {remedy}"))
@@ -199,6 +200,21 @@ async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String
             parent.short()
         )
     })
+}
+
+/// Returns a hint if the key looks like a worker's, and a limit with the family's name exists.
+async fn meant_as_worker(server: &Server, target: &LimitKey) -> Option<String> {
+    let parent = target.intended_family()?;
+    let object = find(server, &parent).await.ok()??;
+    if is_family(&object) {
+        return Some(format!(
+            "{parent} creates a worker's limit when a request first needs it"
+        ));
+    }
+    Some(format!(
+        "{parent} is not per worker: set its spec.perWorker, or use {}",
+        parent.short()
+    ))
 }
 
 /// Returns the key of a limit with its namespace, if that is the name of an existing lock.

@@ -7,6 +7,7 @@
 use super::controller_health::ungate_command;
 use super::named_slots;
 use super::snapshot::Snapshot;
+use crate::api::names;
 use crate::cli::args::target::qualified_args;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Reason, Uid};
 
@@ -37,11 +38,10 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
             } else {
                 ""
             };
-            Some(format!(
-                "sluice create {} --slots N{decay} -n {}",
-                key.short(),
-                key.namespace
-            ))
+            // With several limits, the label does not reveal which one is per worker.
+            let limits = demand.iter().filter(|it| it.0.kind == LimitKind::Limit);
+            let has_worker = view.is_some_and(|it| it.labels.get(names::WORKER).is_some());
+            Some(create_limit(key, has_worker && limits.count() == 1, decay))
         }
         Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
             Some(format!("sluice quarantine {} --end", qualified_args(key)))
@@ -66,6 +66,22 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
 fn has_controller_hint(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, computed: &str) -> bool {
     let reported = snapshot.missing_limit_message(uid, missing);
     reported.is_some_and(|reported| reported != computed)
+}
+
+/// Returns the command that creates a missing limit, with `options` appended. It creates a family
+/// if the key looks like a worker's, or if the request `has_worker`.
+pub(in crate::cli) fn create_limit(missing: &LimitKey, has_worker: bool, options: &str) -> String {
+    let family = missing.intended_family();
+    let per_worker = if family.is_some() || has_worker {
+        " --per-worker"
+    } else {
+        ""
+    };
+    format!(
+        "sluice create {} --slots N{per_worker}{options} -n {}",
+        family.as_ref().unwrap_or(missing).short(),
+        missing.namespace
+    )
 }
 
 /// Returns the command that sets the slot names of a limit, with a placeholder for the names.

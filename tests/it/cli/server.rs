@@ -74,6 +74,16 @@ async fn errors_name_the_object_and_the_fix() {
             "sluice create cpu --slots N",
         ),
         (
+            "queue cpu:w",
+            format!("limit {ns}/cpu:w does not exist"),
+            "sluice create cpu --slots N --per-worker",
+        ),
+        (
+            "queue gpu:w",
+            format!("limit {ns}/gpu:w does not exist"),
+            "is not per worker: set its spec.perWorker, or use gpu",
+        ),
+        (
             "why pod",
             format!("pod or claim {ns}/pod does not exist"),
             "kubectl get pods,slotclaims",

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use super::State;
+use crate::api::names;
 use crate::cli::output::format;
 use crate::cli::query::controller_health::{ControllerHealth, unserved_message};
 use crate::cli::query::request::{self, RequestInfo};
@@ -30,6 +31,10 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and \
              sluice.dev/rate-limits"
             .to_owned();
+        let mut keys = names::ASKING_ANNOTATIONS.iter();
+        if let Some(key) = keys.find(|key| view.labels.get(key).is_some()) {
+            text.push_str(&format!("; {key} is a label here: make it an annotation"));
+        }
         if let Some(cause) = &pod.unscheduled {
             text.push_str(&format!("; the pod is unschedulable: {cause}"));
         }

@@ -324,6 +324,40 @@ fn missing_rate_limit_is_created_with_a_refill_rate() {
     );
 }
 
+#[test]
+fn missing_worker_leads_to_a_family() {
+    let plain = [limit("gpu", json!({"slots": 1}), &[])];
+    let by_key = [waiting("pod", 1, slots("gpu:worker-1"))];
+    let explanation = explain_first(&plain, &by_key);
+    let hint = "limit team/gpu is not per worker: set its spec.perWorker, or request gpu";
+    explanation.assert_status(State::Waiting, "LimitNotFound", hint);
+    assert_eq!(explanation.command, None);
+    let hint = "nor does a limit gpu with spec.perWorker";
+    explain_first(&[], &by_key).assert_status(State::Waiting, "LimitNotFound", hint);
+
+    for (requested, worker, expected) in [
+        ("gpu:worker-1", None, "gpu --slots N --per-worker"),
+        ("gpu", Some("worker-1"), "gpu --slots N --per-worker"),
+        ("db, gpu", Some("worker-1"), "db --slots N"),
+        ("tag:etl", None, "tag:etl --slots N"),
+    ] {
+        let mut pod = waiting("pod", 1, slots(requested));
+        let label = worker.map(|name| ("sluice.dev/worker".to_owned(), name.to_owned()));
+        pod.metadata.labels.get_or_insert_default().extend(label);
+        let command = explain_first(&[], &[pod]).command.unwrap();
+        assert_eq!(command, format!("sluice create {expected} -n team"));
+    }
+}
+
+#[test]
+fn request_in_a_label_is_reported() {
+    let mut pod = running("pod", json!({}));
+    let labels = pod.metadata.labels.get_or_insert_default();
+    labels.insert("sluice.dev/slots".to_owned(), "gpu".to_owned());
+    let hint = "sluice.dev/slots is a label here: make it an annotation";
+    explain_first(&[], &[pod]).assert_status(State::NotOurs, "AsksForNothing", hint);
+}
+
 /// Explains a claim in a cluster that contains `objects`.
 fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation {
     let read = claims::read(claim, None);
