@@ -266,6 +266,18 @@ impl LimitRow {
         used >= slots && used > 0
     }
 
+    /// Returns `Drained` for a limit without slots, and `Full` for one without a free slot. A family
+    /// is neither, because each worker has separate slots.
+    pub(in crate::cli) fn shortage(&self) -> Option<&'static str> {
+        if self.per_worker {
+            return None;
+        }
+        match self.slots? {
+            0 => Some("Drained"),
+            slots => self.is_full(slots).then_some("Full"),
+        }
+    }
+
     /// Returns the tone of the usage cell, which highlights full and overcommitted limits.
     pub(in crate::cli) fn load(&self) -> Tone {
         match self.slots {
@@ -294,10 +306,7 @@ impl LimitRow {
             _ if self.per_worker => (String::new(), Tone::Plain),
             _ => match more {
                 Some(more) if more > 0 => (format!("{more} over capacity"), Tone::Notable),
-                _ if self.slots.is_some_and(|slots| self.is_full(slots)) => {
-                    ("Full".to_owned(), Tone::Plain)
-                }
-                Some(_) | None => (String::new(), Tone::Plain),
+                Some(_) | None => (self.shortage().unwrap_or_default().to_owned(), Tone::Plain),
             },
         }
     }

@@ -41,6 +41,9 @@ async fn limits_and_locks_are_listed_with_usage() {
     let own = everywhere.matches(fixture.namespace());
     assert_eq!(own.count(), 2, "{everywhere}");
 
+    let why = fixture.sluice("why climit/gpu");
+    assert!(why.contains("/gpu: Full\n"), "{why}");
+
     let one = output_json(&fixture, "get gpu");
     assert_eq!(one["slots"], 2);
     assert_eq!(one["spec"]["order"], "Backfill");

@@ -264,13 +264,16 @@ impl Screen {
                     "" => String::new(),
                     state => format!(", {state}"),
                 };
+                let usage = match line.slots {
+                    Some(slots) => format!("{} in use of {slots}", line.in_use),
+                    None if line.in_use == 0 => "free".to_owned(),
+                    None => format!("held by {}", line.in_use),
+                };
                 format!(
-                    "{} {}/{}: {} in use of {}, {} waiting{state}  {at}",
+                    "{} {}/{}: {usage}, {} waiting{state}  {at}",
                     line.kind,
                     line.namespace,
                     line.displayed_key(),
-                    line.in_use,
-                    slots(line),
                     line.blocked
                 )
             }

@@ -106,6 +106,31 @@ fn enter_drills_down_and_escape_goes_back() {
 }
 
 #[test]
+fn title_summarises_a_lock_or_a_drained_limit() {
+    for (object, expected) in [
+        (
+            fixtures::lock("door", json!({}), &[("a", "Exclusive")]),
+            "lock team/door: held by 1, 0 waiting",
+        ),
+        (
+            fixtures::lock("door", json!({}), &[]),
+            "lock team/door: free, 0 waiting",
+        ),
+        (
+            fixtures::limit("gpu", json!({"slots": 0}), &[]),
+            "limit team/gpu: 0 in use of 0, 0 waiting, Drained",
+        ),
+    ] {
+        let snapshot = fixtures::live_snapshot(&[object], &[]);
+        let mut screen = Screen::new(None);
+        press(&mut screen, &snapshot, KeyCode::Null);
+        press(&mut screen, &snapshot, KeyCode::Enter);
+        let title = &render(&screen)[0];
+        assert!(title.starts_with(expected), "{title}");
+    }
+}
+
+#[test]
 fn search_results_update_while_typing() {
     let snapshot = snapshot();
     let mut screen = Screen::new(None);

@@ -60,6 +60,7 @@ pub(super) async fn run(
     notes.extend(failure.map(|it| format!("failed to read some claims: {it}")));
     notes.extend(named_slots::notes(&limit));
     let row = rows::limit(&limit);
+    let shortage = row.shortage();
     let holders = format::counted(rows::entries(&limit).count(), "holder");
     let mut lines = vec![format!("{holders}, {} waiting", row.waiting)];
     lines.extend((row.ready != Some(true)).then_some(row.message));
@@ -85,12 +86,17 @@ pub(super) async fn run(
         output::print_notes(&explanation.notes);
         let mut lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
         lines.extend(holds::lines(&explanation.holds, now));
+        // `Granting` is the reason of the `Ready` condition, which holds without a free slot too.
+        let state = match shortage {
+            Some(shortage) if explanation.reason == "Granting" => shortage,
+            _ => &explanation.reason,
+        };
         let cli_target = qualified_args(key);
         format!(
             "{}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice \
              queue {cli_target}` to list the queue\n",
             names.label(key),
-            explanation.reason,
+            state,
             lines.join("\n")
         )
     })
