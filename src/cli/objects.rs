@@ -106,6 +106,10 @@ where
 {
     let operations = serde_json::from_value(operations).map_err(kube::Error::SerdeError)?;
     let patch = Patch::Json::<()>(operations);
-    let patched = api.patch(name, &PatchParams::default(), &patch).await;
+    let params = PatchParams {
+        field_manager: Some(crate::api::names::FIELD_MANAGER.to_owned()),
+        ..PatchParams::default()
+    };
+    let patched = api.patch(name, &params, &patch).await;
     apiserver::optional(api, name, patched).await.map(drop)
 }

@@ -293,11 +293,16 @@ async fn administrator_cannot_apply_the_grant_record_of_another_pod() {
     cluster.create_granted_pod("granted").await;
     let exported = annotated("sluice.dev/granted", r#"{"attempt":0,"leases":[]}"#);
     for name in ["waiting", "granted"] {
-        let path = format!(
-            "/api/v1/namespaces/{}/pods/{name}?fieldManager=kubectl",
-            cluster.namespace
-        );
-        let applied = patch_at(&cluster.operator(), &path, &exported, false).await;
-        assert_denied("guard", applied, "from the exported manifest");
+        let path = format!("/api/v1/namespaces/{}/pods/{name}", cluster.namespace);
+        let operator = cluster.operator();
+        for query in ["?fieldManager=kubectl", ""] {
+            let applied = patch_at(&operator, &format!("{path}{query}"), &exported, false).await;
+            assert_denied("guard", applied, "from the exported manifest");
+        }
+
+        let as_controller = format!("{path}?fieldManager=sluice");
+        patch_at(&operator, &as_controller, &exported, false)
+            .await
+            .unwrap();
     }
 }

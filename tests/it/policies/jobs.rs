@@ -114,7 +114,7 @@ async fn copied_job_makes_a_new_request(cluster: PolicyCluster) {
 
     // Applying the manifest again would restore the record, and start the Job.
     copy["spec"] = json!({"suspend": false});
-    for manager in ["kubectl-client-side-apply", "kubectl", "helm"] {
+    for manager in ["kubectl-client-side-apply", "kubectl", "helm", ""] {
         let path = format!("{}?fieldManager={manager}", path(&cluster, "copy"));
         let applied = patch_at(&cluster.operator(), &path, &copy, false).await;
         assert_denied("job-guard", applied, "from the exported manifest");
@@ -255,7 +255,10 @@ async fn only_the_controller_starts_a_waiting_job() {
         assert_denied("job-guard", result, expected);
     }
     let granted = annotated("sluice.dev/granted", "{}");
-    edit(&cluster, &operator, "a", &granted).await.unwrap();
+    let as_controller = format!("{}?fieldManager=sluice", path(&cluster, "a"));
+    patch_at(&operator, &as_controller, &granted, false)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]

@@ -116,12 +116,12 @@ spec:
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   # The API server evaluates every message, even for a valid request, so the messages skip the controller too.
   validations:
-  # An exported manifest contains its original's grant record, so "bypass" is no exemption. kubectl, Helm and server-side
-  # apply name a field manager, unlike a controller that runs under another user name.
+  # An exported manifest contains its original's grant record, so "bypass" is no exemption. A controller that runs under
+  # another user name is recognised by its field manager. Ansible, Terraform and Velero send none.
   - expression: >-
       !variables.guarded || !('sluice.dev/granted' in variables.annotations)
       || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
-      || request.?options.?fieldManager.orValue('') in ['', 'sluice'] || !variables.bypasses
+      || request.?options.?fieldManager.orValue('') == 'sluice' || !variables.bypasses
     message: >-
       a manifest cannot set the annotation sluice.dev/granted, which records the slots of another pod; remove
       sluice.dev/granted and sluice.dev/attempt from the exported manifest
