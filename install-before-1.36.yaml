@@ -3371,7 +3371,8 @@ spec:
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot.
+# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot, and
+# about a scheduling gang whose pods request slots individually.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3480,6 +3481,13 @@ spec:
           && !(variables.kind == 'Job' && k in variables.forJobs))
         + variables.jobs.?labels.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.labels)
           && !(k in variables.forJobs))
+  # These fields exist only on servers with the feature gates GenericWorkload and WorkloadWithJob.
+  - name: inGang
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.annotations)
+      && (dyn(variables.template).spec.?schedulingGroup.hasValue()
+        || variables.kind in ['Job', 'CronJob']
+          && dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).?scheduling.?schedulingPolicy.?gang.hasValue())
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
@@ -3494,6 +3502,11 @@ spec:
       + ': for one slot per pod, move the annotation to ' + variables.place + 'annotations, or write '
       + variables.oneSlot[0] + '=' + string(variables.parallelPods) + ' to start the pods together. If they do share one'
       + ' slot, write ' + variables.oneSlot[0] + '=1'
+  - expression: "!variables.inGang"
+    message: >-
+      Sluice grants slots to each pod separately, but the scheduler starts the pods of a gang only together, so gangs
+      that each hold some of the slots can wait forever. If this scheduling group is a gang, request all of its slots in
+      the annotations of a Job, and none in the pod template
   - expression: variables.labelled.size() == 0
     messageExpression: >-
       'label ' + variables.labelled[0] + (variables.labelled[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
@@ -3806,7 +3819,8 @@ spec:
     reason: Forbidden
 ---
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
+# creation, when a Job that has its slots is suspended, when podReplacementPolicy is not Failed, and when managedBy or a
+# gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3868,6 +3882,29 @@ spec:
     message: >-
       another controller starts this Job, so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots
+  - expression: >-
+      request.operation != 'CREATE' || !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+      || object.spec.?managedBy.orValue('kubernetes.io/job-controller') == 'kubernetes.io/job-controller'
+    message: >-
+      another controller runs this Job (spec.managedBy). If its pods run in another cluster, deleting the Job releases
+      its slots before they have stopped: let the Job finish, or set settleSeconds of the limit to the time that they need to stop
+  # The controller fails a Job by setting its parallelism to 0, which must not be below minCount.
+  - expression: >-
+      request.operation != 'CREATE' || !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+      || !dyn(object.spec).?scheduling.?schedulingPolicy.?gang.?minCount.hasValue()
+      || object.metadata.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+        && !('sluice.dev/only-latest' in object.metadata.annotations)
+    message: >-
+      Sluice cannot fail a Job whose gang has a minCount, so this Job stays suspended if it times out or is superseded:
+      remove minCount, which defaults to the Job's parallelism
   # The "job-gate" policy has already overridden the field, but kubectl's annotation still contains the original
   # manifest.
   - expression: >-

@@ -10,10 +10,11 @@ use std::process::{Command, Stdio};
 use kube::api::{Api, PostParams};
 use serde_json::{Value, json};
 use sluice::api::{Lock, LockSpec, names};
+use sluice_testenv::{ControlPlane, Options};
 
 use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
 use super::grammar::{WORKLOADS, whole_job};
-use crate::chart::helm::eventually;
+use crate::chart::helm::{Helm, eventually};
 use crate::support::SLUICE;
 use crate::support::tools::run_to_exit;
 
@@ -91,6 +92,81 @@ async fn ineffective_pod_metadata_causes_a_warning() {
         json!({"annotations": {"sluice.dev/slots": "gpu"}, "labels": {"sluice.dev/worker": "w1"}});
     for metadata in [valid, json!({"annotations": {"example.com/slot": "gpu"}})] {
         assert_eq!(cluster.apply_warnings(&pod("pod", metadata)), "");
+    }
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn job_that_another_controller_runs_causes_a_warning() {
+    let cluster = PolicyCluster::with_warnings("hint-managed").await;
+    let mut job = whole_job("Job", &json!({"annotations": {"sluice.dev/slots": "gpu"}}));
+    for (manager, warns) in [
+        ("example.com/remote", true),
+        ("kubernetes.io/job-controller", false),
+    ] {
+        job["spec"]["managedBy"] = manager.into();
+        let warnings = cluster.apply_warnings(&job);
+        assert_eq!(warnings.contains("spec.managedBy"), warns, "{warnings}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn requests_of_a_scheduling_gang_cause_a_warning() {
+    static PLANE: tokio::sync::OnceCell<ControlPlane> = tokio::sync::OnceCell::const_new();
+    let options = Options::default()
+        .pinned()
+        .without_scheduler()
+        .without_controller_manager()
+        .apiserver_argument("--feature-gates=GenericWorkload=true,WorkloadWithJob=true")
+        .apiserver_argument("--runtime-config=scheduling.k8s.io/v1beta1=true");
+    PLANE.set(ControlPlane::start(options).await.unwrap()).ok();
+    let plane = PLANE.get().unwrap();
+    Helm::on(plane).await.install(&[]).await.unwrap();
+    let namespace = plane.namespace("gang").await.unwrap();
+    let cluster = PolicyCluster { plane, namespace };
+
+    let request = json!({"annotations": {"sluice.dev/slots": "gpu"}});
+    let mut failing = request.clone();
+    failing["annotations"]["sluice.dev/timeout"] = "1h".into();
+    failing["annotations"]["sluice.dev/on-timeout"] = "Fail".into();
+    let member = |metadata: &Value| {
+        let mut member = pod("member", metadata.clone());
+        member["spec"]["schedulingGroup"] = json!({"podGroupName": "train"});
+        member
+    };
+    let with_policy = |mut job: Value, policy: Value| {
+        job["spec"]["scheduling"] = json!({"schedulingPolicy": policy});
+        job
+    };
+    let per_pod = workload("Job", "train", &request);
+    let counted = json!({"gang": {"minCount": 1}});
+    let deadlock = Some("can wait forever");
+    for (object, expected) in [
+        (
+            with_policy(whole_job("Job", &failing), counted.clone()),
+            Some("remove minCount"),
+        ),
+        (member(&request), deadlock),
+        (with_policy(per_pod.clone(), json!({"gang": {}})), deadlock),
+        (member(&json!({"labels": {"sluice.dev/worker": "w"}})), None),
+        (with_policy(per_pod, json!({"basic": {}})), None),
+        (with_policy(whole_job("Job", &request), counted), None),
+        (
+            with_policy(whole_job("Job", &failing), json!({"gang": {}})),
+            None,
+        ),
+    ] {
+        eventually("the expected warnings", async || {
+            // Until the mutating policies are loaded, the validating ones may deny the object.
+            create_dry(&plane.client(), &cluster.namespace, &object).await?;
+            let warnings = cluster.apply_warnings(&object);
+            let is_expected = expected.map_or(warnings.is_empty(), |it| warnings.contains(it));
+            is_expected
+                .then_some(())
+                .ok_or(format!("{object}: {warnings}"))
+        })
+        .await;
     }
 }
 

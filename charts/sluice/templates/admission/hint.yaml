@@ -2,7 +2,8 @@
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot.
+# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot, and
+# about a scheduling gang whose pods request slots individually.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -107,6 +108,13 @@ spec:
           && !(variables.kind == 'Job' && k in variables.forJobs))
         + variables.jobs.?labels.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.labels)
           && !(k in variables.forJobs))
+  # These fields exist only on servers with the feature gates GenericWorkload and WorkloadWithJob.
+  - name: inGang
+    expression: >-
+      [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
+      && (dyn(variables.template).spec.?schedulingGroup.hasValue()
+        || variables.kind in ['Job', 'CronJob']
+          && dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).?scheduling.?schedulingPolicy.?gang.hasValue())
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
@@ -121,6 +129,11 @@ spec:
       + ': for one slot per pod, move the annotation to ' + variables.place + 'annotations, or write '
       + variables.oneSlot[0] + '=' + string(variables.parallelPods) + ' to start the pods together. If they do share one'
       + ' slot, write ' + variables.oneSlot[0] + '=1'
+  - expression: "!variables.inGang"
+    message: >-
+      Sluice grants slots to each pod separately, but the scheduler starts the pods of a gang only together, so gangs
+      that each hold some of the slots can wait forever. If this scheduling group is a gang, request all of its slots in
+      the annotations of a Job, and none in the pod template
   - expression: variables.labelled.size() == 0
     messageExpression: >-
       'label ' + variables.labelled[0] + (variables.labelled[0] in [{{ include "sluice.keys.request" . }}]

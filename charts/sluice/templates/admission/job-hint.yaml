@@ -1,6 +1,7 @@
 {{- if .Values.admission.guards }}
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
+# creation, when a Job that has its slots is suspended, when podReplacementPolicy is not Failed, and when managedBy or a
+# gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -52,6 +53,21 @@ spec:
     message: >-
       another controller starts this Job, so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots
+  - expression: >-
+      request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
+      || object.spec.?managedBy.orValue('kubernetes.io/job-controller') == 'kubernetes.io/job-controller'
+    message: >-
+      another controller runs this Job (spec.managedBy). If its pods run in another cluster, deleting the Job releases
+      its slots before they have stopped: let the Job finish, or set settleSeconds of the limit to the time that they need to stop
+  # The controller fails a Job by setting its parallelism to 0, which must not be below minCount.
+  - expression: >-
+      request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
+      || !dyn(object.spec).?scheduling.?schedulingPolicy.?gang.?minCount.hasValue()
+      || object.metadata.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+        && !('sluice.dev/only-latest' in object.metadata.annotations)
+    message: >-
+      Sluice cannot fail a Job whose gang has a minCount, so this Job stays suspended if it times out or is superseded:
+      remove minCount, which defaults to the Job's parallelism
   # The "job-gate" policy has already overridden the field, but kubectl's annotation still contains the original
   # manifest.
   - expression: >-
