@@ -169,6 +169,8 @@ pub(super) fn classify(error: &kube::Error) -> (Outcome, String) {
         // A proxy without a route, unless `verify` shows otherwise.
         404 => Outcome::Unknown,
         409 if status.reason == "AlreadyExists" => Outcome::Exists,
+        // The body was cut off, so this may be the response to a repeated create.
+        409 if status.reason.is_empty() => Outcome::Unknown,
         409 => Outcome::Conflict,
         422 => Outcome::Invalid,
         429 => Outcome::Busy,
@@ -197,6 +199,7 @@ mod tests {
             (408, "Timeout", Outcome::Unknown),
             (409, "AlreadyExists", Outcome::Exists),
             (409, "Conflict", Outcome::Conflict),
+            (409, "", Outcome::Unknown),
             (413, "RequestEntityTooLarge", Outcome::Rejected),
             (422, "Invalid", Outcome::Invalid),
             (429, "TooManyRequests", Outcome::Busy),
