@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use http::header::{DATE, RETRY_AFTER};
+use http::header::DATE;
 use http::{HeaderMap, Method, Request, Response};
 use http_body_util::{BodyExt as _, Either, Full};
 use hyper::body::{Bytes, Incoming};
@@ -23,7 +23,7 @@ use sluice_testenv::http_client;
 use tokio::net::TcpStream;
 
 use crate::support::tools::Process;
-use crate::support::{Listener, TestNamespace};
+use crate::support::{Listener, ProxyResponse, TestNamespace};
 
 /// The faults to inject. Methods refer to requests for Sluice's kinds.
 #[derive(Default)]
@@ -49,7 +49,7 @@ pub(super) struct Faults {
 /// How one request fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    Status(u16),
+    Replaced(ProxyResponse),
     ClosedBefore,
     ClosedAfter,
     /// The request is delivered shortly after the transport's copy.
@@ -149,11 +149,8 @@ async fn forward(
             .map(|(_, fault)| fault)
     };
     match fault {
-        Some(Fault::Status(code)) => {
-            let response = Response::builder().status(code).header(RETRY_AFTER, 1);
-            return Ok(response
-                .body(Either::Right("try again later".into()))
-                .unwrap());
+        Some(Fault::Replaced(response)) => {
+            return Ok(response.build().map(|body| Either::Right(body.into())));
         }
         Some(Fault::ClosedBefore) => return Err(io::Error::other("request dropped on purpose")),
         Some(Fault::Late) => {

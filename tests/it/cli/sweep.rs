@@ -18,11 +18,12 @@ use sluice::client::{Client, LockManager as _, configuration_of};
 use super::hold::outcome;
 use super::http_proxy::{Fault, Faults, HttpProxy};
 use super::run::send;
-use crate::support::{Fixture, phase_of};
+use crate::support::{Fixture, ProxyResponse, phase_of};
 
-const FAULTS: [Fault; 5] = [
-    Fault::Status(429),
-    Fault::Status(503),
+const FAULTS: [Fault; 6] = [
+    Fault::Replaced(ProxyResponse::Throttled),
+    Fault::Replaced(ProxyResponse::Unavailable),
+    Fault::Replaced(ProxyResponse::Status404),
     Fault::ClosedBefore,
     Fault::ClosedAfter,
     Fault::Late,
@@ -271,7 +272,10 @@ impl Run<'_> {
 
 fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Faults) -> Run<'a> {
     *proxy.faults() = faults;
-    let name = label.to_lowercase().replace(['(', ')'], "");
+    let name = label
+        .to_lowercase()
+        .replace("replaced", "")
+        .replace(['(', ')'], "");
     Run {
         fixture,
         proxy,
@@ -282,7 +286,20 @@ fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Fa
 #[tokio::test]
 #[ignore = "sweep"]
 async fn commands_survive_any_one_failed_request() {
-    let fixture = Fixture::new("cli-sweep").await;
+    fail_each_request("cli-sweep", &FAULTS).await;
+}
+
+/// `faults::requests` covers a proxy's 401 and 403, after which an acquisition may fail.
+#[tokio::test]
+#[ignore = "long"]
+async fn commands_survive_any_one_response_of_a_proxy() {
+    use ProxyResponse::{BadGateway, LoginPage, Plain404, Redirect};
+    let responses = [Plain404, BadGateway, Redirect, LoginPage];
+    fail_each_request("cli-proxy", &responses.map(Fault::Replaced)).await;
+}
+
+async fn fail_each_request(test: &str, faults: &[Fault]) {
+    let fixture = Fixture::new(test).await;
     let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
     let sweep = async |(operation, proxy): (Operation, &HttpProxy)| {
         start(
@@ -303,7 +320,7 @@ async fn commands_survive_any_one_failed_request() {
                 > 2
         };
         for index in (0..requests.len()).filter(|index| !is_repeated(index)) {
-            for fault in FAULTS {
+            for &fault in faults {
                 let faults = Faults {
                     once: Some((index, fault)),
                     ..Faults::default()

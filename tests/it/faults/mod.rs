@@ -8,6 +8,7 @@ mod hung;
 mod lost_responses;
 mod named_slots;
 mod outage;
+mod requests;
 mod server;
 mod split_brain;
 mod stop;

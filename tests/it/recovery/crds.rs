@@ -9,6 +9,7 @@ use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use crate::cli::check::findings;
 use crate::support::Fixture;
+use crate::support::tools::run_to_exit;
 
 /// A watch on a deleted kind retries with exponential backoff, capped at 30 seconds.
 const WATCH_RECOVERY_SECONDS: u64 = 90;
@@ -60,6 +61,36 @@ async fn recovers_after_crds_are_reinstalled() {
     outdated_crd_is_reported(&fixture).await;
     invalid_stored_spec_quarantines_only_that_limit(&fixture).await;
     fixture.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn commands_name_a_missing_crd() {
+    let plane = ControlPlane::start(Options::default().without_controller_manager());
+    let fixture = Fixture::builder("no-crds")
+        .on(plane.await.unwrap(), None)
+        .start()
+        .await;
+    fixture.limit("gpu", 1).await;
+    fixture.lock("a").await;
+
+    // First the API group remains, and then it is gone too.
+    for crds in [
+        "slotclaims.sluice.dev",
+        "concurrencylimits.sluice.dev locks.sluice.dev",
+    ] {
+        fixture.kubectl(&format!("delete crd {crds}"));
+        for (line, code) in [
+            ("run --slots gpu --if-unavailable proceed -- true", 123),
+            ("hold lock/a --for 1h", 123),
+            ("release claim/a --ignore-not-found", 1),
+        ] {
+            let (found, _, stderr) = run_to_exit(&mut fixture.sluice_here(line));
+            assert_eq!(found, Some(code), "{line}: {stderr}");
+            let cause = "CRD slotclaims.sluice.dev is not installed";
+            assert!(stderr.contains(cause), "{line}: {stderr}");
+        }
+    }
 }
 
 /// The controller reports a CRD that lacks a field of this version.

@@ -67,8 +67,10 @@ pub(crate) enum Fault {
     Throttled,
     /// The credential plugin fails.
     NoCredentials,
-    /// The response is a 503, or the connection closes before the request is applied.
+    /// The response is a 503 or a proxy's 404, or the connection closes before the request is applied.
     NotApplied,
+    /// The response is a 503 with `Retry-After`.
+    Unavailable,
     /// The connection closes after the request is applied.
     ResponseLost,
     /// The transport's copy gets the response, and the original is delivered after this long.
@@ -155,6 +157,10 @@ impl Connection {
         let why = format!("{fault:?}");
         match fault {
             Fault::Throttled => Err(StoreError::Busy {
+                why,
+                pause: Duration::from_secs(1),
+            }),
+            Fault::Unavailable => Err(StoreError::Unavailable {
                 why,
                 pause: Duration::from_secs(1),
             }),

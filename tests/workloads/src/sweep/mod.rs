@@ -20,9 +20,10 @@ use crate::store::{Connection, Fault};
 use crate::workload::{Process, Workload};
 use operations::{Clients, Operation, SECOND};
 
-const FAULTS: [Fault; 6] = [
+const FAULTS: [Fault; 7] = [
     Fault::NoCredentials,
     Fault::Throttled,
+    Fault::Unavailable,
     Fault::NotApplied,
     Fault::ResponseLost,
     Fault::Late(Duration::from_millis(1_050)),
