@@ -313,6 +313,7 @@ impl World {
 struct Trace(Vec<Step>);
 
 impl Drop for Trace {
+    #[expect(clippy::disallowed_macros, reason = "only a failed test prints")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("steps: {:?}", self.0);
