@@ -357,6 +357,10 @@ spec:
                       description: UID of the object.
                       maxLength: 64
                       type: string
+                    via:
+                      description: 'How the claim reached the limit: `key` for a worker of a family, or `plain`. The controller uses it to count the claim if the family becomes a plain limit. Set only if the key has several segments.'
+                      maxLength: 32
+                      type: string
                   required:
                   - key
                   - kind
