@@ -27,7 +27,7 @@ pub(crate) fn same_name(sim: &mut Simulation) -> Result<(), Violation> {
 /// Another process has the holder's session, and observes all claims of this session.
 pub(crate) fn same_session(sim: &mut Simulation) -> Result<(), Violation> {
     wait(sim, 5)?;
-    start(sim, "one", wants("one", "db"));
+    let holder = start(sim, "one", wants("one", "db"));
     wait(sim, 3)?;
     let other = SlotClaimSpec {
         session: wants("one", "db").session,
@@ -36,7 +36,17 @@ pub(crate) fn same_session(sim: &mut Simulation) -> Result<(), Violation> {
     start(sim, "two", other);
     wait(sim, 2)?;
     start(sim, "three", wants("three", "db"));
-    wait(sim, 30)
+
+    let end = sim.now().saturating_add(30 * SECOND);
+    while sim.now() < end {
+        sim.step()?;
+        // Otherwise, latencies would decide whether the holder stops before the next one starts.
+        let claim = sim.server.claim_at(&"ns".into(), &"one".into());
+        if claim.is_some_and(|seen| seen.claim.spec.release) {
+            sim.partition(holder, 2 * SECOND);
+        }
+    }
+    Ok(())
 }
 
 /// The create requests of both processes time out.
