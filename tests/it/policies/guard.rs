@@ -68,8 +68,16 @@ async fn users_cannot_change_a_granted_request() {
 async fn bypass_allows_every_pod_edit() {
     let cluster = policy_cluster("bypass").await;
     cluster.create_granted_pod("pod").await;
+    let path = format!("/api/v1/namespaces/{}/pods/pod", cluster.namespace);
     for (edit, _) in forbidden_after_grant() {
-        cluster.edited(&cluster.operator(), "pod", &edit).await;
+        // Only a controller may set the grant record, so that a manifest cannot copy it.
+        if edit["metadata"]["annotations"]["sluice.dev/granted"].is_string() {
+            let as_controller = format!("{path}?fieldManager=sluice");
+            let patched = patch_at(&cluster.operator(), &as_controller, &edit, false).await;
+            patched.unwrap();
+        } else {
+            cluster.edited(&cluster.operator(), "pod", &edit).await;
+        }
     }
     cluster.create_waiting_pod("waiting").await;
     let open = json!({"spec": {"schedulingGates": null}});
