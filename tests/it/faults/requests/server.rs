@@ -186,7 +186,11 @@ fn unary(store: &mut Store, request: &ApiRequest) -> Result<Arc<Value>, Rejectio
             Ok(store.put(plural, object))
         }
         Method::DELETE => {
-            require_version(&request.body["preconditions"])?;
+            let preconditions = request.body["preconditions"].as_object();
+            let mut preconditions = preconditions.into_iter().flatten();
+            if preconditions.any(|(field, value)| stored["metadata"][field] != *value) {
+                return Err((409, "Conflict"));
+            }
             store.delete(plural, &request.name);
             Ok(stored)
         }
