@@ -201,7 +201,16 @@ pub(crate) async fn check_responds(
         FIRST_READ_TIMEOUT
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
-    match tokio::time::timeout(timeout, Retry::IMMEDIATE.run(|| store.get(claim))).await {
+    let read = || Retry::IMMEDIATE.run(|| store.get(claim));
+    let response = async {
+        match read().await {
+            // One failure is not an outage, but its `Retry-After` exceeds the retry window.
+            Err(StoreError::Unavailable { pause, .. }) => tokio::time::sleep(pause).await,
+            response => return response,
+        }
+        read().await
+    };
+    match tokio::time::timeout(timeout, response).await {
         Ok(Err(StoreError::Unknown(why) | StoreError::Unavailable { why, .. })) => Err(why),
         Ok(_) => Ok(()),
         Err(_) => Err("request timed out".to_owned()),
