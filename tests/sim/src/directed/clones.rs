@@ -33,7 +33,9 @@ pub(crate) fn same_session(sim: &mut Simulation) -> Result<(), Violation> {
         session: wants("one", "db").session,
         ..wants("two", "gpu")
     };
-    start(sim, "two", other);
+    let second = start(sim, "two", other);
+    // It must still be running at the holder's next renewal.
+    sim.hang(second, 10 * SECOND);
     wait(sim, 2)?;
     start(sim, "three", wants("three", "db"));
 
