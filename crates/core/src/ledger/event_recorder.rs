@@ -121,8 +121,9 @@ impl Ledger {
             return;
         };
 
-        // A failing Job already has an event that reports why.
-        if !request.is_waiting() || request.is_failing() || !self.options.events {
+        // A failing request already has an event that reports why, which must remain the latest.
+        let is_failing = request.is_failing() || request.is_reported_failing();
+        if !request.is_waiting() || is_failing || !self.options.events {
             return;
         }
 

@@ -26,6 +26,11 @@ pub(super) struct WaitReport {
 }
 
 impl Request {
+    /// Returns `true` if an event has reported that the request fails.
+    pub(crate) fn is_reported_failing(&self) -> bool {
+        self.wait_report.failure_reported
+    }
+
     /// Returns `true` if an event has reported that long-running workloads block the request.
     pub(crate) fn is_reported_unreachable(&self) -> bool {
         self.wait_report.unreachable_reported

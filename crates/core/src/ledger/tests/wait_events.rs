@@ -209,3 +209,14 @@ fn timed_out_pod_or_job_gets_one_event_with_the_cause() {
         assert_eq!(events(&harness, "SlotTimeout"), [expected]);
     }
 }
+
+#[test]
+fn failure_remains_the_latest_event_while_its_patch_is_pending() {
+    let mut harness = harness(&[("gpu", 0)]);
+    harness.denied = vec![PatchKind::Fail];
+    create(&mut harness, failing_after(1, pod("late", "gpu")));
+    harness.settle(30);
+
+    let latest = events(&harness, "SlotTimeout").pop().unwrap();
+    assert!(latest.starts_with("no slots within 1 s"), "{latest}");
+}
