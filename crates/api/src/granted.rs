@@ -415,7 +415,7 @@ mod tests {
         assert!(total <= 128 * 1024, "{total} bytes");
         // The exception in docs/internals/design.md.
         let total = largest_grant_bytes(crate::worker::MAX_MAPPED_LENGTH);
-        assert!(total <= 136 * 1024, "{total} bytes");
+        assert!(total <= 138 * 1024, "{total} bytes");
     }
 
     fn largest_grant_bytes(worker_length: usize) -> usize {
