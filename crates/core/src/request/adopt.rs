@@ -136,7 +136,7 @@ impl Request {
                 continue;
             }
 
-            let is_certain = self.presence.is_confirmed_alive() || self.has_moved(&key);
+            let is_certain = self.presence.is_confirmed_alive() || self.has_moved(&key, context);
             is_tentative |= !is_certain;
             if is_certain || !has_tentative {
                 let is_tentative = !is_certain;
@@ -288,15 +288,17 @@ impl Request {
             && self.referenced.iter().all(is_recorded)
     }
 
-    /// Returns `true` if the holder counts in this limit only because it was moved there, and still
+    /// Returns `true` if one of the holder's leases has moved to this limit, and the holder still
     /// has all leases of its grant. It can then be adopted immediately, before another request is
     /// granted, without undoing a release.
-    fn has_moved(&self, key: &LimitKey) -> bool {
+    fn has_moved(&self, key: &LimitKey, context: &Context) -> bool {
         let Some(granted) = &self.view.granted else {
             return false;
         };
-        let stays = |lease: &GrantedLease| lease.limit != *key && self.held.contains(&lease.limit);
-        granted.leases.iter().all(stays)
+        let stays = |lease: &GrantedLease| self.held.contains(&lease.limit);
+        let has_moved =
+            |lease: &GrantedLease| lease.limit != *key && self.counts_in(lease, key, context);
+        granted.leases.iter().all(stays) && self.held_leases().any(has_moved)
     }
 }
 

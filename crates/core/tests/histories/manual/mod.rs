@@ -5,6 +5,7 @@
 
 mod cluster;
 mod objects;
+mod summed_leases;
 
 use std::collections::BTreeMap;
 
