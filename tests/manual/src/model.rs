@@ -22,6 +22,8 @@ pub struct Model {
     pub(crate) buckets: BTreeMap<Key, Bucket>,
     /// The workers for which `maxWorkers` has permitted a limit.
     pub(crate) admitted: BTreeSet<Key>,
+    /// When an edit last added `decay` to a manifest, in seconds.
+    decay_added_at: BTreeMap<Key, u64>,
 }
 
 impl Model {
@@ -34,6 +36,10 @@ impl Model {
                 self.manifests.apply(key, spec);
             }
             Action::Edit(key, spec) => {
+                let previous = self.manifests.spec(key);
+                if previous.is_none_or(|it| it["decay"].is_null()) && !spec["decay"].is_null() {
+                    self.decay_added_at.insert(key.clone(), self.clock.now);
+                }
                 self.manifests.apply(key, spec);
                 self.doubt_releases(key);
             }
@@ -145,10 +151,20 @@ impl Model {
         let limit = self.manifests.limit(key);
         // A former worker retains the spec that it had, which may have a `decay`.
         if limit.is_none() || limit.and_then(Limit::refill_rate).is_some() {
-            let bucket = self.buckets.entry(key.to_owned()).or_default();
             // A holder that moves and terminates in one round may never be counted in its new limit.
-            let is_certain = count.is_required && count.since < self.clock.now;
+            let is_counted = count.is_required && count.since < self.clock.now;
+            let is_certain = is_counted && !self.is_decay_new(key);
+            let bucket = self.buckets.entry(key.to_owned()).or_default();
             bucket.consume(count.slots, is_certain);
         }
+    }
+
+    /// "A slot that is released while you add `decay` may be free immediately" (rate-limits.md).
+    fn is_decay_new(&self, key: &str) -> bool {
+        let manifest = match parent(key) {
+            Some(family) if self.is_worker_of(key, family) => family,
+            _ => key,
+        };
+        self.decay_added_at.get(manifest) == Some(&self.clock.now)
     }
 }
