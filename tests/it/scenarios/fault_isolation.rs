@@ -32,6 +32,8 @@ async fn unpatchable_pods_block_no_limit() {
     }
     tenant.pod("ordinary").slots("own").create().await;
     other.pod("a").slots("gpu").create().await;
+    // A recount raises only the attempts of pods that predate its list, which may be the leader's first.
+    fixture.restart_controller().await;
     tenant.limit_with("own", json!({"slots": 1})).await;
     tenant
         .limit_is("own", "being fenced", |it| it.status()["batch"].is_string())
