@@ -124,16 +124,14 @@ impl Limits {
     /// Returns `true` if `worker` was created for `family`, which may have become a plain limit
     /// since.
     pub(crate) fn is_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
-        let object = self.get(worker).and_then(Limit::object);
-        let owner = object.and_then(|object| object.owner.as_ref());
+        let owner = self.get(worker).and_then(Limit::owner);
         owner.is_some_and(|owner| self.uid(family) == Some(&owner.uid))
     }
 
     /// Like [`is_worker_of`](Self::is_worker_of), but also accepts a limit that was restored from a
     /// backup without its owner.
     pub(crate) fn may_be_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
-        let object = self.get(worker).and_then(Limit::object);
-        let owner = object.and_then(|object| object.owner.as_ref());
+        let owner = self.get(worker).and_then(Limit::owner);
         owner.is_some_and(Owner::is_orphaned) || self.is_worker_of(worker, family)
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::names::constrain_worker_spec;
 use super::{DesiredWorker, Limit};
-use crate::data::{FamilyRef, LimitObject, Name, Owner, Units};
+use crate::data::{FamilyRef, LimitObject, Name, Owner, Uid, Units};
 
 /// Whether a limit's spec is authoritative. Every limit counts and releases, but only a current one
 /// grants.
@@ -38,6 +38,12 @@ pub(super) struct Inherited {
 }
 
 impl Owner {
+    /// Returns `true` if this family owns the worker, or can adopt it because a restored backup has
+    /// left it without an owner.
+    pub(super) fn may_be(&self, family: &Uid) -> bool {
+        self.uid == *family || self.is_orphaned()
+    }
+
     /// Returns `true` if the worker was last updated for this generation of its family.
     pub(super) fn is_up_to_date(&self, family: &FamilyRef) -> bool {
         !self.is_orphaned() && self.generation == family.generation
@@ -115,7 +121,7 @@ impl Limit {
             return Inherited::default();
         }
 
-        let is_owner = |family: &LimitObject| family.uid == owner.uid || owner.is_orphaned();
+        let is_owner = |family: &LimitObject| owner.may_be(&family.uid);
         let Some(family) = parent.filter(|parent| parent.object().is_some_and(is_owner)) else {
             return Inherited {
                 standing: Standing::Disowned,

@@ -165,8 +165,7 @@ impl Limit {
     fn update_worker(&mut self, desired: DesiredWorker) -> Option<ChildAction> {
         let family = &desired.family;
         let cached = self.observed.object()?;
-        let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_orphaned();
-        let owner = cached.owner.as_ref().filter(is_own)?;
+        let owner = cached.owner.as_ref().filter(|it| it.may_be(&family.uid))?;
         let is_ahead = !owner.is_orphaned() && owner.generation > family.generation;
         if is_ahead && self.worker.family_read_for != Some(cached.version) {
             // Either an update of the family has not been observed yet, or the family was restored
