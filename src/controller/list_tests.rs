@@ -82,7 +82,7 @@ fn object(name: &str, version: u32) -> Value {
         "spec": {"slots": 1}, "status": {"phase": "Running"}})
 }
 
-/// A mock API server and reconciler. Watch requests are answered automatically.
+/// A mock API server and reconciler. It responds to watch requests automatically.
 struct Cluster {
     context: WatchContext,
     leader_since: watch::Sender<Option<Instant>>,

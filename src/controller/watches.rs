@@ -4,7 +4,7 @@
 //! produces a command that marks it complete. An object that fails to parse is logged and skipped
 //! without stopping the watch.
 //!
-//! Periodic lists run beside the watch, which is restarted only if an audit shows that it is broken.
+//! Periodic lists run beside the watch, which is restarted only if it differs from such a list.
 
 use std::sync::Arc;
 
@@ -164,7 +164,7 @@ impl Watcher<'_> {
         }
     }
 
-    /// Returns `false` if the periodic list shows that this watch of limits or locks is broken.
+    /// Returns `false` if the periodic list differs from this watch of limits or locks.
     fn passes_audit(&self) -> bool {
         let finding = self.audit.finding();
         if finding == Finding::Consistent {

@@ -16,8 +16,8 @@ use crate::data::{
 
 impl Limit {
     /// Compares an observation with the cached version. The caller must apply the verdict.
-    pub(crate) fn judge(&mut self, observation: Observation, now: Tick) -> Verdict {
-        self.observed.judge(observation, now)
+    pub(crate) fn evaluate(&mut self, observation: Observation, now: Tick) -> Verdict {
+        self.observed.evaluate(observation, now)
     }
 
     /// Applies a new version.

@@ -161,20 +161,20 @@ impl Observed {
     }
 
     /// Compares an observation with the cache, and records whether the watch has caught up.
-    pub(super) fn judge(&mut self, observation: Observation, now: Tick) -> Verdict {
+    pub(super) fn evaluate(&mut self, observation: Observation, now: Tick) -> Verdict {
         match observation {
             Observation::Event(object) => {
                 self.mark_watched(&object);
-                self.judge_version(object, None)
+                self.evaluate_version(object, None)
             }
-            Observation::DeletionEvent(last) => self.judge_deletion_event(last),
-            Observation::Listed(object) => self.judge_listed(object),
+            Observation::DeletionEvent(last) => self.evaluate_deletion_event(last),
+            Observation::Listed(object) => self.evaluate_listed(object),
             Observation::Audited if self.object().is_some() => Verdict::Ignore,
             Observation::Audited => Verdict::ReadAgain,
-            Observation::Omitted => self.judge_omission(),
-            Observation::Written(object) => self.judge_version(object, Some(now)),
-            Observation::Read(ticket, object) => self.judge_read(ticket, object, now),
-            Observation::Absent(ticket) => self.judge_absence(ticket, now),
+            Observation::Omitted => self.evaluate_omission(),
+            Observation::Written(object) => self.evaluate_version(object, Some(now)),
+            Observation::Read(ticket, object) => self.evaluate_read(ticket, object, now),
+            Observation::Absent(ticket) => self.evaluate_absence(ticket, now),
         }
     }
 
@@ -218,8 +218,8 @@ impl Observed {
         })
     }
 
-    /// Judges a version that may have been delayed for any length of time.
-    fn judge_version(&self, object: LimitObject, responded_at: Option<Tick>) -> Verdict {
+    /// Evaluates a version that may have been delayed for any length of time.
+    fn evaluate_version(&self, object: LimitObject, responded_at: Option<Tick>) -> Verdict {
         if self.is_newer(&object) {
             return self.accept(object, responded_at);
         }
@@ -235,7 +235,7 @@ impl Observed {
         Verdict::ReadAgain
     }
 
-    fn judge_deletion_event(&mut self, mut last: Revision) -> Verdict {
+    fn evaluate_deletion_event(&mut self, mut last: Revision) -> Verdict {
         let known = self.ticket().version;
         let is_later = Some(last.version) > known;
         last.version = last.version.max(known.unwrap_or(last.version));
@@ -259,7 +259,7 @@ impl Observed {
         }
     }
 
-    fn judge_listed(&mut self, object: LimitObject) -> Verdict {
+    fn evaluate_listed(&mut self, object: LimitObject) -> Verdict {
         self.mark_watched(&object);
         if self.is_newer(&object) {
             return self.accept(object, None);
@@ -272,7 +272,7 @@ impl Observed {
         Verdict::ReadAgain
     }
 
-    fn judge_omission(&mut self) -> Verdict {
+    fn evaluate_omission(&mut self) -> Verdict {
         match &mut self.state {
             State::Unknown => Verdict::Ignore,
             // The list may be older than the object.
@@ -288,7 +288,7 @@ impl Observed {
         }
     }
 
-    fn judge_read(&self, ticket: Ticket, object: LimitObject, now: Tick) -> Verdict {
+    fn evaluate_read(&self, ticket: Ticket, object: LimitObject, now: Tick) -> Verdict {
         let is_unchanged = ticket.changes == self.changes;
         let is_rolled_back = ticket.version.is_some_and(|known| object.version < known);
         match &self.state {
@@ -306,7 +306,7 @@ impl Observed {
         }
     }
 
-    fn judge_absence(&self, ticket: Ticket, now: Tick) -> Verdict {
+    fn evaluate_absence(&self, ticket: Ticket, now: Tick) -> Verdict {
         let Some(cached) = self.object() else {
             return Verdict::Ignore;
         };

@@ -254,7 +254,7 @@ impl Request {
                 {
                     *confirmed = open;
                 }
-                // The read has updated the cache, by which `Plan::is_backed` judges the absence.
+                // The read has updated the cache, against which `Plan::is_backed` checks the absence.
                 (PlanEntry::Absent { unread }, _) => {
                     unread.remove(key);
                 }

@@ -1,6 +1,6 @@
 //! The users, kubelets and Job controller of the sweep, and the results that they expect.
 //!
-//! Each limit has one story, so a failure names its cause. The expectations come from the users'
+//! Each limit covers one case, so a failure names its cause. The expectations come from the users'
 //! objects, and never from the controller's memory.
 
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ struct Request {
     is_running: bool,
 }
 
-/// The state of the stories.
+/// The state of the scenario.
 #[derive(Default)]
 pub(super) struct Scenario {
     /// The first step that has not happened.
