@@ -6,7 +6,8 @@
 //! | `lifecycle` | the state machine |
 //! | `claiming`, `holding`, `releasing` | per-state logic |
 //! | `events` | the state machine's events, actions and requests |
-//! | `task` | executes the actions, and makes no decisions |
+//! | `next_step` | whether the task finishes or queues again once its claim has ended |
+//! | `task` | executes the decisions of both |
 //! | `store_calls` | maps requests to store calls |
 //! | `caller` | the caller's timeout, cancellation and reply channel |
 //! | `diagnosis` | explains why the caller is still waiting |
@@ -33,6 +34,7 @@ pub mod external;
 mod holding;
 mod in_process;
 mod lifecycle;
+mod next_step;
 mod orphans;
 mod reap_after_restart;
 mod reap_dead_process;

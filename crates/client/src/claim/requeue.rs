@@ -1,15 +1,10 @@
 //! The task's side of `on_loss(Continue)`: tracks whether running work is counted, and logs each
 //! transition once.
 
-use std::time::Duration;
-
 use tracing::warn;
 
 use crate::data::{AcquireError, Plan};
 use crate::store::ClaimVersion;
-
-/// The delay before running work is queued again after an attempt failed.
-pub(super) const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether running work is counted by its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

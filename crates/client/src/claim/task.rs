@@ -11,6 +11,7 @@ use tracing::{debug, warn};
 use super::caller::{Caller, GiveUpReason};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::lifecycle::{ClaimLifecycle, is_take};
+use super::next_step::{ClaimEnd, Demand, NextStep, must_retain_name, next_step};
 use super::requeue::{self, Stage};
 use super::{orphans, recreate, store_calls, transit};
 use crate::data::{AcquireError, Loss, OnLoss, ReleaseError, SeededBug, Token, sleep};
@@ -83,22 +84,39 @@ impl Task {
     /// Runs the task to completion.
     pub(super) async fn run(mut self) {
         loop {
-            let (outcome, was_withdrawn) = self.drive().await;
-            if self.stage.is_some() && self.requeue_work(&outcome).await {
-                continue;
+            let end = self.drive().await;
+            match next_step(&end, self.demand()) {
+                NextStep::Finish => return self.finish(end.outcome),
+                NextStep::FailWithdrawal => {
+                    let request = &self.caller.plan().summary;
+                    let message =
+                        format!("{request}: failed to withdraw its claim; retry the request");
+                    self.caller.fail(AcquireError::Unavailable(message));
+                    return self.finish(end.outcome);
+                }
+                NextStep::Requeue => {
+                    if !self.requeue().await {
+                        return self.hold.finish(Ok(()));
+                    }
+                }
+                NextStep::ContinueUncounted { delay } => {
+                    if !self.requeue_work(&end.outcome, delay).await {
+                        return self.finish(end.outcome);
+                    }
+                }
             }
-            if !was_withdrawn || !self.caller.is_waiting() {
-                return self.finish(outcome);
-            }
-            if outcome != TaskOutcome::Released(Ok(())) {
-                let request = &self.caller.plan().summary;
-                let message = format!("{request}: failed to withdraw its claim; retry the request");
-                self.caller.fail(AcquireError::Unavailable(message));
-                return self.finish(outcome);
-            }
-            if !self.requeue().await {
-                return self.hold.finish(Ok(()));
-            }
+        }
+    }
+
+    fn demand(&self) -> Demand {
+        if self.caller.is_waiting() {
+            return Demand::WaitingCaller;
+        }
+        let is_running = self.hold.intent() == Intent::Keep && self.hold.loss().is_none();
+        if self.stage.is_some() && is_running {
+            Demand::RunningWork
+        } else {
+            Demand::None
         }
     }
 
@@ -112,13 +130,8 @@ impl Task {
         self.caller.wait_for(permit.admitted()).await.is_some()
     }
 
-    /// Prepares a new claim for work that continues. Returns false if the work has ended.
-    async fn requeue_work(&mut self, outcome: &TaskOutcome) -> bool {
-        let is_running =
-            |hold: &HolderState| hold.intent() == Intent::Keep && hold.loss().is_none();
-        if !is_running(&self.hold) {
-            return false;
-        }
+    /// Prepares a new claim for work that continues. Returns false if the work ends first.
+    async fn requeue_work(&mut self, outcome: &TaskOutcome, delay: Option<Duration>) -> bool {
         let mut in_doubt = false;
         if let TaskOutcome::NoClaim {
             error: Some(error),
@@ -129,12 +142,13 @@ impl Task {
             self.fail(error.clone());
             in_doubt = *is_open;
         }
+
         self.caller.requeue_work();
         self.permit = super::enqueue(&self.engine, self.caller.plan());
         let permit = self.permit.as_ref();
         let ready = async {
-            if *outcome != TaskOutcome::Released(Ok(())) {
-                tokio::time::sleep(requeue::RETRY_DELAY).await;
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
             }
             OptionFuture::from(permit.map(Permit::admitted)).await
         };
@@ -142,9 +156,10 @@ impl Task {
         self.caller
             .wait_for(tokio::time::timeout(left, ready))
             .await;
-        if !is_running(&self.hold) {
+        if self.demand() != Demand::RunningWork {
             return false;
         }
+
         self.restart(in_doubt);
         true
     }
@@ -181,9 +196,8 @@ impl Task {
         self.hold.check_max_hold()
     }
 
-    /// Drives the state machine to completion. Also returns whether the claim was withdrawn, because
-    /// it was preempted or had expired.
-    async fn drive(&mut self) -> (TaskOutcome, bool) {
+    /// Drives the state machine until its claim has ended.
+    async fn drive(&mut self) -> ClaimEnd {
         let mut was_withdrawn = false;
         let mut in_flight: Option<InFlightCall> = None;
         let mut event = LifecycleEvent::Timer;
@@ -197,10 +211,18 @@ impl Task {
                 match action {
                     Action::Send(StoreCall::Release(at, last)) if self.must_retain_name() => {
                         orphans::release_after_late_creates(&self.engine, at, last);
-                        return (TaskOutcome::Released(Ok(())), was_withdrawn);
+                        return ClaimEnd {
+                            outcome: TaskOutcome::Released(Ok(())),
+                            was_withdrawn,
+                        };
                     }
                     Action::Send(request) => in_flight = Some(self.send(request)),
-                    Action::Finish(outcome) => return (outcome, was_withdrawn),
+                    Action::Finish(outcome) => {
+                        return ClaimEnd {
+                            outcome,
+                            was_withdrawn,
+                        };
+                    }
                     Action::Requeue => {
                         was_withdrawn = true;
                         self.perform(Action::Requeue);
@@ -237,11 +259,9 @@ impl Task {
         }
     }
 
-    /// Returns whether the claim is a granted take whose create may be delivered again. The copy would
-    /// be charged before the client could release it, so it must find the name in use.
     fn must_retain_name(&self) -> bool {
         let claim = self.lifecycle.claim();
-        is_take(claim) && claim.is_held() && self.engine.is_in_doubt(&claim.name)
+        must_retain_name(claim, self.engine.is_in_doubt(&claim.name))
     }
 
     fn perform(&mut self, action: Action) {
