@@ -5,7 +5,6 @@ mod on_demand;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::claim::{self, AcquireRequest, PendingAcquire, REPORT_TIMEOUT, Slots};
+use crate::claim::{self, Attempt, AttemptError, Hooks, PendingAcquire, Slots, WaitMode};
 use crate::client::Client;
 use crate::data::{AcquireError, ClaimRef, IfUnavailable, OnLoss, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
@@ -21,7 +20,6 @@ use crate::fail_open;
 use crate::hold::HolderState;
 use crate::request::Request;
 use crate::reuse::{Checkout, ReuseCache};
-use crate::store::DECISION_TIMEOUT;
 
 /// Delay between attempts, jittered by up to 50% in either direction.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -82,10 +80,10 @@ impl Request {
     pub fn acquire(self) -> Acquisition {
         Acquisition(match self.max_retries {
             _ if self.draft.if_unavailable == IfUnavailable::Proceed => {
-                fail_open::acquire(self, Self::acquire).boxed()
+                fail_open::acquire_or_proceed(self, Self::acquire).boxed()
             }
             Some(retries) => acquire_with_retries(self, retries).boxed(),
-            None => wait(self).boxed(),
+            None => acquire_in_queue(self).boxed(),
         })
     }
 
@@ -98,8 +96,10 @@ impl Request {
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
         let acquired = match self.draft.if_unavailable {
-            IfUnavailable::Fail => wait(self).await,
-            IfUnavailable::Proceed => Box::pin(fail_open::acquire(self, wait)).await,
+            IfUnavailable::Fail => acquire_in_queue(self).await,
+            IfUnavailable::Proceed => {
+                Box::pin(fail_open::acquire_or_proceed(self, acquire_in_queue)).await
+            }
         };
         acquired.map_err(full_if_timed_out)
     }
@@ -221,57 +221,44 @@ async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, A
     }
 }
 
-/// How a request is sent.
-enum Attempt {
-    /// With the request's timeout.
-    Normal,
-    /// With a short timeout. The flag is set if it expires while the request has no claim.
-    Short(Arc<AtomicBool>),
-    /// As a try-once request, after such a timeout expired.
-    Final,
-}
-
-async fn wait(request: Request) -> Result<Slots, AcquireError> {
+/// Acquires, creating the request's on-demand locks if necessary.
+async fn acquire_in_queue(request: Request) -> Result<Slots, AcquireError> {
     if request.on_demand.is_empty() {
-        wait_for_existing(request).await
+        acquire_existing(request).await
     } else {
-        Box::pin(on_demand::wait(request)).await
+        Box::pin(on_demand::acquire_creating_locks(request)).await
     }
 }
 
 /// Acquires without creating locks.
-async fn wait_for_existing(request: Request) -> Result<Slots, AcquireError> {
-    let is_remote = || request.client.engine().store().direct().is_none();
-    match request.draft.timeout {
-        Some(timeout) if !timeout.is_zero() && timeout < REPORT_TIMEOUT && is_remote() => {
-            Box::pin(wait_briefly(request)).await
-        }
-        _ => begin(request, Attempt::Normal)?.held().await,
+async fn acquire_existing(request: Request) -> Result<Slots, AcquireError> {
+    let is_remote = request.client.engine().store().direct().is_none();
+    match WaitMode::first(request.draft.timeout, is_remote) {
+        WaitMode::Short => Box::pin(acquire_with_final_attempt(request, WaitMode::Short)).await,
+        mode => start_attempt(request, mode)?.held().await,
     }
 }
 
-/// Waits for a timeout that may expire before the controller can respond.
+/// Acquires, and tries once if the timeout expires while the request is waiting in the process.
 ///
-/// Only the controller knows whether the slots are free, so such a request must not do worse than
-/// one that tries once. If it has a claim, it waits for the controller's report (`claim/caller.rs`).
-/// If it was still waiting in the process, it tries once.
-async fn wait_briefly(request: Request) -> Result<Slots, AcquireError> {
-    let had_no_claim = Arc::new(AtomicBool::new(false));
-    let first = begin(request.clone(), Attempt::Short(Arc::clone(&had_no_claim)))?;
-    let spent = match first.held().await {
-        Err(AcquireError::Timeout { waited, .. }) if had_no_claim.load(Ordering::Acquire) => waited,
-        result => return result,
+/// Only the controller knows whether the slots are free, so a request with a timeout must not do
+/// worse than one that tries once.
+async fn acquire_with_final_attempt(
+    request: Request,
+    mode: WaitMode,
+) -> Result<Slots, AcquireError> {
+    let spent = match start_attempt(request.clone(), mode)?.result().await {
+        Ok(slots) => return Ok(slots),
+        Err(AttemptError::Failed(error)) => return Err(error),
+        Err(AttemptError::ExpiredInProcess { waited }) => waited,
     };
-    let mut result = begin(request, Attempt::Final)?.held().await;
-    if let Err(AcquireError::Timeout { waited, .. }) = &mut result {
-        *waited += spent;
-    }
-    result
+    let result = start_attempt(request, WaitMode::Final)?.held().await;
+    result.map_err(|error| error.after_waiting(spent))
 }
 
-/// Starts the acquisition and returns its guard before anything is granted. An empty request is
-/// held immediately.
-fn begin(mut request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
+/// Starts an attempt and returns its guard before anything is granted. An empty request is held
+/// immediately.
+fn start_attempt(mut request: Request, mode: WaitMode) -> Result<PendingAcquire, AcquireError> {
     request.client.resolve(&mut request.draft);
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::ready(Slots::empty()));
@@ -284,25 +271,22 @@ fn begin(mut request: Request, attempt: Attempt) -> Result<PendingAcquire, Acqui
             request: plan.summary,
         });
     }
+
     let may_share = plan.may_share;
-    let tried_once = plan.timeout == Some(Duration::ZERO);
-    let (wait_timeout, had_no_claim, plan) = match attempt {
-        Attempt::Normal if tried_once => (Some(DECISION_TIMEOUT), None, plan),
-        Attempt::Normal => (plan.timeout, None, plan),
-        Attempt::Short(had_no_claim) => (plan.timeout, Some(had_no_claim), plan),
-        Attempt::Final => (Some(REPORT_TIMEOUT), None, plan.tried_once()),
-    };
-    let pending = route(
-        cache,
-        AcquireRequest {
-            timeout: wait_timeout,
-            tried_once,
-            had_no_claim,
+    let attempt = Attempt {
+        plan: if mode == WaitMode::Final {
+            plan.tried_once()
+        } else {
+            plan
+        },
+        mode,
+        hooks: Hooks {
             cancel: request.cancel,
             explanation: request.explanation,
-            ..AcquireRequest::new(plan)
+            on_recall: None,
         },
-    )?;
+    };
+    let pending = route(cache, attempt)?;
     if let (Some(tracker), Some(hold)) = (&request.tracker, pending.slots.hold()) {
         tracker.add(hold);
     }
@@ -311,26 +295,23 @@ fn begin(mut request: Request, attempt: Attempt) -> Result<PendingAcquire, Acqui
 
 /// Routes an acquisition to an in-process store, a rate allotment, a pooled claim or a dedicated
 /// claim.
-fn route(
-    cache: &Arc<ReuseCache>,
-    mut request: AcquireRequest,
-) -> Result<PendingAcquire, AcquireError> {
+fn route(cache: &Arc<ReuseCache>, mut attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
     let engine = cache.engine();
-    if request.plan.id.is_none()
-        && request.plan.on_loss == OnLoss::Stop
-        && has_template_limits(engine, &request.plan)
+    if attempt.plan.id.is_none()
+        && attempt.plan.on_loss == OnLoss::Stop
+        && has_template_limits(engine, &attempt.plan)
         && let Some(direct) = engine.store().direct()
     {
-        return claim::begin_in_process(engine, direct, request);
+        return claim::begin_in_process(engine, direct, attempt);
     }
-    if let Some(takes) = request.plan.takes() {
-        return cache.begin_take(request, takes);
+    if let Some(takes) = attempt.plan.takes() {
+        return cache.begin_take(attempt, takes);
     }
-    request.plan.name_pool();
-    match cache.check_out(&request.plan) {
-        Checkout::Claim(pooled) => cache.lend(pooled, request.plan.summary),
-        Checkout::Wait if request.plan.may_wait() => cache.wait(request),
-        Checkout::Wait | Checkout::Dedicated => claim::begin(engine, request),
+    attempt.plan.name_pool();
+    match cache.check_out(&attempt.plan) {
+        Checkout::Claim(pooled) => cache.lend(pooled, attempt.plan.summary),
+        Checkout::Wait if attempt.plan.may_wait() => cache.begin_pooled(attempt),
+        Checkout::Wait | Checkout::Dedicated => claim::begin_dedicated(engine, attempt),
     }
 }
 

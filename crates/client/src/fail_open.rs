@@ -20,7 +20,7 @@ use crate::request::Request;
 use decision::{FailedCall, NextStep};
 
 /// Calls `acquire`, or returns a guard without slots if there is an outage.
-pub(crate) async fn acquire<F>(
+pub(crate) async fn acquire_or_proceed<F>(
     mut request: Request,
     acquire: impl Fn(Request) -> F,
 ) -> Result<Slots, AcquireError>

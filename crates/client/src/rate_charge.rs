@@ -65,7 +65,7 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
     loop {
         charge.wait_for_back_offs().await?;
         charge.pay_debts().await?;
-        let (granted_at, is_large) = charge.acquire().await?;
+        let (granted_at, is_large) = charge.take_slots().await?;
         let mut is_stale = charge.is_stale(granted_at, tolerance, is_large).await;
         if charge.revoke_expired_discounts() {
             continue;
@@ -181,7 +181,7 @@ impl RateCharge {
     /// Takes the slots. Returns the grant time if the caller had to wait, and whether the request
     /// exceeds the burst of a per-minute limit. In that case only the burst is taken, and
     /// [`Self::charge_remainder`] charges the rest.
-    async fn acquire(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
+    async fn take_slots(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
         let mut request = self.remaining_request();
         let (draft, mut is_large) = (&mut request.draft, false);
         for ((_, slots), take) in draft.slots.iter_mut().zip(&self.takes) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::key::quoted;
 
-use super::wait_for_existing;
+use super::acquire_existing;
 use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock};
 use crate::request::Request;
@@ -18,7 +18,7 @@ use crate::store::{Retry, Store, create_on_demand};
 const CREATIONS_MAX: usize = 2;
 
 /// Acquires, and creates the request's on-demand locks if the claim is denied as missing.
-pub(super) async fn wait(mut request: Request) -> Result<Slots, AcquireError> {
+pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots, AcquireError> {
     if request.draft.if_missing != ClaimIfMissing::Deny {
         return Err(AcquireError::Invalid(
             "a request that creates locks cannot also ignore or wait for missing ones; remove one of the two options"
@@ -30,14 +30,17 @@ pub(super) async fn wait(mut request: Request) -> Result<Slots, AcquireError> {
         request.draft.locks.push((lock.key()?, lock.mode));
     }
     request.draft.on_demand.clone_from(&locks);
-    let acquired = acquire(request, &locks).await;
+    let acquired = create_and_retry(request, &locks).await;
     acquired.map_err(|error| with_names(error, &locks))
 }
 
-async fn acquire(mut request: Request, locks: &[OnDemandLock]) -> Result<Slots, AcquireError> {
+async fn create_and_retry(
+    mut request: Request,
+    locks: &[OnDemandLock],
+) -> Result<Slots, AcquireError> {
     let engine = Arc::clone(request.client.engine());
     let (started, timeout) = (engine.now(), request.draft.timeout);
-    let mut result = wait_for_existing(request.clone()).await;
+    let mut result = acquire_existing(request.clone()).await;
     for _ in 0..CREATIONS_MAX {
         if !matches!(result, Err(AcquireError::Missing { .. })) {
             break;
@@ -51,10 +54,8 @@ async fn acquire(mut request: Request, locks: &[OnDemandLock]) -> Result<Slots, 
         if request.draft.id.is_none() {
             request.draft.timeout = timeout.map(|it| it.saturating_sub(spent));
         }
-        result = wait_for_existing(request.clone()).await;
-        if let Err(AcquireError::Timeout { waited, .. }) = &mut result {
-            *waited += spent;
-        }
+        let retried = acquire_existing(request.clone()).await;
+        result = retried.map_err(|error| error.after_waiting(spent));
     }
     result
 }

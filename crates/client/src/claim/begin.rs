@@ -1,27 +1,29 @@
 //! Starts acquisitions that use a dedicated claim. The guard is created before anything is granted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Slots, acquire, reap_after_restart, reap_dead_process, watch_dispatch};
+use super::{
+    Slots, WaitMode, reap_after_restart, reap_dead_process, run_dedicated, watch_dispatch,
+};
 use crate::data::{AcquireError, Explanation, Plan, random};
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::HolderState;
 
-/// The parameters of an acquisition.
-pub(crate) struct AcquireRequest {
+/// One attempt to acquire a validated request.
+pub(crate) struct Attempt {
     pub(crate) plan: Plan,
-    /// How long the caller waits.
-    pub(crate) timeout: Option<Duration>,
-    /// Whether the request is tried once instead of waiting in the queue.
-    pub(crate) tried_once: bool,
-    /// Present for a short timeout, and set if it expires before the request has a claim. The caller
-    /// then tries once, so it needs no event or explanation.
-    pub(crate) had_no_claim: Option<Arc<AtomicBool>>,
+    pub(crate) mode: WaitMode,
+    pub(crate) hooks: Hooks,
+}
+
+/// The ways in which a caller controls and observes its attempt.
+#[derive(Default)]
+pub(crate) struct Hooks {
     pub(crate) cancel: Option<CancellationToken>,
     /// Receives the obstacles if the request times out.
     pub(crate) explanation: Option<Explanation>,
@@ -32,27 +34,35 @@ pub(crate) struct AcquireRequest {
 /// A callback that receives a claim when the controller recalls some of its slots.
 pub(crate) type RecallCallback = Box<dyn Fn(&Arc<HolderState>) + Send + Sync>;
 
-/// Sends the result of an acquisition to its caller.
-pub(crate) type Reply = oneshot::Sender<Result<(), AcquireError>>;
+/// Why an attempt was not granted.
+#[derive(Debug)]
+pub(crate) enum AttemptError {
+    /// The request has failed.
+    Failed(AcquireError),
+    /// The timeout expired before the request had a claim.
+    ExpiredInProcess { waited: Duration },
+}
+
+/// Sends the result of an attempt to its caller.
+pub(crate) type Reply = oneshot::Sender<Result<(), AttemptError>>;
 
 /// An acquisition in progress.
 pub(crate) struct PendingAcquire {
     pub(crate) slots: Slots,
     /// Receives the result; `None` if the slots are already held.
-    pub(crate) receiver: Option<oneshot::Receiver<Result<(), AcquireError>>>,
+    pub(crate) receiver: Option<oneshot::Receiver<Result<(), AttemptError>>>,
 }
 
-impl AcquireRequest {
-    /// Creates a request with no timeout, for the client's internal use.
-    pub(crate) fn new(plan: Plan) -> Self {
+impl Attempt {
+    /// Creates an attempt that the client makes for its waiting callers.
+    pub(crate) fn background(plan: Plan, on_recall: Option<RecallCallback>) -> Self {
         Self {
             plan,
-            timeout: None,
-            tried_once: false,
-            had_no_claim: None,
-            cancel: None,
-            explanation: None,
-            on_recall: None,
+            mode: WaitMode::Background,
+            hooks: Hooks {
+                on_recall,
+                ..Hooks::default()
+            },
         }
     }
 }
@@ -76,41 +86,50 @@ impl PendingAcquire {
 
     /// Waits until the slots are held. Dropping the future drops the guard, which cancels the
     /// acquisition.
-    pub(crate) async fn held(self) -> Result<Slots, AcquireError> {
+    pub(crate) async fn result(self) -> Result<Slots, AttemptError> {
         let Some(receiver) = self.receiver else {
             return Ok(self.slots);
         };
         match receiver.await {
-            Ok(Ok(())) => Ok(self.slots),
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(AcquireError::Closed),
+            Ok(result) => result.map(|()| self.slots),
+            Err(_) => Err(AttemptError::Failed(AcquireError::Closed)),
         }
+    }
+
+    /// Like [`PendingAcquire::result`], for an attempt that no other follows.
+    pub(crate) async fn held(self) -> Result<Slots, AcquireError> {
+        self.result().await.map_err(|error| match error {
+            AttemptError::Failed(error) => error,
+            AttemptError::ExpiredInProcess { .. } => AcquireError::Unavailable(
+                "the request timed out before it had a claim; retry it".to_owned(),
+            ),
+        })
     }
 }
 
 /// Starts an acquisition with a dedicated claim.
-pub(crate) fn begin(
+pub(crate) fn begin_dedicated(
     engine: &Arc<Engine>,
-    request: AcquireRequest,
+    attempt: Attempt,
 ) -> Result<PendingAcquire, AcquireError> {
     let hold = HolderState::named_later(engine.clock());
-    let hold = if request.plan.spec.reusable {
+    let hold = if attempt.plan.spec.reusable {
         hold.pooled()
     } else {
         hold
     };
-    match (&request.plan.id, &request.plan.pod) {
+    match (&attempt.plan.id, &attempt.plan.pod) {
         (Some(id), _) => hold.set_name(id),
         (None, None) => hold.set_name(&random::name("claim-")),
         // Locking a claim name in a pod costs a socket, so defer it until the request is admitted.
         (None, Some(pod)) => {
             if !engine.restart_reaper_started.swap(true, Ordering::Relaxed) {
-                reap_after_restart::spawn_reaper(engine, pod.clone(), request.plan.lease());
+                reap_after_restart::spawn_reaper(engine, pod.clone(), attempt.plan.lease());
             }
         }
     }
     let pending = launch(engine, hold, |task_guard, hold, reply| {
-        acquire(task_guard, hold, request, reply)
+        run_dedicated(task_guard, hold, attempt, reply)
     });
     // The reaper runs only while an acquisition is waiting, so start it after this one.
     reap_dead_process::spawn_reaper(engine);

@@ -1,30 +1,24 @@
-//! Tracks the caller of an acquisition: its timeout, cancellation and reply channel.
+//! Tracks the caller of an acquisition: its deadline, cancellation and reply channel.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use super::deadline::{Deadline, Expiry};
 use super::diagnosis::diagnose;
 use super::events::StoreResponse;
-use super::{AcquireRequest, RecallCallback, Reply};
-use crate::data::{AcquireError, Explanation, Plan, SeededBug, Stamp, seconds, sleep};
+use super::{Attempt, AttemptError, Hooks, Reply};
+use crate::data::{AcquireError, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, HolderState, Intent};
-use crate::store::{DECISION_TIMEOUT, RESPONSE_TIMEOUT_MIN, explain};
-use sluice_core::bounds::SHORT_TIMEOUT_MAX;
+use crate::store::explain;
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
-/// A response that takes this long indicates a slow API server.
-const SLOW_RESPONSE: Duration = Duration::from_millis(500);
-/// A claim with a shorter timeout waits until the controller grants it or reports it as blocked.
-pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
 
 /// Why the caller stopped waiting for an acquisition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,19 +41,10 @@ pub(crate) struct Caller {
     /// `None` once the result has been sent.
     reply: Option<Reply>,
     started: Stamp,
-    deadline: Option<Instant>,
-    tried_once: bool,
-    /// See [`AcquireRequest::had_no_claim`]. `None` once the request creates its claim.
-    had_no_claim: Option<Arc<AtomicBool>>,
-    /// While the controller's report is outstanding, the time before which `deadline` does not apply.
-    report_deadline: Option<Instant>,
-    /// Whether the request is known to be blocked.
-    is_blocked: bool,
-    /// When the first request was sent, for as long as the server has not returned a claim.
-    creating_since: Option<Instant>,
-    cancel: Option<CancellationToken>,
-    explanation: Option<Explanation>,
-    recalled: Option<RecallCallback>,
+    /// The start by the runtime's clock, which the deadline counts from.
+    timer_started: Instant,
+    deadline: Deadline,
+    hooks: Hooks,
     closing: watch::Receiver<bool>,
     intents: watch::Receiver<Intent>,
     guard_dropped: bool,
@@ -69,25 +54,18 @@ impl Caller {
     pub(crate) fn new(
         engine: &Arc<Engine>,
         hold: &Arc<HolderState>,
-        request: AcquireRequest,
+        attempt: Attempt,
         reply: Reply,
     ) -> Self {
-        let deadline = request.timeout;
         let caller = Self {
             engine: Arc::clone(engine),
             hold: Arc::clone(hold),
-            plan: Arc::new(request.plan),
+            deadline: Deadline::new(attempt.mode, attempt.plan.timeout),
+            plan: Arc::new(attempt.plan),
             reply: Some(reply),
             started: engine.now(),
-            deadline: deadline.and_then(|time| Instant::now().checked_add(time)),
-            tried_once: request.tried_once,
-            had_no_claim: request.had_no_claim,
-            report_deadline: None,
-            is_blocked: false,
-            creating_since: None,
-            cancel: request.cancel,
-            explanation: request.explanation,
-            recalled: request.on_recall,
+            timer_started: Instant::now(),
+            hooks: attempt.hooks,
             closing: engine.closing(),
             intents: hold.intents(),
             guard_dropped: false,
@@ -136,55 +114,29 @@ impl Caller {
         Some((self.started, self.plan.timeout?))
     }
 
-    /// Records that the request is about to create its claim. A short timeout then waits for the
-    /// controller's report. Returns whether that report decides the result.
-    pub(super) fn expect_report(&mut self) -> bool {
-        let is_short = self.had_no_claim.take().is_some();
-        let needs_report = is_short || !self.plan.may_wait();
-        self.report_deadline = needs_report.then(|| Instant::now() + RESPONSE_TIMEOUT_MIN);
-        self.creating_since = Some(Instant::now());
-        needs_report
+    /// Records that the request is about to create its claim. Returns whether the controller's
+    /// report decides the result.
+    pub(super) fn on_creating(&mut self) -> bool {
+        self.deadline.on_creating(self.timer_started.elapsed());
+        self.deadline.depends_on_report()
     }
 
     /// Records that the request is known to be blocked, so that its timeout can expire.
     pub(super) fn mark_blocked(&mut self) {
-        self.is_blocked = true;
-        self.report_deadline = None;
+        self.deadline.on_blocked();
     }
 
-    /// Records a response. Until the claim exists, each one extends the wait for the report, because
-    /// the time that the server takes is no evidence that the slots are in use.
+    /// Records a response of the API server.
     pub(super) fn on_response(&mut self, response: &StoreResponse) {
-        let Some(since) = self.creating_since else {
+        if self.engine.has_bug(SeededBug::ReportDeadlineFixed) {
             return;
-        };
-        let mut allowance = RESPONSE_TIMEOUT_MIN;
-        if matches!(
+        }
+        let has_claim = matches!(
             response,
             StoreResponse::Written(_) | StoreResponse::Found { .. }
-        ) {
-            self.creating_since = None;
-            allowance = DECISION_TIMEOUT;
-        }
-
-        let is_slow = since.elapsed() >= SLOW_RESPONSE;
-        let may_expire_first =
-            is_slow && self.plan.timeout.is_some_and(|it| it <= DECISION_TIMEOUT);
-        let needs_report = self.report_deadline.is_some() || may_expire_first;
-        if needs_report && !self.is_blocked && !self.engine.has_bug(SeededBug::ReportDeadlineFixed)
-        {
-            self.report_deadline = Some(Instant::now() + allowance);
-        }
-    }
-
-    /// Returns whether the slots may well be free, because the controller's report is outstanding or
-    /// most of the wait was for the API server.
-    fn is_undecided(&self) -> bool {
-        let was_never_queued = self
-            .creating_since
-            .is_some_and(|it| it.elapsed() > self.waited() / 2);
-        let is_short = self.plan.timeout.is_some_and(|it| it < REPORT_TIMEOUT);
-        self.tried_once || (is_short && self.report_deadline.is_some()) || was_never_queued
+        );
+        self.deadline
+            .on_response(has_claim, self.timer_started.elapsed());
     }
 
     /// Waits for an event. Returns `None` if the caller gives up first.
@@ -201,30 +153,31 @@ impl Caller {
     pub(crate) async fn gives_up(&mut self) -> GiveUpReason {
         let is_waiting = self.reply.is_some();
         let was_dropped = self.guard_dropped;
-        let deadline = self.deadline.max(self.report_deadline);
-        let (intents, closing, cancel) = (&mut self.intents, &mut self.closing, &self.cancel);
+        let elapsed = self.timer_started.elapsed();
+        let left = self.deadline.due().map(|due| due.saturating_sub(elapsed));
+
         let dropped = async {
             if was_dropped {
                 std::future::pending::<()>().await;
             }
-            let dropped = intents.wait_for(|intent| *intent != Intent::Keep);
+            let dropped = self.intents.wait_for(|intent| *intent != Intent::Keep);
             // `self.hold` owns the sender, so it outlives this receiver.
             dropped.await.map_or(Intent::Release, |intent| *intent)
         };
         let cancelled = async {
-            match cancel {
+            match &self.hooks.cancel {
                 Some(cancel) => cancel.cancelled().await,
                 None => std::future::pending().await,
             }
         };
-        let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let why = tokio::select! {
             biased;
             intent = dropped => GiveUpReason::GuardDropped(intent),
-            _ = closing.wait_for(|closing| *closing), if is_waiting => GiveUpReason::Closed,
+            _ = self.closing.wait_for(|closing| *closing), if is_waiting => GiveUpReason::Closed,
             () = cancelled, if is_waiting => GiveUpReason::Cancelled,
             () = sleep(left), if is_waiting => GiveUpReason::TimedOut,
         };
+
         self.guard_dropped |= matches!(why, GiveUpReason::GuardDropped(_));
         self.give_up(why);
         why
@@ -242,19 +195,13 @@ impl Caller {
                 let request = self.plan.summary.clone();
                 self.fail(AcquireError::Cancelled { request });
             }
-            GiveUpReason::TimedOut if self.is_undecided() => {
-                self.fail_without_decision();
-            }
-            GiveUpReason::TimedOut => match self.had_no_claim.take() {
-                Some(had_no_claim) => {
-                    had_no_claim.store(true, Ordering::Release);
-                    self.fail(AcquireError::Timeout {
-                        request: self.plan.summary.clone(),
-                        waited: self.waited(),
-                        detail: String::new(),
-                    });
+            GiveUpReason::TimedOut => match self.deadline.expiry(self.timer_started.elapsed()) {
+                Expiry::TimedOut => self.fail_with_timeout(false),
+                Expiry::InProcess => {
+                    let waited = self.waited();
+                    self.send_result(Err(AttemptError::ExpiredInProcess { waited }));
                 }
-                None => self.fail_with_timeout(false),
+                Expiry::Undecided => self.fail_without_decision(),
             },
         }
     }
@@ -286,7 +233,7 @@ impl Caller {
         };
         let mut respond = Box::pin(async move {
             // The caller may be gone by now.
-            let _ = reply.send(Err(error.await));
+            let _ = reply.send(Err(AttemptError::Failed(error.await)));
         });
         // Start the diagnosis before the claim is released and loses its queue position.
         if respond.as_mut().now_or_never().is_none() {
@@ -296,7 +243,7 @@ impl Caller {
 
     /// Invokes the recall callback, if any.
     pub(super) fn recalled(&self) {
-        if let Some(recalled) = &self.recalled {
+        if let Some(recalled) = &self.hooks.on_recall {
             recalled(&self.hold);
         }
     }
@@ -316,7 +263,7 @@ impl Caller {
 
     /// Sends an error to the caller.
     pub(crate) fn fail(&mut self, error: AcquireError) {
-        self.send_result(Err(error));
+        self.send_result(Err(AttemptError::Failed(error)));
     }
 
     /// Handles a timeout reported by the controller.
@@ -345,7 +292,7 @@ impl Caller {
             waited,
             !from_controller,
         );
-        let explanation = self.explanation.clone();
+        let explanation = self.hooks.explanation.clone();
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
@@ -368,7 +315,7 @@ impl Caller {
     }
 
     /// Sends the result, at most once. Returns whether the caller received it.
-    fn send_result(&mut self, result: Result<(), AcquireError>) -> bool {
+    fn send_result(&mut self, result: Result<(), AttemptError>) -> bool {
         let reply = self.reply.take();
         reply.is_some_and(|reply| reply.send(result).is_ok())
     }

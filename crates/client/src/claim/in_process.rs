@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::begin::{AcquireRequest, PendingAcquire, begin, spawn_task};
-use super::{Slots, wait_in_process};
+use super::begin::{Attempt, PendingAcquire, begin_dedicated, spawn_task};
+use super::{Slots, WaitMode, run_in_process};
 use crate::data::AcquireError;
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
@@ -21,25 +21,25 @@ const IN_PROCESS_USER: &str = "embedded";
 pub(crate) fn begin_in_process(
     engine: &Arc<Engine>,
     direct: &dyn Direct,
-    mut request: AcquireRequest,
+    mut attempt: Attempt,
 ) -> Result<PendingAcquire, AcquireError> {
     let name = engine.in_process_name();
     let since = engine.now();
     let hold = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
     let task = engine.track_task(&hold)?;
-    let is_take = request.plan.spec.kind == ClaimKind::RateLimit;
-    let is_tolerant = request.plan.spec.if_missing == ClaimIfMissing::Ignore;
-    let ignores_missing = is_tolerant.then(|| request.plan.clone());
-    let mut spec = request.plan.spec;
+    let is_take = attempt.plan.spec.kind == ClaimKind::RateLimit;
+    let is_tolerant = attempt.plan.spec.if_missing == ClaimIfMissing::Ignore;
+    let ignores_missing = is_tolerant.then(|| attempt.plan.clone());
+    let mut spec = attempt.plan.spec;
     engine.session().clone_into(&mut spec.session);
     spec.user = IN_PROCESS_USER.to_owned();
     let holder: Arc<dyn Holder> = Arc::clone(&hold) as _;
-    let extension = &request.plan.extension;
+    let extension = &attempt.plan.extension;
     let claimed = match direct.claim_extended(NewClaim { name, spec }, extension, holder) {
         Ok(claimed) => claimed,
         Err(error) => {
             engine.untrack_task(task);
-            let description = &request.plan.summary;
+            let description = &attempt.plan.summary;
             return Err(AcquireError::Invalid(format!("{description}: {error}")));
         }
     };
@@ -55,7 +55,7 @@ pub(crate) fn begin_in_process(
                 let granted = direct.tokens(&id);
                 hold.grant(|it| it.tokens = granted);
             }
-            let (uid, description) = (Some(id.as_str()), request.plan.summary);
+            let (uid, description) = (Some(id.as_str()), attempt.plan.summary);
             let event = engine.events().emit(hold.name(), uid, &description, || {
                 let waited = engine.now().at_most_since(since);
                 EventKind::Acquired { waited }
@@ -89,12 +89,12 @@ pub(crate) fn begin_in_process(
         AtOnce::Waits(id, mut spec) => {
             spec.user.clear();
             spec.session.clear();
-            request.plan.spec = spec;
-            if request.tried_once && !is_take {
+            attempt.plan.spec = spec;
+            if attempt.mode == WaitMode::TryOnce && !is_take {
                 // A guard with a task releases in the background, and only a task can wait for that.
                 direct.give_back(&id);
                 engine.untrack_task(task);
-                return begin(engine, request);
+                return begin_dedicated(engine, attempt);
             }
             let task_guard = TaskCountGuard::new(engine, task);
             Ok(spawn_task(
@@ -102,7 +102,7 @@ pub(crate) fn begin_in_process(
                 task_guard,
                 hold,
                 |task_guard, hold, reply| {
-                    wait_in_process(task_guard, hold, request, reply, id, since)
+                    run_in_process(task_guard, hold, attempt, reply, id, since)
                 },
             ))
         }

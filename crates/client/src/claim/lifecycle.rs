@@ -272,7 +272,7 @@ impl ClaimLifecycle {
             }
             LifecycleState::Waiting { read, jitter } => {
                 let due = cx.now.at_most_since(*read) >= poll_interval(*jitter, cx);
-                self.wait(due, lease, cx)
+                self.advance_pending(due, lease, cx)
             }
             LifecycleState::Held {
                 handed_over,
@@ -284,7 +284,7 @@ impl ClaimLifecycle {
                     self.actions.push(Action::Recalled);
                 }
                 let handed_over = *handed_over;
-                self.hold(handed_over, lease, cx)
+                self.advance_held(handed_over, lease, cx)
             }
             LifecycleState::Lost(loss) if self.intent != Intent::Keep => {
                 let loss = loss.clone();
@@ -400,7 +400,7 @@ impl ClaimLifecycle {
 
     /// Advances the `Waiting` state using the latest version of the claim. `due` means that it is
     /// time to poll.
-    fn wait(
+    fn advance_pending(
         &mut self,
         due: bool,
         lease: &mut Option<ClaimLease>,
@@ -476,7 +476,7 @@ impl ClaimLifecycle {
     }
 
     /// Advances the `Held` state, which lasts until the claim is lost or its guard is dropped.
-    fn hold(
+    fn advance_held(
         &mut self,
         handed_over: bool,
         lease: &mut ClaimLease,

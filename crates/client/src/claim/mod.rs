@@ -9,7 +9,8 @@
 //! | `next_step` | whether the task finishes or queues again once its claim has ended |
 //! | `task` | executes the decisions of both |
 //! | `store_calls` | maps requests to store calls |
-//! | `caller` | the caller's timeout, cancellation and reply channel |
+//! | `caller` | the caller's cancellation and reply channel |
+//! | `deadline` | when an attempt gives up, and what that means |
 //! | `diagnosis` | explains why the caller is still waiting |
 //! | `begin`, `in_process` | start an acquisition; with an in-process store, most need no task |
 //! | `external` | waits for a claim that no client owns, as `sluice hold` does |
@@ -22,12 +23,13 @@
 //! | `reap_after_restart` | releases claims left by a previous process in this container |
 //! | `reap_dead_process` | releases idle claims left by dead processes on this host |
 //!
-//! This file has the three entry points of a claim task: `acquire`, `wait_in_process` and `resume`.
-//! Tested by `tests/embedded.rs` and `tests/it/sdk`.
+//! This file has the three entry points of a claim task: `run_dedicated`, `run_in_process` and
+//! `resume`. Tested by `tests/embedded.rs` and `tests/it/sdk`.
 
 mod begin;
 mod caller;
 mod claiming;
+mod deadline;
 mod diagnosis;
 mod events;
 pub mod external;
@@ -57,9 +59,12 @@ use crate::engine::{Admitted, Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGu
 use crate::hold::{HolderState, Origin};
 use crate::store::DirectId;
 
-pub(crate) use begin::{AcquireRequest, PendingAcquire, RecallCallback, Reply, begin, launch};
-pub(crate) use caller::{Caller, REPORT_TIMEOUT};
+pub(crate) use begin::{
+    Attempt, AttemptError, Hooks, PendingAcquire, RecallCallback, Reply, begin_dedicated, launch,
+};
+pub(crate) use caller::Caller;
 use claiming::{AcquireParams, Claimed};
+pub(crate) use deadline::{REPORT_TIMEOUT, WaitMode};
 pub(crate) use in_process::begin_in_process;
 use lifecycle::ClaimLifecycle;
 pub use slots::Slots;
@@ -71,18 +76,16 @@ const GUARDIAN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CLAIMS_MAX: usize = 10_000;
 /// How long a request that depends on the controller's report waits for the client's own releases.
 const RELEASES_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for resuming a detached claim.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs an acquisition to completion.
-async fn acquire(
+/// Runs an acquisition with a dedicated claim to completion.
+async fn run_dedicated(
     task_guard: TaskCountGuard,
     hold: Arc<HolderState>,
-    request: AcquireRequest,
+    attempt: Attempt,
     reply: Reply,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    let mut caller = Caller::new(&engine, &hold, request, reply);
+    let mut caller = Caller::new(&engine, &hold, attempt, reply);
     let plan = Arc::clone(caller.plan());
     let permit = enqueue(&engine, &plan);
     let admitted = match &permit {
@@ -160,7 +163,7 @@ async fn run_admitted(
     let Some((registration, previous)) = registered(&mut caller, &hold, ready).await else {
         return;
     };
-    if caller.expect_report() && !engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
+    if caller.on_creating() && !engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
         // The controller would report slots as held that this client has already released.
         let releases = engine.releases_for(&plan);
         let released = join_all(releases.iter().map(|hold| hold.finished()));
@@ -183,16 +186,16 @@ async fn run_admitted(
 }
 
 /// Continues an acquisition that an in-process store did not grant immediately.
-async fn wait_in_process(
+async fn run_in_process(
     task_guard: TaskCountGuard,
     hold: Arc<HolderState>,
-    request: AcquireRequest,
+    attempt: Attempt,
     reply: Reply,
     id: DirectId,
     first_sent: Stamp,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    let mut caller = Caller::new(&engine, &hold, request, reply);
+    let mut caller = Caller::new(&engine, &hold, attempt, reply);
     let plan = Arc::clone(caller.plan());
     // The name is unique, and the watch reports the claim only once it is detached from its inline
     // guard below.
@@ -228,15 +231,16 @@ pub(crate) async fn resume(
     reply: Reply,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    let request = AcquireRequest {
-        timeout: Some(RESUME_TIMEOUT),
-        ..AcquireRequest::new(Plan {
+    let attempt = Attempt {
+        plan: Plan {
             id: Some(claim.name.clone()),
             summary: format!("claim {}", claim.name),
             ..Plan::default()
-        })
+        },
+        mode: WaitMode::Resume,
+        hooks: Hooks::default(),
     };
-    let mut caller = Caller::new(&engine, &hold, request, reply);
+    let mut caller = Caller::new(&engine, &hold, attempt, reply);
     // Pass no plan: a resumed claim has no request to compare with an earlier one.
     let ready = task_guard.register(hold.name(), &hold, None);
     let Some((registration, _)) = registered(&mut caller, &hold, ready).await else {

@@ -115,6 +115,14 @@ impl AcquireError {
         matches!(self, Self::Timeout { .. } | Self::Unavailable(_))
     }
 
+    /// Adds the time that the request had spent before this attempt to a timeout.
+    pub(crate) fn after_waiting(mut self, spent: Duration) -> Self {
+        if let Self::Timeout { waited, .. } = &mut self {
+            *waited += spent;
+        }
+        self
+    }
+
     /// Returns whether the API server rejected the credentials (401) rather than the operation
     /// (403).
     #[doc(hidden)]

@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use crate::claim::{AcquireRequest, PendingAcquire, RecallCallback, Slots, begin};
+use crate::claim::{Attempt, PendingAcquire, RecallCallback, Slots, begin_dedicated};
 use crate::data::{AcquireError, Plan, SeededBug, locked};
 use crate::engine::{DrainReport, Engine, is_io_thread};
 use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
@@ -391,11 +391,8 @@ impl fmt::Debug for ReuseCache {
 /// Acquires the claim for an order from the server.
 async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<Plan>>) {
     let mut ordered = order.copies;
-    let request = AcquireRequest {
-        on_recall: Some(cache.recall_callback()),
-        ..AcquireRequest::new(order.plan.copies(ordered))
-    };
-    let pending = match begin(&cache.engine, request) {
+    let attempt = Attempt::background(order.plan.copies(ordered), Some(cache.recall_callback()));
+    let pending = match begin_dedicated(&cache.engine, attempt) {
         Ok(pending) => pending,
         Err(error) => return cache.fetched(&pool, order.id, Err(error)),
     };

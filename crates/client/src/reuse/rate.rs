@@ -16,7 +16,7 @@ use super::ReuseCache;
 use super::allotments::{Allotment, Allotments, Recall, Take, TakeOutcome};
 use super::bucket::{Bucket, allotment_size};
 use super::take_queue::{TakeQueue, Ticket};
-use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch};
+use crate::claim::{Attempt, Caller, PendingAcquire, Slots, begin_dedicated, launch};
 use crate::data::{AcquireError, Found, LeaseState, Plan, SeededBug, Stamp, locked};
 use crate::hold::{EventKind, Grant, HolderState};
 
@@ -115,10 +115,10 @@ impl ReuseCache {
     /// Starts a take of these slots.
     pub(crate) fn begin_take(
         self: &Arc<Self>,
-        request: AcquireRequest,
+        attempt: Attempt,
         slots: Vec<(String, u32)>,
     ) -> Result<PendingAcquire, AcquireError> {
-        let priority = request.plan.spec.priority.unwrap_or(0);
+        let priority = attempt.plan.spec.priority.unwrap_or(0);
         let (take, now) = (Take { slots, priority }, self.engine.now());
         let outcome = self
             .rate_state()
@@ -127,11 +127,13 @@ impl ReuseCache {
         match outcome {
             TakeOutcome::Done if self.engine.is_closed() => Err(AcquireError::Closed),
             TakeOutcome::Done => {
-                self.emit_taken(&request.plan, Duration::ZERO);
+                self.emit_taken(&attempt.plan, Duration::ZERO);
                 Ok(PendingAcquire::ready(Slots::empty()))
             }
-            TakeOutcome::Wait(_) if request.plan.may_wait() => self.wait_for_take(request, take),
-            TakeOutcome::Wait(_) | TakeOutcome::NeedsClaim => begin(&self.engine, request),
+            TakeOutcome::Wait(_) if attempt.plan.may_wait() => self.wait_for_take(attempt, take),
+            TakeOutcome::Wait(_) | TakeOutcome::NeedsClaim => {
+                begin_dedicated(&self.engine, attempt)
+            }
         }
     }
 
@@ -142,13 +144,13 @@ impl ReuseCache {
 
     fn wait_for_take(
         self: &Arc<Self>,
-        request: AcquireRequest,
+        attempt: Attempt,
         take: Take,
     ) -> Result<PendingAcquire, AcquireError> {
         let hold = HolderState::unnamed(self.engine.clock());
         launch(&self.engine, hold, |task_guard, hold, reply| {
             let cache = Arc::clone(self);
-            let mut caller = Caller::new(&self.engine, &hold, request, reply);
+            let mut caller = Caller::new(&self.engine, &hold, attempt, reply);
             async move {
                 // Keep the acquisition in the task count until this task finishes.
                 let _task_guard = task_guard;
@@ -190,7 +192,7 @@ impl ReuseCache {
             self.emit_taken(plan, self.engine.now().at_most_since(started));
             return Ok(Grant::default());
         }
-        let own = begin(&self.engine, AcquireRequest::new(Plan::clone(plan)))?;
+        let own = begin_dedicated(&self.engine, Attempt::background(Plan::clone(plan), None))?;
         let slots = own.held().await?;
         let grant = slots.hold().map(|hold| hold.grant(std::mem::take));
         Ok(grant.unwrap_or_default())
@@ -319,11 +321,8 @@ impl ReuseCache {
         plan: Plan,
         limit: &str,
     ) -> Result<Option<Slots>, AcquireError> {
-        let request = AcquireRequest {
-            on_recall: Some(self.recall_callback()),
-            ..AcquireRequest::new(plan)
-        };
-        let mut held = std::pin::pin!(begin(&self.engine, request)?.held());
+        let attempt = Attempt::background(plan, Some(self.recall_callback()));
+        let mut held = std::pin::pin!(begin_dedicated(&self.engine, attempt)?.held());
         loop {
             if let Ok(granted) = tokio::time::timeout(POLL_INTERVAL, &mut held).await {
                 return granted.map(Some);

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::claim_pool::LONG_WAIT;
 use super::{ReuseCache, ReusedClaim};
-use crate::claim::{AcquireRequest, Caller, PendingAcquire, REPORT_TIMEOUT, launch};
+use crate::claim::{Attempt, Caller, PendingAcquire, REPORT_TIMEOUT, launch};
 use crate::data::AcquireError;
 use crate::engine::TaskCountGuard;
 use crate::hold::{HolderState, Intent};
@@ -29,19 +29,19 @@ struct Waiting {
 
 impl ReuseCache {
     /// Starts an acquisition that waits in its pool's queue.
-    pub(crate) fn wait(
+    pub(crate) fn begin_pooled(
         self: &Arc<Self>,
-        request: AcquireRequest,
+        attempt: Attempt,
     ) -> Result<PendingAcquire, AcquireError> {
         let hold = HolderState::unnamed(self.engine.clock());
         launch(&self.engine, hold, |task_guard, hold, reply| {
             let (sender, served) = oneshot::channel();
-            let pool: Arc<str> = request.plan.pool.as_deref().unwrap_or_default().into();
-            let reusable = || Arc::new(request.plan.reusable());
+            let pool: Arc<str> = attempt.plan.pool.as_deref().unwrap_or_default().into();
+            let reusable = || Arc::new(attempt.plan.reusable());
             let ticket = self
                 .pools()
                 .wait(&pool, sender, reusable, self.engine.now());
-            let caller = Caller::new(&self.engine, &hold, request, reply);
+            let caller = Caller::new(&self.engine, &hold, attempt, reply);
             let waiting = Waiting {
                 cache: Arc::clone(self),
                 task_guard,
