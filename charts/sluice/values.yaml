@@ -117,8 +117,9 @@ rbac:
   # ServiceAccount.
   aggregate: true
   # -- Allow the controller to read cluster-scoped objects: nodes (limits with `releasePolicy: Confirmed` release slots
-  # when a node is gone) and this chart's admission policies (the `Unguarded` condition). A Role cannot grant this;
-  # disable it if you do not have permission to create ClusterRoles.
+  # when a node is gone), PriorityClasses (without them, whole Jobs have priority 0) and this chart's admission policies
+  # (the `Unguarded` condition). A Role cannot grant this; disable it if you do not have permission to create
+  # ClusterRoles.
   clusterScopedReads: true
   # -- RoleBinding subjects that can read the leader election Lease. With this permission, `sluice why`, `sluice limits`
   # and the other commands report immediately when no leader is elected; without it, they may wrongly display a limit as
