@@ -14,7 +14,6 @@ use crate::fork_local::ForkLocal;
 use crate::logs;
 use crate::options::Options;
 use crate::util::locked;
-use crate::wait::wait;
 
 /// A client for a cluster or for embedded limits.
 #[pyclass(frozen, subclass, weakref, module = "sluice._sluice", name = "Client")]
@@ -30,28 +29,29 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Calls `work` with the SDK client, connecting first if needed. `work` must not call into
-    /// Python.
+    /// Calls `work` with the SDK client, which is created on first use. That sends no request and
+    /// runs no credential plugin, so it does not block. `work` must not call into Python.
     pub(crate) fn with<T>(
         &self,
         py: Python<'_>,
         work: impl FnOnce(&client::Client) -> T,
     ) -> PyResult<T> {
         logs::sync_level(py)?;
-        let is_closed = match &*locked(&self.connection) {
-            Connection::Open(own) if let Some(client) = own.get() => return Ok(work(client)),
-            connection => matches!(connection, Connection::Closed),
-        };
-        if is_closed {
-            let message = "the client is closed; create a new client";
-            return Err(exception(py, "ClientClosed", message));
+        if matches!(*locked(&self.connection), Connection::None(_)) {
+            // If another thread connects first, this connection is dropped without having been used.
+            let connected = self.connect(py)?;
+            if locked(&self.connection).open(&connected) {
+                register(&self.connection);
+            }
         }
-        let connected = self.connect(py)?;
-        if locked(&self.connection).open(&connected) {
-            register(&self.connection);
+
+        if let Connection::Open(own) = &*locked(&self.connection)
+            && let Some(client) = own.get()
+        {
+            return Ok(work(client));
         }
-        // If another thread connected first, this connection serves only the current request.
-        Ok(work(&connected))
+        let message = "the client is closed; create a new client";
+        Err(exception(py, "ClientClosed", message))
     }
 
     /// Returns whether the client has a default timeout.
@@ -78,7 +78,7 @@ impl Client {
         let shutdown = py.import("sluice._shutdown")?;
         let is_default = self.is_default.load(Ordering::Relaxed);
         shutdown.call_method1("before_connect", (is_default,))?;
-        let connected = wait(py, Box::pin(self.options.cluster_builder(py)?.connect()))?;
+        let connected = self.options.cluster_builder(py)?.build_before_login();
         connected.map_err(|error| not_connected(py, &error))
     }
 

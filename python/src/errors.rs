@@ -140,13 +140,20 @@ pub(crate) fn not_released(py: Python<'_>, error: &ReleaseError) -> PyErr {
 /// Converts a connection error.
 pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
     let hint = match error {
+        ConnectError::Credentials(_) => {
+            return acquire_error(py, AcquireError::Forbidden(error.to_string()).into());
+        }
+        ConnectError::NoThread(_) => return exception(py, "Unavailable", error.to_string()),
         ConnectError::NoConfiguration(_)
         | ConnectError::Kubeconfig(
             KubeconfigError::Missing(_) | KubeconfigError::NoContext { .. },
         ) => "; without a cluster, use `with sluice.embedded({...}):`",
         _ => "",
     };
-    exception(py, "Unavailable", format!("{error}{hint}"))
+    let unavailable = exception(py, "Unavailable", format!("{error}{hint}"));
+    // No retry corrects a configuration.
+    let marked = unavailable.value(py).setattr("retryable", false);
+    marked.err().unwrap_or(unavailable)
 }
 
 /// Converts a lock manager error.

@@ -78,6 +78,9 @@ impl Request {
     /// # }
     /// ```
     pub fn acquire(self) -> Acquisition {
+        if self.client.engine().needs_login() {
+            return Acquisition(after_login(self, Self::acquire).boxed());
+        }
         Acquisition(match self.max_retries {
             _ if self.draft.if_unavailable == IfUnavailable::Proceed => {
                 fail_open::acquire_or_proceed(self, Self::acquire).boxed()
@@ -95,6 +98,9 @@ impl Request {
     /// [`TryAcquireError::Acquire`] for any other failure.
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
+        if self.client.engine().needs_login() {
+            Box::pin(self.client.engine().log_in(self.draft.timeout)).await?;
+        }
         let acquired = match self.draft.if_unavailable {
             IfUnavailable::Fail => acquire_in_queue(self).await,
             IfUnavailable::Proceed => {
@@ -172,6 +178,7 @@ impl Client {
     /// # }
     /// ```
     pub async fn resume(&self, claim: ClaimRef) -> Result<Slots, AcquireError> {
+        self.engine().log_in(self.defaults().draft.timeout).await?;
         let pod = self.pod().cloned();
         let hold = HolderState::new(self.engine().clock(), claim.name.as_str().into());
         let pending = claim::launch(self.engine(), hold, |task_guard, hold, reply| {
@@ -189,6 +196,24 @@ pub(crate) fn full_if_timed_out(error: AcquireError) -> TryAcquireError {
         } => TryAcquireError::Full { request, detail },
         error => error.into(),
     }
+}
+
+/// Waits for the client's first login, and calls `acquire` with the rest of the request's timeout.
+pub(crate) async fn after_login<T, F>(
+    mut request: Request,
+    acquire: impl FnOnce(Request) -> F,
+) -> Result<T, AcquireError>
+where
+    F: Future<Output = Result<T, AcquireError>>,
+{
+    let engine = Arc::clone(request.client.engine());
+    let started = engine.now();
+    engine.log_in(request.draft.timeout).await?;
+
+    let spent = engine.now().at_most_since(started);
+    request.draft.deduct(spent);
+    let result = acquire(request).await;
+    result.map_err(|error| error.after_waiting(spent))
 }
 
 async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, AcquireError> {

@@ -110,6 +110,8 @@ impl ClientBuilder {
     }
 
     /// Sets the default timeout for requests. Without one, requests wait indefinitely.
+    ///
+    /// It also bounds the login in [`ClientBuilder::connect`], which gets at least five seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.defaults.draft.timeout = Some(timeout);
         self
@@ -243,7 +245,8 @@ impl ClientBuilder {
                 Some(config) => config,
                 None => crate::cluster::connect::configuration().await?,
             };
-            crate::cluster::connect::wait_for_credentials(&config).await?;
+            crate::cluster::connect::wait_for_credentials(&config, self.defaults.draft.timeout)
+                .await?;
             self.config = Some(config);
         }
         self.build()
@@ -255,7 +258,18 @@ impl ClientBuilder {
     ///
     /// Returns [`ConnectError::NothingGiven`] if the builder has no configuration, `kube` client or
     /// store.
-    pub fn build(mut self) -> Result<Client, ConnectError> {
+    pub fn build(self) -> Result<Client, ConnectError> {
+        #[cfg(feature = "cluster")]
+        if let (None, None, Some(config)) = (&self.store, &self.client, &self.config) {
+            crate::cluster::connect::block_for_credentials(config, self.defaults.draft.timeout)?;
+        }
+        self.build_before_login()
+    }
+
+    /// Like [`ClientBuilder::build`], but never blocks. The first calls wait for the credential
+    /// plugin, each within its own timeout.
+    #[doc(hidden)]
+    pub fn build_before_login(mut self) -> Result<Client, ConnectError> {
         if let Some((namespace, store)) = self.namespace.as_ref().zip(self.store.as_ref())
             && namespace != store.namespace()
         {
@@ -271,7 +285,7 @@ impl ClientBuilder {
             (None, Some(client), _) => Arc::new(Cluster::of(client, self.namespace)),
             (None, None, Some(config)) => {
                 let _inside = thread.enter();
-                Arc::new(Cluster::connect(config, self.namespace)?)
+                Arc::new(Cluster::connect_before_login(config, self.namespace)?)
             }
             (None, None, None) => return Err(ConnectError::NothingGiven),
         };

@@ -207,6 +207,9 @@ impl Client {
     /// that description alone, without its claim name.
     #[doc(hidden)]
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
+        if let Some(plugin) = self.engine().store().pending_login() {
+            return format!("credential plugin {plugin} is still running");
+        }
         let claim = self.engine().claim_for(&wanted);
         let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {

@@ -106,7 +106,8 @@ pub use data::{Advice, Denial, Health, IfUnavailable, OnDemandLock, OnLoss};
 pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]
 pub use data::{
-    Clock, SeededBug, Stamp, SystemClock, backoff, limit_entries, lock_entries, random,
+    Clock, SeededBug, Stamp, SystemClock, backoff, limit_entries, lock_entries, login_timed_out,
+    login_timeout, random,
 };
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};

@@ -110,6 +110,10 @@ impl Client {
         }
         let engine = Arc::clone(self.engine());
         self.engine().spawn(async move {
+            // The next request reports a failed login.
+            if engine.log_in(None).await.is_err() {
+                return;
+            }
             let status = engine.read_limit(&limit, READ_TIMEOUT).await;
             let cause = match status.found {
                 None if status.missing => "does not exist",

@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use sluice_api::Decay;
 
+use crate::acquire::after_login;
 use crate::claim::Slots;
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Stamp, locked, merged};
@@ -23,8 +24,6 @@ use crate::store::Take;
 
 /// The timeout for reading a limit.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// Lower bound for the remaining timeout, because a timeout of zero means trying once.
-const REMAINING_MIN: Duration = Duration::from_millis(1);
 /// How long after its grant a take may reach its caller. It doubles with each repetition, so that an event loop that
 /// is always slow still makes progress.
 const FRESH_FOR: Duration = Duration::from_millis(200);
@@ -52,7 +51,14 @@ struct RateCharge {
 }
 
 /// Takes the slots of a request from its rate limits.
-pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
+pub(crate) async fn take(request: Request) -> Result<(), AcquireError> {
+    if request.client.engine().needs_login() {
+        return Box::pin(after_login(request, charge)).await;
+    }
+    charge(request).await
+}
+
+async fn charge(mut request: Request) -> Result<(), AcquireError> {
     if request.draft.slots.iter().any(|(_, slots)| *slots == 0) {
         // Validation rejects the request.
         return request.acquire().await.map(drop);
@@ -221,11 +227,9 @@ impl RateCharge {
     /// Returns the request with the remainder of its timeout.
     fn remaining_request(&self) -> Request {
         let mut request = self.request.clone();
-        if let Some(timeout) = request.draft.timeout.as_mut().filter(|it| !it.is_zero()) {
-            // Whole milliseconds, so that the first attempt has exactly the caller's timeout.
-            let waited = Duration::from_millis(self.waited().as_millis().try_into().unwrap_or(0));
-            *timeout = timeout.saturating_sub(waited).max(REMAINING_MIN);
-        }
+        // Whole milliseconds, so that the first attempt has exactly the caller's timeout.
+        let waited = Duration::from_millis(self.waited().as_millis().try_into().unwrap_or(0));
+        request.draft.deduct(waited);
         request
     }
 

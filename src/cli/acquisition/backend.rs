@@ -29,7 +29,7 @@ use crate::cli::poll;
 use crate::cli::query::limits;
 use crate::client::store::Retryable as _;
 use crate::client::store::Wanted;
-use crate::client::{Client, Health, Pod, Request, TryAcquireError};
+use crate::client::{self, Client, Health, Pod, Request, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Timeout for closing the client if the API server is not responding. Its claims are left to
@@ -114,7 +114,10 @@ impl Backend {
                 builder = builder.pod(pod.clone());
             }
             Ok::<_, CliError>(Connected {
-                client: builder.connect().await?,
+                client: builder
+                    .connect()
+                    .await
+                    .map_err(acquire_error::not_connected)?,
                 server: self.scope.open().await?,
                 since: Instant::now(),
             })
@@ -200,6 +203,14 @@ impl Backend {
         request: &ValidatedRequest,
     ) -> Result<ValidatedRequest, CliError> {
         let started = Instant::now();
+        self.log_in(request, request.timeout).await?;
+        let remaining = || {
+            let timeout = request.timeout.filter(|it| !it.is_zero())?;
+            // A zero timeout would mean a single attempt.
+            let remaining = timeout.saturating_sub(started.elapsed());
+            Some(remaining.max(Duration::from_millis(1)))
+        };
+
         let preparing = async {
             let connected = self.connected().await?;
             let resolved = self.resolve_worker(request.clone()).await?;
@@ -210,29 +221,46 @@ impl Backend {
             }
             Ok::<_, CliError>(resolved)
         };
-        if request.outage.if_unavailable == IfUnavailable::Proceed {
+        let mut prepared = if request.outage.if_unavailable == IfUnavailable::Proceed {
             let client = &self.connected().await?.client;
-            return tokio::select! {
-                prepared = preparing => prepared,
+            tokio::select! {
+                prepared = preparing => prepared?,
                 // The request proceeds immediately, so it needs no worker.
-                Ok(()) = client.wait_for_outage() => Ok(request.clone()),
-            };
-        }
-        let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) else {
-            return preparing.await;
+                Ok(()) = client.wait_for_outage() => request.clone(),
+            }
+        } else if let Some(remaining) = remaining() {
+            let allowed = remaining.max(CONNECT_TIMEOUT_MIN);
+            let prepared = tokio::time::timeout(allowed, preparing).await;
+            prepared.map_err(|_| {
+                let message = format!(
+                    "{request}: timed out connecting to the API server {} after {:.1} s",
+                    self.config.cluster_url,
+                    started.elapsed().as_secs_f64()
+                );
+                with_exit_code(exit::FAILED, message)
+            })??
+        } else {
+            preparing.await?
         };
-        let allowed = timeout.max(CONNECT_TIMEOUT_MIN);
-        let prepared = tokio::time::timeout(allowed, preparing).await;
-        let mut request = prepared.map_err(|_| {
-            let seconds = allowed.as_secs_f64();
-            let message =
-                format!("{request}: timed out connecting to the API server after {seconds} s");
-            with_exit_code(exit::FAILED, message)
-        })??;
-        // A zero timeout would mean a single attempt.
-        let remaining = timeout.saturating_sub(started.elapsed());
-        request.timeout = Some(remaining.max(Duration::from_millis(1)));
-        Ok(request)
+        prepared.timeout = remaining().or(request.timeout);
+        Ok(prepared)
+    }
+
+    /// Connects, and waits for a credential plugin on behalf of a command with this timeout.
+    pub(in crate::cli) async fn log_in(
+        &self,
+        request: &ValidatedRequest,
+        timeout: Option<Duration>,
+    ) -> Result<(), CliError> {
+        let (Some(plugin), Some(timeout)) = (client::plugin_of(&self.config), timeout) else {
+            return self.connected().await.map(drop);
+        };
+        let allowed = client::login_timeout(timeout);
+        let Ok(connected) = tokio::time::timeout(allowed, self.connected()).await else {
+            let cause = client::login_timed_out(plugin, allowed);
+            return Err(with_exit_code(exit::FAILED, format!("{request}: {cause}")));
+        };
+        connected.map(drop)
     }
 
     /// Replaces each family in the request with the worker's limit. Other limits are unchanged, as

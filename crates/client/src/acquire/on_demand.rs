@@ -34,27 +34,24 @@ pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots
     acquired.map_err(|error| with_names(error, &locks))
 }
 
-async fn create_and_retry(
-    mut request: Request,
-    locks: &[OnDemandLock],
-) -> Result<Slots, AcquireError> {
+async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Slots, AcquireError> {
     let engine = Arc::clone(request.client.engine());
-    let (started, timeout) = (engine.now(), request.draft.timeout);
+    let started = engine.now();
     let mut result = acquire_existing(request.clone()).await;
     for _ in 0..CREATIONS_MAX {
         if !matches!(result, Err(AcquireError::Missing { .. })) {
             break;
         }
+
         let spent = engine.now().at_most_since(started);
-        let retry = Retry::within(timeout.map(|it| it.saturating_sub(spent)));
+        let retry = Retry::within(request.draft.timeout.map(|it| it.saturating_sub(spent)));
         let created = engine.call_store(|store| create(store, locks.to_vec(), retry));
         created.await.unwrap_or(Err(AcquireError::Closed))?;
+
         let spent = engine.now().at_most_since(started);
-        // A claim with an id can only be resumed with the same timeout.
-        if request.draft.id.is_none() {
-            request.draft.timeout = timeout.map(|it| it.saturating_sub(spent));
-        }
-        let retried = acquire_existing(request.clone()).await;
+        let mut remaining = request.clone();
+        remaining.draft.deduct(spent);
+        let retried = acquire_existing(remaining).await;
         result = retried.map_err(|error| error.after_waiting(spent));
     }
     result

@@ -19,9 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::events::{EventContext, StoreCall, StoreResponse};
-use crate::data::{
-    AcquireError, Backoff, ClaimRef, Plan, Stamp, advice, lease_or_default, resolve_keys,
-};
+use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp, lease_or_default, resolve_keys};
 use crate::engine::{UnfinishedTakeover, host_id};
 use crate::hold::Origin;
 use crate::store::{ClaimVersion, RETRY_BACKOFF, RETRY_WINDOW, StoreError, Swap};
@@ -234,7 +232,7 @@ impl Claiming {
                 self.retry(&error, cx)
             }
             (_, Err(error @ StoreError::NoCredentials(_))) => self.retry(&error, cx),
-            (_, Err(error)) => Err(self.map_error(error)),
+            (_, Err(error)) => Err(error.for_request(&self.params.plan.summary)),
         }
     }
 
@@ -247,10 +245,7 @@ impl Claiming {
             _ => RETRY_WINDOW,
         };
         if cx.now.at_most_since(since) > timeout {
-            return Err(match error {
-                StoreError::NoCredentials(why) => AcquireError::Forbidden(why.clone()),
-                _ => self.unavailable(&error.to_string()),
-            });
+            return Err(error.clone().for_request(&self.params.plan.summary));
         }
         self.back_off(cx)
     }
@@ -465,26 +460,6 @@ impl Claiming {
     fn back_off(&mut self, cx: &EventContext) -> Step {
         self.delay = (cx.now, self.backoff.pause(cx.jitter));
         Ok(None)
-    }
-
-    fn map_error(&self, error: StoreError) -> AcquireError {
-        let description = &self.params.plan.summary;
-        match error {
-            StoreError::Forbidden(why) | StoreError::NoCredentials(why) => {
-                AcquireError::Forbidden(why)
-            }
-            StoreError::Invalid(why) | StoreError::Refused(why) => {
-                AcquireError::Invalid(format!("{description}: {why}"))
-            }
-            StoreError::NotFound(why) => AcquireError::Missing {
-                request: description.clone(),
-                detail: advice::not_found(&why),
-            },
-            StoreError::Exists(why)
-            | StoreError::Unknown(why)
-            | StoreError::Unavailable { why, .. }
-            | StoreError::Busy { why, .. } => self.unavailable(&why),
-        }
     }
 
     fn missing_claim(&self, detail: &str) -> AcquireError {

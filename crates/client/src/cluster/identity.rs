@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use tracing::{info, warn};
 
 use super::apiserver::{JSON, JSON_PATCH};
-use super::connect::{AuthClient, BeforeRenewal, CachedCredentials};
+use super::connect::{AuthClient, BeforeRenewal, CachedCredentials, Credentials};
 use super::requests::call;
 use crate::data::locked;
 use crate::store::StoreError;
@@ -77,6 +77,11 @@ impl Identity {
             auth.credentials().subscribe(listener);
         }
         identity
+    }
+
+    /// Returns the credentials, unless the caller supplied the kube client.
+    pub(crate) fn credentials(&self) -> Option<&Arc<Credentials>> {
+        Some(self.auth.as_ref()?.credentials())
     }
 
     /// Records a session, so that its claims are transferred too.

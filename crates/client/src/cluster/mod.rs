@@ -87,6 +87,15 @@ impl Cluster {
     /// The connections are bound to the current runtime. Blocks if a credential plugin has not run
     /// yet.
     pub fn connect(config: Config, namespace: Option<String>) -> Result<Self, ConnectError> {
+        connect::block_for_credentials(&config, None)?;
+        Self::connect_before_login(config, namespace)
+    }
+
+    /// Like [`Cluster::connect`], but leaves the credential plugin to [`Store::log_in`].
+    pub(crate) fn connect_before_login(
+        config: Config,
+        namespace: Option<String>,
+    ) -> Result<Self, ConnectError> {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
         let host = host::annotations(config.cluster_url.host());
@@ -243,6 +252,24 @@ impl Store for Cluster {
     fn address(&self) -> Option<String> {
         let server = self.server.as_ref()?;
         Some(format!("{server}{}", self.claims))
+    }
+
+    fn server(&self) -> Option<&str> {
+        self.server.as_deref()
+    }
+
+    fn pending_login(&self) -> Option<&str> {
+        self.identity.credentials()?.pending_plugin()
+    }
+
+    async fn log_in(&self) -> Result<(), StoreError> {
+        let Some(credentials) = self.identity.credentials() else {
+            return Ok(());
+        };
+        match credentials.current().await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(StoreError::NoCredentials(error.to_string())),
+        }
     }
 
     async fn user(&self) -> Result<String, StoreError> {

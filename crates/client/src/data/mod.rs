@@ -10,6 +10,7 @@
 //! | `error`, `connect_error`, `access_error` | error types |
 //! | `advice`, `denial` | the typed cause of an error, and its fix |
 //! | `clock`, `backoff`, `random`, `host_name` | time, retry delays, unique names and the host's name |
+//! | `login` | how long a credential plugin may take |
 //! | `seeded_bug` | deliberate bugs for `tests/workloads` |
 
 #[cfg(feature = "cluster")]
@@ -25,6 +26,7 @@ mod host_name;
 mod keys;
 mod lease_state;
 mod limit_status;
+mod login;
 mod obstacles;
 mod on_demand;
 mod outage;
@@ -51,6 +53,7 @@ pub(crate) use host_name::host_name;
 pub use keys::{Keys, limit_entries, lock_entries};
 pub use lease_state::{LeaseState, Loss};
 pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
+pub use login::{login_timed_out, login_timeout};
 pub use obstacles::{Explanation, Obstacles};
 pub use on_demand::OnDemandLock;
 pub(crate) use on_demand::{hash, lock_named, lock_of, with_idle_default};

@@ -24,6 +24,9 @@ mod checks;
 pub(crate) use checks::whole_seconds;
 use checks::{bad_limit, bad_lock, check_id, invalid, seconds_within, warn_if_rounded};
 
+/// Lower bound for the remainder of a timeout, because a timeout of zero means trying once.
+const REMAINING_MIN: Duration = Duration::from_millis(1);
+
 /// The caller's request options, not yet validated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Draft {
@@ -32,6 +35,8 @@ pub(crate) struct Draft {
     pub(crate) worker: Option<String>,
     pub(crate) kind: ClaimKind,
     pub(crate) timeout: Option<Duration>,
+    /// The timeout that the caller gave, if part of it is used up and the request has an ID.
+    pub(crate) original_timeout: Option<Duration>,
     pub(crate) lease: Option<Duration>,
     pub(crate) hold_max: Option<Duration>,
     pub(crate) id: Option<String>,
@@ -110,6 +115,26 @@ impl Draft {
         resolve_keys(limits.chain(locks), namespace);
     }
 
+    /// Deducts time that the request has already waited from its timeout.
+    pub(crate) fn deduct(&mut self, spent: Duration) {
+        let Some(timeout) = self.timeout.filter(|it| !it.is_zero()) else {
+            return;
+        };
+        // A claim with an ID can only be resumed with the same timeout.
+        if self.id.is_some() {
+            self.original_timeout.get_or_insert(timeout);
+        }
+        self.timeout = Some(timeout.saturating_sub(spent).max(REMAINING_MIN));
+    }
+
+    /// Returns the timeout for the claim's spec.
+    fn claim_timeout(&self) -> Option<Duration> {
+        match self.timeout {
+            Some(Duration::ZERO) | None => self.timeout,
+            Some(remaining) => Some(self.original_timeout.unwrap_or(remaining)),
+        }
+    }
+
     /// Validates the request. Returns `None` if it is empty.
     pub(crate) fn plan(mut self) -> Result<Option<Plan>, AcquireError> {
         if self.slots.is_empty() && self.locks.is_empty() {
@@ -131,13 +156,14 @@ impl Draft {
         if let Some(id) = &self.id {
             check_id(id)?;
         }
+        let timeout = self.claim_timeout();
         let holder = self.holder.unwrap_or_default();
         if holder.chars().count() > MAX_HOLDER_LENGTH {
             return Err(invalid(format!(
                 "the holder is longer than {MAX_HOLDER_LENGTH} characters"
             )));
         }
-        let timeout = seconds_within("timeout", self.timeout, 0..=MAX_CLAIM_SECONDS)?;
+        let timeout = seconds_within("timeout", timeout, 0..=MAX_CLAIM_SECONDS)?;
         let leases = MIN_LEASE_DURATION_SECONDS..=MAX_SECONDS;
         let lease = seconds_within("lease", self.lease, leases)?;
         let hold_max = seconds_within("max_hold", self.hold_max, 1..=MAX_CLAIM_SECONDS)?;

@@ -15,6 +15,7 @@
 //! | `host_id` | identifies the host and network namespace in a session name |
 //! | `idle_claims_file` | lists unused claims, in case this process is killed |
 //! | `admission` | bounds the number of pending claims on each limit |
+//! | `login` | the first run of a credential plugin |
 //! | `health` | whether the API server and a controller respond |
 //! | `responsiveness` | how slow the API server is |
 //! | `watch_status` | whether the claim watch works |
@@ -29,6 +30,7 @@ mod fork_check;
 mod health;
 pub(crate) mod host_id;
 pub(crate) mod idle_claims_file;
+mod login;
 pub(crate) mod name_lock;
 mod registry;
 mod responsiveness;
@@ -112,6 +114,8 @@ pub(crate) struct Engine {
     pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, bool), Diagnosis>,
     /// The reads of rate limits in flight.
     limit_reads: SingleFlight<String, LimitStatus>,
+    /// The login in flight.
+    logins: SingleFlight<(), Result<(), AcquireError>>,
     /// Locks on claim names, so that no two processes of a pod use the same one.
     pub(crate) claim_names: NameLocks,
     /// Whether the one-time scan for claims left by a previous process in this container has
@@ -178,6 +182,7 @@ impl Engine {
             responsiveness: Mutex::default(),
             diagnoses: SingleFlight::default(),
             limit_reads: SingleFlight::default(),
+            logins: SingleFlight::default(),
             claim_names: NameLocks::default(),
             restart_reaper_started: AtomicBool::new(false),
             changed: watch::Sender::new(0),

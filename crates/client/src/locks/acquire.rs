@@ -27,6 +27,7 @@ impl Locks {
         hold: Option<Duration>,
     ) -> Result<bool, LockError> {
         let started = self.client.engine().now();
+        self.log_in(key_holder.key, timeout).await?;
         let left = || timeout.map(|timeout| self.remaining(started, timeout));
         let retry = || Retry::within(left());
         let entry = self.entry(&key_holder.id);

@@ -215,12 +215,22 @@ impl Locks {
         }
     }
 
+    /// Waits for the client's first login, on behalf of a call with this timeout.
+    async fn log_in(&self, key: &str, timeout: Option<Duration>) -> Result<(), LockError> {
+        let login = self.client.engine().log_in(timeout).await;
+        login.map_err(|error| LockError::Acquire {
+            key: key.to_owned(),
+            error,
+        })
+    }
+
     /// Returns this holder's claim if it is granted.
     async fn granted(
         &self,
         key_holder: &KeyHolder<'_>,
         retry: Retry,
     ) -> Result<Option<ClaimVersion>, LockError> {
+        self.log_in(key_holder.key, None).await?;
         let id = key_holder.id.clone();
         let found = self
             .call_store(retry, |store| async move { store.get(&id).await })
@@ -327,7 +337,9 @@ impl LockManager for Locks {
 
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError> {
         let started = self.client.engine().now();
-        let first = self.read_lock(key, Retry::within(timeout)).await?;
+        self.log_in(key, timeout).await?;
+        let left = timeout.map(|it| self.remaining(started, it));
+        let first = self.read_lock(key, Retry::within(left)).await?;
         let mut now = first.clone();
         loop {
             let same = now.tokens.iter().any(|token| first.tokens.contains(token));

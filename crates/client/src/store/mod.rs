@@ -36,6 +36,7 @@ use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
+use crate::data::{AcquireError, advice};
 pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 // The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
@@ -106,6 +107,23 @@ impl StoreError {
         matches!(self, Self::Unknown(_) | Self::Unavailable { .. })
     }
 
+    /// Returns the error of a call that fails because of this one. `request` summarizes the call.
+    pub(crate) fn for_request(self, request: &str) -> AcquireError {
+        match self {
+            Self::Forbidden(why) | Self::NoCredentials(why) => AcquireError::Forbidden(why),
+            Self::Invalid(why) | Self::Refused(why) => {
+                AcquireError::Invalid(format!("{request}: {why}"))
+            }
+            Self::NotFound(why) => AcquireError::Missing {
+                request: request.to_owned(),
+                detail: advice::not_found(&why),
+            },
+            Self::Exists(_) | Self::Unknown(_) | Self::Unavailable { .. } | Self::Busy { .. } => {
+                AcquireError::Unavailable(format!("{request}: {self}"))
+            }
+        }
+    }
+
     /// Returns the delay that the server requested before the next request, or zero.
     pub(crate) fn pause(&self) -> Duration {
         self.retry_after().unwrap_or_default()
@@ -159,6 +177,21 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// have the same claims.
     fn address(&self) -> Option<String> {
         None
+    }
+
+    /// Returns the URL of the server, for error messages.
+    fn server(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns the credential plugin whose first run has not succeeded yet, if there is one.
+    fn pending_login(&self) -> Option<&str> {
+        None
+    }
+
+    /// Runs that plugin. Dropping the future kills it.
+    async fn log_in(&self) -> Result<(), StoreError> {
+        Ok(())
     }
 
     /// Returns the caller's authenticated user name. This is called before each new claim, so

@@ -7,6 +7,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::claims::{Claims, failed};
@@ -28,7 +29,7 @@ use crate::client::store::{
     ClaimVersion, DECISION_TIMEOUT, NewClaim, RESPONSE_TIMEOUT_MIN, Retry, StoreError,
 };
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
-use crate::ledger::Reason;
+use crate::ledger::{Micros, Reason};
 
 /// The most writes that the controller needs to grant a free limit, if that is new.
 const DECISION_WRITES: u32 = 5;
@@ -87,6 +88,11 @@ impl<'a> Waiter<'a> {
         end: EndTime,
     ) -> Result<Hold, CliError> {
         let since = Instant::now();
+        if let (EndTime::At(_), None) = (end, request.timeout) {
+            let now = Timestamp::now().as_microsecond().unsigned_abs();
+            let remaining = end.duration(Micros(now));
+            self.backend.log_in(request, Some(remaining)).await?;
+        }
         let request = self.backend.prepare(request).await?;
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);

@@ -98,9 +98,8 @@ impl AuthClient {
             response_timeout,
             credentials,
         };
-        if let Some(cached) = auth.credentials.last() {
-            auth.connections(&auth.pool, &cached.material)?;
-        }
+        let material = auth.credentials.last().map(|it| it.material.clone());
+        auth.connections(&auth.pool, &material.unwrap_or_default())?;
         Ok(Arc::new(auth))
     }
 

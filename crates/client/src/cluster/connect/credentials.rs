@@ -22,14 +22,15 @@ use tracing::{debug, warn};
 
 use super::exec_plugin::{self, PluginError};
 use super::static_credentials::{self, StaticCredentialsError};
-use crate::data::{CredentialsError, locked};
+use crate::data::{CredentialsError, locked, login_timed_out, login_timeout};
 
 /// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
 /// before they expire.
 const REFRESH_LEAD_MAX: Duration = Duration::from_secs(300);
 /// How often credential files are reread.
 const FILE_REREAD_INTERVAL: Duration = Duration::from_secs(60);
-/// Timeout for a plugin refresh. The first run has no timeout, because it may prompt the user.
+/// Timeout for a plugin refresh. The first run may prompt the user, so only a caller's timeout
+/// bounds it.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying a failed refresh while the old credentials are still valid.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,6 +52,8 @@ enum RefreshError {
     Plugin(#[from] PluginError),
     #[error("the credential plugin timed out after {} s", REFRESH_TIMEOUT.as_secs())]
     Timeout,
+    #[error("{}", login_timed_out(.plugin, *.allowed))]
+    LoginTimeout { plugin: String, allowed: Duration },
     #[error("failed to start the credential refresh thread: {0}")]
     NoThread(std::io::Error),
 }
@@ -207,28 +210,46 @@ impl Credentials {
         Some(left.max(backoff))
     }
 
-    /// Blocks until valid credentials are available.
-    pub(super) fn ready(self: &Arc<Self>) -> Result<(), CredentialsError> {
+    /// Returns the plugin's command if it has never provided credentials.
+    pub(crate) fn pending_plugin(&self) -> Option<&str> {
+        let Source::Plugin(exec) = &self.source else {
+            return None;
+        };
+        if self.inner().cached.is_some() {
+            return None;
+        }
+        exec.command.as_deref()
+    }
+
+    /// Blocks until valid credentials are available, on behalf of a caller with this timeout.
+    pub(super) fn ready(
+        self: &Arc<Self>,
+        timeout: Option<Duration>,
+    ) -> Result<(), CredentialsError> {
         if self.valid().is_some() {
             return Ok(());
         }
-        let (thread, mut receiver) = self.refresh_on_thread()?;
+        let (thread, mut receiver) = self.refresh_on_thread(timeout)?;
         let _ = thread.join();
         receiver.try_recv().unwrap_or_else(|_| Err(thread_exited()))
     }
 
-    /// Waits until valid credentials are available. Unlike `current`, does not require a runtime.
-    pub(super) async fn wait_ready(self: &Arc<Self>) -> Result<(), CredentialsError> {
+    /// Like [`Credentials::ready`], but asynchronous. Unlike `current`, does not require a runtime.
+    pub(super) async fn wait_ready(
+        self: &Arc<Self>,
+        timeout: Option<Duration>,
+    ) -> Result<(), CredentialsError> {
         if self.valid().is_some() {
             return Ok(());
         }
-        let (_, receiver) = self.refresh_on_thread()?;
+        let (_, receiver) = self.refresh_on_thread(timeout)?;
         receiver.await.unwrap_or_else(|_| Err(thread_exited()))
     }
 
     /// Obtains valid credentials on a dedicated thread. Dropping the receiver cancels the refresh.
     fn refresh_on_thread(
         self: &Arc<Self>,
+        timeout: Option<Duration>,
     ) -> Result<(JoinHandle<()>, RefreshReceiver), CredentialsError> {
         let this = Arc::clone(self);
         let (mut subscribe, receiver) = oneshot::channel();
@@ -241,7 +262,7 @@ impl Credentials {
                 Ok(runtime) => runtime.block_on(async {
                     tokio::select! {
                         biased;
-                        done = this.current() => done.map(drop),
+                        done = this.current_within(timeout) => done,
                         () = subscribe.closed() => Ok(()),
                     }
                 }),
@@ -250,6 +271,21 @@ impl Credentials {
             let _ = subscribe.send(done);
         });
         Ok((spawned.map_err(RefreshError::NoThread)?, receiver))
+    }
+
+    async fn current_within(
+        self: &Arc<Self>,
+        timeout: Option<Duration>,
+    ) -> Result<(), CredentialsError> {
+        let (Source::Plugin(exec), Some(timeout)) = (&self.source, timeout) else {
+            return self.current().await.map(drop);
+        };
+        let allowed = login_timeout(timeout);
+        let Ok(result) = tokio::time::timeout(allowed, self.current()).await else {
+            let plugin = exec.command.clone().unwrap_or_default();
+            return Err(RefreshError::LoginTimeout { plugin, allowed }.into());
+        };
+        result.map(drop)
     }
 
     /// Returns credentials to replace those that the server rejected, or `None` if there are no

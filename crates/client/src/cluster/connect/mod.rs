@@ -32,7 +32,7 @@ use super::{ServerClock, apiserver};
 use crate::data::ConnectError;
 pub(crate) use auth_client::AuthClient;
 use auth_client::HttpResponse;
-pub(crate) use credentials::{BeforeRenewal, CachedCredentials};
+pub(crate) use credentials::{BeforeRenewal, CachedCredentials, Credentials};
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
 /// from the pod that this process runs in.
@@ -73,7 +73,7 @@ pub async fn configuration_of(
 /// Also returns a clock that tracks the server's time from its responses.
 pub async fn connect() -> Result<(Client, ServerClock), ConnectError> {
     let config = configuration().await?;
-    wait_for_credentials(&config).await?;
+    wait_for_credentials(&config, None).await?;
     connect_with(config)
 }
 
@@ -82,6 +82,7 @@ pub async fn connect() -> Result<(Client, ServerClock), ConnectError> {
 /// Credentials are refreshed before they expire and when the server rejects them. Blocks if a
 /// credential plugin has not run yet.
 pub fn connect_with(config: Config) -> Result<(Client, ServerClock), ConnectError> {
+    block_for_credentials(&config, None)?;
     let (client, clock, _) = open(config, None)?;
     Ok((client, clock))
 }
@@ -93,7 +94,7 @@ pub async fn connect_within(
     config: Config,
     answers_within: Duration,
 ) -> Result<(Client, ServerClock), ConnectError> {
-    wait_for_credentials(&config).await?;
+    wait_for_credentials(&config, None).await?;
     let (client, clock, _) = open(config, Some(answers_within))?;
     Ok((client, clock))
 }
@@ -106,23 +107,38 @@ pub fn plugin_of(config: &Config) -> Option<&str> {
         .as_deref()
 }
 
-/// Waits for the credentials of this configuration, so that [`connect_with`] does not block.
-pub(crate) async fn wait_for_credentials(config: &Config) -> Result<(), ConnectError> {
-    if config.auth_info.exec.is_some() {
-        credentials::Credentials::of(&config.auth_info)
-            .wait_ready()
-            .await?;
+/// Runs the configuration's credential plugin if necessary, on behalf of a caller with this timeout.
+pub(crate) async fn wait_for_credentials(
+    config: &Config,
+    timeout: Option<Duration>,
+) -> Result<(), ConnectError> {
+    if plugin_of(config).is_some() {
+        let credentials = Credentials::of(&config.auth_info);
+        credentials.wait_ready(timeout).await?;
     }
     Ok(())
 }
 
-/// Connects, with an optional timeout for receiving response headers.
+/// Blocking version of [`wait_for_credentials`].
+pub(crate) fn block_for_credentials(
+    config: &Config,
+    timeout: Option<Duration>,
+) -> Result<(), ConnectError> {
+    if plugin_of(config).is_some() {
+        Credentials::of(&config.auth_info).ready(timeout)?;
+    }
+    Ok(())
+}
+
+/// Connects, with an optional timeout for receiving response headers. Runs no credential plugin.
 pub(crate) fn open(
     config: Config,
     response_timeout: Option<Duration>,
 ) -> Result<(Client, ServerClock, Arc<AuthClient>), ConnectError> {
-    let credentials = credentials::Credentials::of(&config.auth_info);
-    credentials.ready()?;
+    let credentials = Credentials::of(&config.auth_info);
+    if plugin_of(&config).is_none() {
+        credentials.ready(None)?;
+    }
     let namespace = config.default_namespace.clone();
     let auth = AuthClient::open(config, credentials, response_timeout)?;
     let clock = ServerClock::default();

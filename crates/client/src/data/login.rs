@@ -1,0 +1,21 @@
+//! How a caller's timeout applies to a credential plugin.
+
+use std::time::Duration;
+
+use super::seconds;
+
+/// The time that a login gets even if the caller tries once.
+const LOGIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// Returns how long a caller with this timeout waits for a login.
+pub fn login_timeout(timeout: Duration) -> Duration {
+    timeout.max(LOGIN_TIMEOUT_MIN)
+}
+
+/// Returns the message for a login that took longer than `allowed`.
+pub fn login_timed_out(plugin: &str, allowed: Duration) -> String {
+    format!(
+        "credential plugin {plugin} did not finish within {}; log in first, or use a longer timeout",
+        seconds(allowed)
+    )
+}
