@@ -46,10 +46,12 @@ class AcquireError(SluiceError):
         limits: tuple[Limit, ...] = (),
         ahead: int | None = None,
         _advice: str | None = None,
+        _is_undecided: bool = False,
     ) -> None:
         self.problem = message
         """The message without the advice about this package's arguments."""
         self._advice = _advice
+        self._is_undecided = _is_undecided
         super().__init__(self._reworded({}))
         self.request = request
         """A summary of the request, such as `gpu=2, lock deploy`."""
@@ -74,7 +76,7 @@ class AcquireError(SluiceError):
 
 
 class AcquireTimeout(AcquireError, TimeoutError):
-    """The request was not granted in time. The message lists the holders."""
+    """The request was not granted in time. The message lists the holders, or says that no controller responded."""
 
     retryable = True
 
@@ -102,7 +104,7 @@ class Forbidden(AcquireError, PermissionError):
 
 
 class Unavailable(AcquireError, ConnectionError):
-    """The cluster is unreachable or did not respond."""
+    """The cluster is unreachable or did not respond. It is not `retryable` if the kubeconfig is missing or invalid."""
 
     retryable = True
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from . import _sluice
 from ._decorator import decorate
-from ._errors import AcquireTimeout, NotFree
+from ._errors import AcquireError, AcquireTimeout, NotFree, Unavailable
 from ._options import Holding, Options
 from ._sluice import LockBase, Request, _warn
 
@@ -17,6 +17,12 @@ if TYPE_CHECKING:
     from ._client import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+def _raise_unless_busy(error: AcquireError) -> None:
+    """Raises if a timeout is no evidence that the lock is held."""
+    if error._is_undecided:
+        raise Unavailable(error.problem, request=error.request, keys=error.keys, waited=error.waited) from error
 
 
 class Lock(LockBase):
@@ -56,10 +62,11 @@ class Lock(LockBase):
         return self._build_request({**self._options, "wait": True, "timeout": timeout})
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
-        """Like `threading.Lock.acquire`: returns whether the lock was acquired."""
+        """Like `threading.Lock.acquire`: returns False if the lock is busy, and raises if that is unknown."""
         try:
             self._retain(self._request_for(blocking, timeout).acquire())
-        except (AcquireTimeout, NotFree):
+        except (AcquireTimeout, NotFree) as error:
+            _raise_unless_busy(error)
             return False
         return True
 
@@ -67,7 +74,8 @@ class Lock(LockBase):
         """Like `acquire()`, for asyncio."""
         try:
             self._retain(await self._request_for(blocking, timeout).aacquire())
-        except (AcquireTimeout, NotFree):
+        except (AcquireTimeout, NotFree) as error:
+            _raise_unless_busy(error)
             return False
         return True
 

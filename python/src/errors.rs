@@ -54,7 +54,14 @@ pub(crate) fn not_granted(
         },
         _ => ("AcquireError", "", None),
     };
-    let (problem, advice) = (problem(&error, &context), advice(&error, &context));
+    let problem = problem(&error, &context);
+    let is_undecided = explanation.is_some_and(Explanation::is_undecided);
+    // More time does not help while no controller is running.
+    let advice = if is_undecided {
+        None
+    } else {
+        advice(&error, &context)
+    };
     let build = || -> PyResult<PyErr> {
         let obstacles = explanation.map(Explanation::obstacles).unwrap_or_default();
         let limits = obstacles.limits.into_iter().filter(|it| it.found.is_some());
@@ -68,6 +75,7 @@ pub(crate) fn not_granted(
         attributes.set_item("limits", PyTuple::new(py, limits)?)?;
         attributes.set_item("ahead", obstacles.ahead)?;
         attributes.set_item("_advice", advice)?;
+        attributes.set_item("_is_undecided", is_undecided)?;
         build_exception(py, class, problem, Some(&attributes))
     };
     build().unwrap_or_else(|error| error)

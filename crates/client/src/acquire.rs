@@ -258,32 +258,30 @@ async fn acquire_in_queue(request: Request) -> Result<Slots, AcquireError> {
 /// Acquires without creating locks.
 async fn acquire_existing(request: Request) -> Result<Slots, AcquireError> {
     let is_remote = request.client.engine().store().direct().is_none();
-    match WaitMode::first(request.draft.timeout, is_remote) {
-        WaitMode::Short => Box::pin(acquire_with_final_attempt(request, WaitMode::Short)).await,
-        mode => start_attempt(request, mode)?.held().await,
+    let mode = WaitMode::first(request.draft.timeout, is_remote);
+    let Some(successor) = mode.successor() else {
+        return start_attempt(request, mode, Duration::ZERO)?.held().await;
+    };
+
+    // Only the controller knows whether the slots are free, so a request with a timeout must not do
+    // worse than one that tries once.
+    let first = start_attempt(request.clone(), mode, Duration::ZERO)?;
+    match first.result().await {
+        Ok(slots) => Ok(slots),
+        Err(AttemptError::Failed(error)) => Err(error),
+        Err(AttemptError::ExpiredInProcess { waited }) => {
+            start_attempt(request, successor, waited)?.held().await
+        }
     }
 }
 
-/// Acquires, and tries once if the timeout expires while the request is waiting in the process.
-///
-/// Only the controller knows whether the slots are free, so a request with a timeout must not do
-/// worse than one that tries once.
-async fn acquire_with_final_attempt(
-    request: Request,
-    mode: WaitMode,
-) -> Result<Slots, AcquireError> {
-    let spent = match start_attempt(request.clone(), mode)?.result().await {
-        Ok(slots) => return Ok(slots),
-        Err(AttemptError::Failed(error)) => return Err(error),
-        Err(AttemptError::ExpiredInProcess { waited }) => waited,
-    };
-    let result = start_attempt(request, WaitMode::Final)?.held().await;
-    result.map_err(|error| error.after_waiting(spent))
-}
-
 /// Starts an attempt and returns its guard before anything is granted. An empty request is held
-/// immediately.
-fn start_attempt(mut request: Request, mode: WaitMode) -> Result<PendingAcquire, AcquireError> {
+/// immediately. `spent` is the duration of an earlier attempt.
+fn start_attempt(
+    mut request: Request,
+    mode: WaitMode,
+    spent: Duration,
+) -> Result<PendingAcquire, AcquireError> {
     request.client.resolve(&mut request.draft);
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::ready(Slots::empty()));
@@ -299,12 +297,13 @@ fn start_attempt(mut request: Request, mode: WaitMode) -> Result<PendingAcquire,
 
     let may_share = plan.may_share;
     let attempt = Attempt {
-        plan: if mode == WaitMode::Final {
+        plan: if mode.is_successor() {
             plan.tried_once()
         } else {
             plan
         },
         mode,
+        spent,
         hooks: Hooks {
             cancel: request.cancel,
             explanation: request.explanation,

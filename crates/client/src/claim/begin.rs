@@ -18,6 +18,8 @@ use crate::hold::HolderState;
 pub(crate) struct Attempt {
     pub(crate) plan: Plan,
     pub(crate) mode: WaitMode,
+    /// How long the request has waited in an earlier attempt.
+    pub(crate) spent: Duration,
     pub(crate) hooks: Hooks,
 }
 
@@ -59,6 +61,7 @@ impl Attempt {
         Self {
             plan,
             mode: WaitMode::Background,
+            spent: Duration::ZERO,
             hooks: Hooks {
                 on_recall,
                 ..Hooks::default()

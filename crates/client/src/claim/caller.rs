@@ -1,21 +1,23 @@
 //! Tracks the caller of an acquisition: its deadline, cancellation and reply channel.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
-use super::deadline::{Deadline, Expiry};
+use super::deadline::{Deadline, Expiry, LocalWait};
 use super::diagnosis::diagnose;
 use super::events::StoreResponse;
 use super::{Attempt, AttemptError, Hooks, Reply};
 use crate::data::{AcquireError, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, HolderState, Intent};
-use crate::store::explain;
+use crate::store::StoreError;
+use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER};
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -33,6 +35,16 @@ pub(crate) enum GiveUpReason {
     GuardDropped(Intent),
 }
 
+/// The evidence that a request that times out is blocked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Evidence {
+    /// The controller has just timed the request out.
+    Current,
+    /// The controller reported it as blocked earlier, or its own process blocks it.
+    Earlier,
+    None,
+}
+
 /// The caller of an acquisition.
 pub(crate) struct Caller {
     engine: Arc<Engine>,
@@ -44,7 +56,13 @@ pub(crate) struct Caller {
     /// The start by the runtime's clock, which the deadline counts from.
     timer_started: Instant,
     deadline: Deadline,
+    /// How long the request has waited in an earlier attempt.
+    spent: Duration,
     hooks: Hooks,
+    /// The error of the latest request, if it failed.
+    last_error: Option<StoreError>,
+    has_checked_controller: bool,
+    has_expired_in_process: bool,
     closing: watch::Receiver<bool>,
     intents: watch::Receiver<Intent>,
     guard_dropped: bool,
@@ -65,7 +83,11 @@ impl Caller {
             reply: Some(reply),
             started: engine.now(),
             timer_started: Instant::now(),
+            spent: attempt.spent,
             hooks: attempt.hooks,
+            last_error: None,
+            has_checked_controller: false,
+            has_expired_in_process: false,
             closing: engine.closing(),
             intents: hold.intents(),
             guard_dropped: false,
@@ -124,19 +146,61 @@ impl Caller {
     /// Records that the request is known to be blocked, so that its timeout can expire.
     pub(super) fn mark_blocked(&mut self) {
         self.deadline.on_blocked();
+        self.on_controller_response();
     }
 
-    /// Records a response of the API server.
-    pub(super) fn on_response(&mut self, response: &StoreResponse) {
-        if self.engine.has_bug(SeededBug::ReportDeadlineFixed) {
+    /// Records that repeated requests got no response, so that the timeout can expire.
+    pub(super) fn mark_server_failing(&mut self) {
+        self.deadline.on_server_failing();
+    }
+
+    /// Returns whether another attempt follows this one, which never had a claim.
+    pub(crate) fn has_expired_in_process(&self) -> bool {
+        self.has_expired_in_process
+    }
+
+    /// Records the result of a request to the API server.
+    pub(super) fn on_response(&mut self, response: &Result<StoreResponse, StoreError>) {
+        self.last_error = response.as_ref().err().cloned();
+        let has_claim = match response {
+            Ok(StoreResponse::Written(_) | StoreResponse::Found { .. }) => true,
+            Ok(_) => false,
+            Err(_) => return,
+        };
+        if !self.engine.has_bug(SeededBug::ReportDeadlineFixed) {
+            let now = self.timer_started.elapsed();
+            self.deadline.on_response(has_claim, now);
+        }
+        self.check_controller();
+    }
+
+    fn on_controller_response(&self) {
+        let has_warned = &self.engine.has_warned_of_controller;
+        has_warned.store(false, Ordering::Relaxed);
+    }
+
+    /// Warns if no controller responds to a request that would otherwise wait silently.
+    fn check_controller(&mut self) {
+        let unreported_for = self.deadline.unreported_for(self.timer_started.elapsed());
+        let Some(waited) = unreported_for.filter(|it| *it >= COUNTED_WITHIN) else {
+            return;
+        };
+        let has_warned = self.engine.has_warned_of_controller.load(Ordering::Relaxed);
+        let waits_indefinitely = self.is_waiting() && self.plan.timeout.is_none();
+        if !waits_indefinitely || has_warned || self.has_checked_controller {
             return;
         }
-        let has_claim = matches!(
-            response,
-            StoreResponse::Written(_) | StoreResponse::Found { .. }
-        );
-        self.deadline
-            .on_response(has_claim, self.timer_started.elapsed());
+
+        self.has_checked_controller = true;
+        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, false);
+        let engine = Arc::clone(&self.engine);
+        let request = self.plan.summary.clone();
+        self.engine.spawn(async move {
+            let is_absent = diagnosis.await.is_ok_and(|(_, it)| it.is_controller_absent);
+            if is_absent && !engine.has_warned_of_controller.swap(true, Ordering::Relaxed) {
+                warn!(target: "sluice::client", "{request}: {NO_CONTROLLER}; the request keeps waiting");
+            }
+        });
     }
 
     /// Waits for an event. Returns `None` if the caller gives up first.
@@ -195,14 +259,30 @@ impl Caller {
                 let request = self.plan.summary.clone();
                 self.fail(AcquireError::Cancelled { request });
             }
-            GiveUpReason::TimedOut => match self.deadline.expiry(self.timer_started.elapsed()) {
-                Expiry::TimedOut => self.fail_with_timeout(false),
-                Expiry::InProcess => {
-                    let waited = self.waited();
-                    self.send_result(Err(AttemptError::ExpiredInProcess { waited }));
-                }
-                Expiry::Undecided => self.fail_without_decision(),
-            },
+            GiveUpReason::TimedOut => self.expire(),
+        }
+    }
+
+    fn expire(&mut self) {
+        let local_wait = || {
+            if self.engine.is_blocked_locally(&self.plan, &self.hold) {
+                LocalWait::Blocked
+            } else if self.plan.needs_permit {
+                LocalWait::Shared
+            } else {
+                LocalWait::Dedicated
+            }
+        };
+        let now = self.timer_started.elapsed();
+        match self.deadline.expiry(now, local_wait) {
+            Expiry::TimedOut => self.fail_with_timeout(Evidence::Earlier),
+            Expiry::Unreported => self.fail_with_timeout(Evidence::None),
+            Expiry::Undecided => self.fail_without_decision(),
+            Expiry::InProcess => {
+                self.has_expired_in_process = true;
+                let waited = self.waited();
+                self.send_result(Err(AttemptError::ExpiredInProcess { waited }));
+            }
         }
     }
 
@@ -210,18 +290,28 @@ impl Caller {
     fn fail_without_decision(&mut self) {
         let request = self.plan.summary.clone();
         let waited = self.waited();
-        let unavailable = move |request: &str, cause: &str| {
-            AcquireError::Unavailable(format!("{request}: {cause} after {} s", waited.as_secs()))
-        };
-        if self.hold.uid().is_empty() {
-            return self.fail(unavailable(&request, "the API server did not respond"));
+        let total = (self.spent + waited).as_secs();
+        if self.hold.uid().is_empty() || self.last_error.is_some() {
+            let cause = match self.last_error.take() {
+                Some(error @ StoreError::NoCredentials(_)) => {
+                    return self.fail(error.for_request(&request));
+                }
+                Some(StoreError::Unknown(why)) => why,
+                Some(error) => error.to_string(),
+                None => explain::no_response(self.engine.store().as_ref()),
+            };
+            return self.fail(AcquireError::Unavailable(format!(
+                "{request}: the API server did not respond after {total} s: {cause}"
+            )));
         }
 
         let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, false);
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
-                _ => unavailable(&request, explain::NO_CONTROLLER),
+                _ => {
+                    AcquireError::Unavailable(format!("{request}: {NO_CONTROLLER} after {total} s"))
+                }
             }
         });
     }
@@ -258,6 +348,7 @@ impl Caller {
         let now = self.engine.now();
         self.hold
             .grant(|it| it.granted_at = it.granted_at.or(Some(now)));
+        self.on_controller_response();
         self.send_result(Ok(()))
     }
 
@@ -268,35 +359,33 @@ impl Caller {
 
     /// Handles a timeout reported by the controller.
     pub(crate) fn timed_out(&mut self) {
-        self.fail_with_timeout(true);
+        self.fail_with_timeout(Evidence::Current);
     }
 
-    /// Sends a timeout error that explains what blocked the request. Unless the controller reported
-    /// the timeout (`from_controller`), also checks that the API server is still responding.
-    fn fail_with_timeout(&mut self, from_controller: bool) {
+    /// Sends a timeout error that explains what blocked the request. Without current evidence, also
+    /// checks that the API server is still responding.
+    fn fail_with_timeout(&mut self, evidence: Evidence) {
         if !self.is_waiting() {
             return;
         }
-        let waited = self.waited();
-        let claim = self.hold.name().to_owned();
+        let waited = self.spent + self.waited();
+        let request = self.plan.summary.clone();
         let uid = Some(self.hold.uid()).filter(|uid| !uid.is_empty());
-        let description = &self.plan.summary;
         let kind = || EventKind::TimedOut { waited };
         let events = self.engine.events();
-        events.emit(&claim, uid.as_deref(), description, kind);
-        let request = description.clone();
-        let diagnosis = diagnose(
-            &self.engine,
-            &self.hold,
-            &self.plan,
-            waited,
-            !from_controller,
-        );
+        events.emit(self.hold.name(), uid.as_deref(), &request, kind);
+
+        let probes = evidence != Evidence::Current;
+        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, self.waited(), probes);
         let explanation = self.hooks.explanation.clone();
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
-                Ok((detail, obstacles)) => {
+                Ok((mut detail, mut obstacles)) => {
+                    obstacles.is_undecided = evidence == Evidence::None && !obstacles.is_reported;
+                    if obstacles.is_undecided && !obstacles.is_controller_absent {
+                        detail = format!("{detail}; {NO_CONTROLLER}");
+                    }
                     if let Some(explanation) = explanation {
                         explanation.fill(obstacles);
                     }

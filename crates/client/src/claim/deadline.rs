@@ -11,6 +11,11 @@ use crate::store::{DECISION_TIMEOUT, RESPONSE_TIMEOUT_MIN};
 
 /// A claim with a shorter timeout waits until the controller grants it or reports it as blocked.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
+/// How long a longer timeout waits for a missing report. The controller's own timeout is rounded up
+/// to a second, and starts slightly later.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most writes that the controller needs for a decision.
+const DECISION_WRITES: u32 = 5;
 /// Timeout for resuming a detached claim.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 /// A response that takes this long indicates a slow API server.
@@ -19,14 +24,18 @@ const SLOW_RESPONSE: Duration = Duration::from_millis(500);
 /// How an attempt waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitMode {
-    /// In the queue, until the request's timeout if it has one.
-    Queue,
+    /// In the queue, with no timeout or one that an in-process store decides immediately.
+    Plain,
+    /// In the queue, with a timeout that leaves the controller time to respond.
+    Long,
     /// In the queue, with a timeout that may expire before the controller can respond.
     Short,
     /// Only for the controller's decision.
     TryOnce,
     /// Like `TryOnce`, after a short timeout has expired in the process.
-    Final,
+    AfterShort,
+    /// Like `AfterShort`, after a long timeout. Its caller must not wait much longer.
+    AfterLong,
     /// For the takeover of a detached claim.
     Resume,
     /// Until it is cancelled. The client makes such attempts for its waiting callers.
@@ -38,21 +47,49 @@ impl WaitMode {
     pub(crate) fn first(timeout: Option<Duration>, is_remote: bool) -> Self {
         match timeout {
             Some(Duration::ZERO) => Self::TryOnce,
-            Some(timeout) if timeout < REPORT_TIMEOUT && is_remote => Self::Short,
-            _ => Self::Queue,
+            Some(timeout) if is_remote && timeout < REPORT_TIMEOUT => Self::Short,
+            Some(_) if is_remote => Self::Long,
+            Some(_) | None => Self::Plain,
         }
+    }
+
+    /// Returns the mode of the attempt that follows if this one expires in the process.
+    pub(crate) fn successor(self) -> Option<Self> {
+        match self {
+            Self::Short => Some(Self::AfterShort),
+            Self::Long => Some(Self::AfterLong),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the attempt's claim tries once, whatever the request's timeout.
+    pub(crate) fn is_successor(self) -> bool {
+        matches!(self, Self::AfterShort | Self::AfterLong)
     }
 }
 
 /// The meaning of an expired deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expiry {
-    /// The request has waited for its timeout.
+    /// The request has waited for its timeout, and is known to be blocked.
     TimedOut,
+    /// The request has waited for a long timeout, and no controller has reported it as blocked.
+    Unreported,
     /// The request has not reached the controller, so it must try once.
     InProcess,
-    /// The slots may well be free.
+    /// The request has had no chance to be granted.
     Undecided,
+}
+
+/// What an attempt without a report is waiting for in its own process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LocalWait {
+    /// A holder that excludes it, or a claim that is reported as blocked.
+    Blocked,
+    /// A permit, a pooled claim or an allotment, without evidence that its slots are in use.
+    Shared,
+    /// Only its own claim.
+    Dedicated,
 }
 
 /// The progress of an attempt's claim.
@@ -60,7 +97,7 @@ pub(super) enum Expiry {
 enum Progress {
     InProcess,
     Creating { since: Duration },
-    Created,
+    Created { since: Duration },
 }
 
 /// The deadline of one attempt.
@@ -72,8 +109,10 @@ pub(super) struct Deadline {
     progress: Progress,
     /// While the controller's report is outstanding, the time before which the attempt continues.
     deferred_until: Option<Duration>,
-    /// Whether waiting longer for a report is pointless.
-    is_final: bool,
+    /// Whether the request is known to be blocked.
+    is_blocked: bool,
+    /// Whether the API server is failing, so that no report can be expected.
+    is_server_failing: bool,
 }
 
 impl Deadline {
@@ -83,28 +122,49 @@ impl Deadline {
             timeout,
             progress: Progress::InProcess,
             deferred_until: None,
-            is_final: false,
+            is_blocked: false,
+            is_server_failing: false,
         }
     }
 
     /// Returns when the attempt gives up, if ever.
     pub(super) fn due(&self) -> Option<Duration> {
         let due = match self.mode {
-            WaitMode::Queue | WaitMode::Short => self.timeout,
-            WaitMode::TryOnce => Some(DECISION_TIMEOUT),
-            WaitMode::Final => Some(REPORT_TIMEOUT),
-            WaitMode::Resume => Some(RESUME_TIMEOUT),
-            WaitMode::Background => None,
+            WaitMode::Long if self.awaits_report() && self.has_claim() => {
+                self.timeout?.saturating_add(CONFIRM_TIMEOUT)
+            }
+            WaitMode::Plain | WaitMode::Long | WaitMode::Short => self.timeout?,
+            WaitMode::TryOnce => DECISION_TIMEOUT,
+            WaitMode::AfterShort => REPORT_TIMEOUT,
+            WaitMode::AfterLong => CONFIRM_TIMEOUT,
+            WaitMode::Resume => RESUME_TIMEOUT,
+            WaitMode::Background => return None,
         };
-        due.max(self.deferred_until)
+        match self.deferred_until {
+            Some(until) if self.awaits_report() => Some(due.max(until)),
+            _ => Some(due),
+        }
+    }
+
+    fn awaits_report(&self) -> bool {
+        !self.is_blocked && !self.is_server_failing
+    }
+
+    fn has_claim(&self) -> bool {
+        matches!(self.progress, Progress::Created { .. })
     }
 
     /// Returns whether the controller's report decides the result, instead of the timeout.
     pub(super) fn depends_on_report(&self) -> bool {
-        matches!(
-            self.mode,
-            WaitMode::Short | WaitMode::TryOnce | WaitMode::Final
-        )
+        matches!(self.mode, WaitMode::Short | WaitMode::TryOnce) || self.mode.is_successor()
+    }
+
+    /// Returns for how long the claim has existed without a report.
+    pub(super) fn unreported_for(&self, now: Duration) -> Option<Duration> {
+        match self.progress {
+            Progress::Created { since } if self.awaits_report() => Some(now.saturating_sub(since)),
+            _ => None,
+        }
     }
 
     /// Records that the attempt is about to create its claim.
@@ -122,42 +182,130 @@ impl Deadline {
         let Progress::Creating { since } = self.progress else {
             return;
         };
-        let mut allowance = RESPONSE_TIMEOUT_MIN;
         if has_claim {
-            self.progress = Progress::Created;
-            allowance = DECISION_TIMEOUT;
+            self.progress = Progress::Created { since: now };
         }
 
-        let is_slow = now.saturating_sub(since) >= SLOW_RESPONSE;
-        let may_expire_first = is_slow && self.timeout.is_some_and(|it| it <= DECISION_TIMEOUT);
-        let needs_report = self.deferred_until.is_some() || may_expire_first;
-        if needs_report && !self.is_final {
+        let latency = now.saturating_sub(since);
+        let allowance = if !has_claim {
+            RESPONSE_TIMEOUT_MIN
+        } else if self.mode == WaitMode::AfterLong {
+            (latency * DECISION_WRITES).clamp(CONFIRM_TIMEOUT, DECISION_TIMEOUT)
+        } else {
+            DECISION_TIMEOUT
+        };
+        let may_expire_first =
+            latency >= SLOW_RESPONSE && self.timeout.is_some_and(|it| it <= DECISION_TIMEOUT);
+        if self.depends_on_report() || may_expire_first {
             self.deferred_until = Some(now + allowance);
         }
     }
 
     /// Records that the request is known to be blocked, so that its timeout can expire.
     pub(super) fn on_blocked(&mut self) {
-        self.is_final = true;
-        self.deferred_until = None;
+        self.is_blocked = true;
     }
 
-    /// Returns what it means that the deadline has expired.
-    pub(super) fn expiry(&self, now: Duration) -> Expiry {
+    /// Records that repeated reads of the claim got no response.
+    pub(super) fn on_server_failing(&mut self) {
+        self.is_server_failing = true;
+    }
+
+    /// Returns what it means that the deadline has expired. `local_wait` is called only if the
+    /// attempt has no report.
+    pub(super) fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
         let was_never_queued = match self.progress {
             Progress::Creating { since } => now.saturating_sub(since) > now / 2,
-            Progress::InProcess | Progress::Created => false,
+            Progress::InProcess | Progress::Created { .. } => false,
         };
-        let is_short = self.timeout.is_some_and(|it| it < REPORT_TIMEOUT);
-        let lacks_report = is_short && self.deferred_until.is_some();
-        if self.mode == WaitMode::TryOnce || lacks_report || was_never_queued {
+        if self.mode == WaitMode::TryOnce || was_never_queued {
             return Expiry::Undecided;
         }
+        if self.is_blocked {
+            return Expiry::TimedOut;
+        }
 
-        if self.mode == WaitMode::Short && self.progress == Progress::InProcess {
-            Expiry::InProcess
-        } else {
-            Expiry::TimedOut
+        let is_in_process = self.progress == Progress::InProcess;
+        match self.mode {
+            WaitMode::Short if is_in_process => Expiry::InProcess,
+            WaitMode::Short | WaitMode::AfterShort if !is_in_process => Expiry::Undecided,
+            WaitMode::Long | WaitMode::AfterLong | WaitMode::AfterShort => match local_wait() {
+                LocalWait::Blocked => Expiry::TimedOut,
+                LocalWait::Shared if is_in_process && self.mode == WaitMode::Long => {
+                    Expiry::InProcess
+                }
+                LocalWait::Shared | LocalWait::Dedicated => Expiry::Unreported,
+            },
+            _ => Expiry::TimedOut,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// How far an attempt gets.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Reached {
+        Process,
+        SilentServer,
+        SilentController,
+        Report,
+    }
+
+    /// Returns the seconds after which a request gives up, and the meaning of that.
+    fn expire(timeout: u32, reached: Reached, local_wait: LocalWait) -> (u64, Expiry) {
+        let timeout = Some(timeout * SECOND);
+        let mut deadline = Deadline::new(WaitMode::first(timeout, true), timeout);
+        if reached != Reached::Process {
+            deadline.on_creating(Duration::ZERO);
+        }
+        if matches!(reached, Reached::SilentController | Reached::Report) {
+            deadline.on_response(true, Duration::ZERO);
+        }
+        if reached == Reached::Report {
+            deadline.on_blocked();
+        }
+        let due = deadline.due().unwrap();
+        (due.as_secs(), deadline.expiry(due, || local_wait))
+    }
+
+    /// The rules of docs/outages.md.
+    #[test]
+    fn only_evidence_makes_an_expiry_a_plain_timeout() {
+        use Expiry::{InProcess, TimedOut, Undecided, Unreported};
+        use LocalWait::{Blocked, Dedicated, Shared};
+        use Reached::{Process, Report, SilentController, SilentServer};
+
+        for (timeout, reached, local_wait, expected) in [
+            (0, SilentController, Dedicated, (15, Undecided)),
+            (2, Report, Dedicated, (2, TimedOut)),
+            (2, SilentController, Dedicated, (15, Undecided)),
+            (2, SilentServer, Dedicated, (5, Undecided)),
+            (2, Process, Shared, (2, InProcess)),
+            (60, Report, Dedicated, (60, TimedOut)),
+            (60, SilentController, Dedicated, (62, Unreported)),
+            (60, SilentController, Blocked, (62, TimedOut)),
+            (60, SilentServer, Dedicated, (60, Undecided)),
+            (60, Process, Blocked, (60, TimedOut)),
+            (60, Process, Shared, (60, InProcess)),
+            (60, Process, Dedicated, (60, Unreported)),
+        ] {
+            let found = expire(timeout, reached, local_wait);
+            assert_eq!(found, expected, "{timeout} s, {reached:?}, {local_wait:?}");
+        }
+    }
+
+    #[test]
+    fn attempt_after_a_long_timeout_waits_longer_only_for_a_slow_server() {
+        for (latency, expected) in [(0, 2), (1, 6), (3, 18)] {
+            let mut deadline = Deadline::new(WaitMode::AfterLong, Some(Duration::ZERO));
+            deadline.on_creating(Duration::ZERO);
+            deadline.on_response(true, latency * SECOND);
+            assert_eq!(deadline.due(), Some(expected * SECOND));
         }
     }
 }

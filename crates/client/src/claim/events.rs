@@ -37,8 +37,10 @@ pub(super) enum Action {
     Fail(AcquireError),
     /// The request cannot be granted in time.
     TimedOut,
-    /// The request is known to be blocked, or the server to be failing.
+    /// The request is known to be blocked.
     Blocked,
+    /// Repeated requests got no response.
+    ServerFailing,
     /// A limit or lock of the waiting claim was deleted.
     Recreate,
     /// Some of the requested limits do not exist.

@@ -150,6 +150,11 @@ impl ClaimLifecycle {
         matches!(self.state, LifecycleState::Waiting { .. })
     }
 
+    /// Returns whether the claim is being created or is pending.
+    fn is_waiting(&self) -> bool {
+        self.is_pending() || matches!(self.state, LifecycleState::Claiming(_))
+    }
+
     /// Returns the latest version of the claim.
     pub(super) fn claim(&self) -> &ClaimVersion {
         &self.claim
@@ -182,8 +187,8 @@ impl ClaimLifecycle {
                 if let Err(error) = &response {
                     self.retry_after = (cx.now, error.pause());
                     // One failure is retried even after a short timeout.
-                    if self.is_unreachable && error.is_outage() {
-                        self.mark_blocked();
+                    if self.is_unreachable && error.is_outage() && self.is_waiting() {
+                        self.actions.push(Action::ServerFailing);
                     }
                 }
                 if let Some(request) = self.in_flight.take()

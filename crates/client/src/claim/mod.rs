@@ -238,6 +238,7 @@ pub(crate) async fn resume(
             ..Plan::default()
         },
         mode: WaitMode::Resume,
+        spent: Duration::ZERO,
         hooks: Hooks::default(),
     };
     let mut caller = Caller::new(&engine, &hold, attempt, reply);

@@ -241,9 +241,7 @@ impl Task {
                     _ => LifecycleEvent::GaveUp,
                 },
                 response = next_response(&mut in_flight) => {
-                    if let Ok(response) = &response {
-                        self.caller.on_response(response);
-                    }
+                    self.caller.on_response(&response);
                     LifecycleEvent::Response(response)
                 }
                 updates = next_update(&mut self.updates), if wants_updates => match updates {
@@ -291,7 +289,13 @@ impl Task {
                 }
                 self.caller.timed_out();
             }
-            Action::Blocked => self.caller.mark_blocked(),
+            Action::Blocked => {
+                if let Some(registration) = &self.registration {
+                    registration.mark_blocked();
+                }
+                self.caller.mark_blocked();
+            }
+            Action::ServerFailing => self.caller.mark_server_failing(),
             Action::Recreate => recreate::spawn(&self.engine, self.caller.plan()),
             Action::LimitsMissing if self.stage.is_some() => self.perform(Action::Recreate),
             Action::LimitsMissing => {

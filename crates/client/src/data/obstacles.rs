@@ -21,6 +21,12 @@ pub struct Obstacles {
     pub ahead: Option<u32>,
     /// Whether a new limit is still counting its holders, so its slots may be free.
     pub(crate) is_recounting: bool,
+    /// Whether the controller has written a reason to the request's claim.
+    pub(crate) is_reported: bool,
+    /// Whether the state of the limits indicates that no controller is running.
+    pub(crate) is_controller_absent: bool,
+    /// Whether the request timed out without evidence that it was blocked.
+    pub(crate) is_undecided: bool,
 }
 
 /// A handle that receives the [`Obstacles`] of a failed request. Pass it to
@@ -46,6 +52,13 @@ impl Explanation {
     /// none.
     pub fn obstacles(&self) -> Obstacles {
         locked(&self.0).clone()
+    }
+
+    /// Returns whether the most recent timeout is no evidence that the slots are in use, because no
+    /// controller responded.
+    #[doc(hidden)]
+    pub fn is_undecided(&self) -> bool {
+        locked(&self.0).is_undecided
     }
 
     pub(crate) fn fill(&self, obstacles: Obstacles) {

@@ -20,6 +20,7 @@ use sluice_api::spec::MAX_SECONDS;
 use sluice_api::status::LockMode;
 
 mod checks;
+mod conflicts;
 
 pub(crate) use checks::whole_seconds;
 use checks::{bad_limit, bad_lock, check_id, invalid, seconds_within, warn_if_rounded};

@@ -125,6 +125,8 @@ pub(crate) struct Engine {
     pub(crate) idle_claims: IdleClaimsFile,
     /// Whether a task is scanning for claims left by dead processes.
     pub(crate) dead_reaper_running: AtomicBool,
+    /// Whether a warning has reported that no controller responds, and none has responded since.
+    pub(crate) has_warned_of_controller: AtomicBool,
     /// Incremented whenever a task, a name or an orphan search is removed.
     changed: watch::Sender<u64>,
     closed: watch::Sender<bool>,
@@ -162,6 +164,7 @@ impl Engine {
             session,
             idle_claims,
             dead_reaper_running: AtomicBool::new(false),
+            has_warned_of_controller: AtomicBool::new(false),
             process: std::process::id(),
             handle: thread.handle,
             watch: Arc::default(),

@@ -17,6 +17,24 @@ pub(super) struct RegistryEntry {
     /// The task's request; `None` for a resumed claim.
     pub(super) plan: Option<Arc<Plan>>,
     pub(super) updates: Arc<watch::Sender<Option<ClaimUpdate>>>,
+    /// Whether the claim has been reported as blocked.
+    is_blocked: bool,
+}
+
+impl RegistryEntry {
+    /// Returns whether this claim proves that a request for `plan` cannot be granted now.
+    fn blocks(&self, plan: &Plan, has_same_name: bool) -> bool {
+        if self.hold.intent() != Intent::Keep {
+            return false;
+        }
+        let is_held = !self.hold.is_waiting();
+        match &self.plan {
+            _ if has_same_name => is_held || self.is_blocked,
+            Some(own) if is_held => own.excludes(plan),
+            Some(own) => self.is_blocked && own.needs_no_more_than(plan),
+            None => false,
+        }
+    }
 }
 
 /// A task's ownership of a claim name, which is freed on drop.
@@ -86,6 +104,7 @@ impl TaskCountGuard {
                             hold: Arc::clone(hold),
                             plan: plan.cloned(),
                             updates: Arc::new(updates),
+                            is_blocked: false,
                         };
                         inner.names.insert(name.to_owned(), entry);
                         let registration = Registration {
@@ -140,6 +159,15 @@ impl Engine {
         })
     }
 
+    /// Returns whether another acquisition of this client holds what `plan` needs, or is blocked
+    /// ahead of it. `hold` is the acquisition of `plan`.
+    pub(crate) fn is_blocked_locally(&self, plan: &Plan, hold: &Arc<HolderState>) -> bool {
+        let inner = self.inner();
+        inner.names.iter().any(|(name, entry)| {
+            !Arc::ptr_eq(&entry.hold, hold) && entry.blocks(plan, name == hold.name())
+        })
+    }
+
     /// Returns this client's claims on the limits and locks of `plan` that are being released.
     pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<HolderState>> {
         let wanted = plan.wanted();
@@ -153,6 +181,15 @@ impl Engine {
         // Sort to keep simulations deterministic.
         competing.sort_by_key(|entry| entry.task);
         competing.iter().map(|it| Arc::clone(&it.hold)).collect()
+    }
+}
+
+impl Registration {
+    /// Records that the claim has been reported as blocked.
+    pub(crate) fn mark_blocked(&self) {
+        if let Some(entry) = self.engine.inner().names.get_mut(&self.name) {
+            entry.is_blocked = true;
+        }
     }
 }
 

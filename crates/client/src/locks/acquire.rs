@@ -5,14 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{Either, select};
+use tokio::sync::MutexGuard;
 
-use super::error::unknown;
+use super::error::read_failed;
 use super::guard::{Guard, Tenure};
 use super::key_holder::KeyHolder;
-use super::{LockError, Locks};
+use super::{Entry, LockError, Locks};
 use crate::claim::Slots;
-use crate::data::{AcquireError, OnDemandLock, TryAcquireError, whole_seconds};
-use crate::store::{ClaimVersion, Retry, Store, StoreError, create_lock, create_on_demand};
+use crate::data::{AcquireError, Explanation, HeldBy, OnDemandLock, Stamp, whole_seconds};
+use crate::store::explain::NO_CONTROLLER;
+use crate::store::{
+    ClaimVersion, DECISION_TIMEOUT, Retry, Store, StoreError, create_lock, create_on_demand,
+};
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 use sluice_api::status::LockMode;
 
@@ -31,19 +35,10 @@ impl Locks {
         let left = || timeout.map(|timeout| self.remaining(started, timeout));
         let retry = || Retry::within(left());
         let entry = self.entry(&key_holder.id);
-        // Another thread may be acquiring the lock for the same holder.
-        let guard = match left() {
-            None => Some(entry.lock().await),
-            Some(left) if left.is_zero() => entry.try_lock().ok(),
-            Some(left) => {
-                let timer = Box::pin(self.client.engine().sleep(left));
-                match select(Box::pin(entry.lock()), timer).await {
-                    Either::Left((guard, _)) => Some(guard),
-                    Either::Right(_) => None,
-                }
-            }
-        };
-        let Some(mut guard) = guard else {
+        let Some(mut guard) = self
+            .lock_entry(&entry, key_holder, started, timeout)
+            .await?
+        else {
             return Ok(false);
         };
         if let Some(held) = guard.as_ref().filter(|it| it.check().is_ok()) {
@@ -77,7 +72,7 @@ impl Locks {
                 // The same holder is waiting for the lock in another process, with different
                 // timeouts.
                 Err(AcquireError::IdConflict { .. }) => {
-                    if left().is_some_and(|left| left.is_zero()) {
+                    if self.is_busy(key_holder, started, timeout).await? {
                         return Ok(false);
                     }
                     self.client.engine().sleep(RETRY_INTERVAL).await;
@@ -96,7 +91,67 @@ impl Locks {
         }
     }
 
-    /// Requests the lock.
+    /// Waits while another thread is acquiring the lock for the same holder. Returns `None` if the
+    /// lock is busy when the timeout has expired.
+    async fn lock_entry<'a>(
+        &self,
+        entry: &'a Entry,
+        key_holder: &KeyHolder<'_>,
+        started: Stamp,
+        timeout: Option<Duration>,
+    ) -> Result<Option<MutexGuard<'a, Option<Guard>>>, LockError> {
+        let Some(timeout) = timeout else {
+            return Ok(Some(entry.lock().await));
+        };
+        let mut delay = self.remaining(started, timeout);
+        loop {
+            let timer = Box::pin(self.client.engine().sleep(delay));
+            if let Either::Left((guard, _)) = select(Box::pin(entry.lock()), timer).await {
+                return Ok(Some(guard));
+            }
+            if self.is_busy(key_holder, started, Some(timeout)).await? {
+                return Ok(None);
+            }
+            delay = RETRY_INTERVAL;
+        }
+    }
+
+    /// Returns whether a call that is waiting for another acquisition by its holder has timed out on
+    /// a busy lock. Fails if the controller has had time to decide, and there is no such evidence.
+    async fn is_busy(
+        &self,
+        key_holder: &KeyHolder<'_>,
+        started: Stamp,
+        timeout: Option<Duration>,
+    ) -> Result<bool, LockError> {
+        if timeout.is_none_or(|it| !self.remaining(started, it).is_zero()) {
+            return Ok(false);
+        }
+
+        let id = key_holder.id.clone();
+        let claim = self.call_store(Retry::SHORT, |store| async move { store.get(&id).await });
+        let claim = claim.await;
+        let claim = claim.map_err(|error| read_failed(key_holder.key, error))?;
+        if claim.is_some_and(|it| !it.is_held() && !it.status.reason.is_empty()) {
+            return Ok(true);
+        }
+
+        // The controller writes that reason with a delay.
+        let is_other = |held_by: &HeldBy| held_by.claim.as_ref() != Some(&key_holder.id);
+        if let Ok(lock) = self.read_lock(key_holder.key, Retry::SHORT).await
+            && (lock.holders.iter().any(is_other) || !lock.idle.is_empty())
+        {
+            return Ok(true);
+        }
+
+        if self.remaining(started, DECISION_TIMEOUT).is_zero() {
+            let error = AcquireError::Unavailable(NO_CONTROLLER.to_owned());
+            return Err(key_holder.failed(error));
+        }
+        Ok(false)
+    }
+
+    /// Requests the lock. A timeout means that it is busy.
     async fn request_lock(
         &self,
         key_holder: &KeyHolder<'_>,
@@ -126,18 +181,21 @@ impl Locks {
             let seconds = whole_seconds(hold).unsigned_abs();
             request = request.max_hold(Duration::from_secs(seconds.into()));
         }
-        match timeout {
-            None => request.no_timeout().acquire().await,
-            Some(Duration::ZERO) => match request.try_acquire().await {
-                Ok(slots) => Ok(slots),
-                Err(TryAcquireError::Full { request, detail }) => Err(AcquireError::Timeout {
-                    request,
-                    waited: Duration::ZERO,
-                    detail,
-                }),
-                Err(TryAcquireError::Acquire(error)) => Err(error),
-            },
-            Some(timeout) => request.timeout(timeout).acquire().await,
+
+        let Some(timeout) = timeout else {
+            return request.no_timeout().acquire().await;
+        };
+        let explanation = Explanation::default();
+        match request
+            .timeout(timeout)
+            .explain(&explanation)
+            .acquire()
+            .await
+        {
+            Err(error @ AcquireError::Timeout { .. }) if explanation.is_undecided() => {
+                Err(AcquireError::Unavailable(error.to_string()))
+            }
+            result => result,
         }
     }
 
@@ -186,7 +244,7 @@ impl Locks {
                  all processes of a holder as the same user"
                 ))))
             }
-            Err(error) => Err(unknown(key_holder.key, error)),
+            Err(error) => Err(read_failed(key_holder.key, error)),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Lock manager errors.
 
 use crate::data::{AcquireError, WouldDeadlock};
+use crate::store::StoreError;
 
 /// An error returned by a [`LockManager`](crate::LockManager).
 ///
@@ -71,5 +72,16 @@ pub(super) fn unknown(key: &str, detail: impl ToString) -> LockError {
     LockError::Unknown {
         key: key.to_owned(),
         detail: detail.to_string(),
+    }
+}
+
+/// Converts the error of a request about this key. Only an outage leaves the cause open.
+pub(super) fn read_failed(key: &str, error: StoreError) -> LockError {
+    match error.clone().for_request("failed to read its state") {
+        AcquireError::Unavailable(_) => unknown(key, error),
+        error => LockError::Acquire {
+            key: key.to_owned(),
+            error,
+        },
     }
 }

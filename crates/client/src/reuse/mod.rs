@@ -430,7 +430,7 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
     }
 }
 
-/// Waits until a short timeout has left a pool without waiters.
+/// Waits until an expired timeout has left a pool without waiters.
 async fn abandoned(cache: &ReuseCache, pool: &str) {
     loop {
         cache.withdraw_orders.notified().await;

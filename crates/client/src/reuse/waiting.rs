@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::claim_pool::LONG_WAIT;
 use super::{ReuseCache, ReusedClaim};
-use crate::claim::{Attempt, Caller, PendingAcquire, REPORT_TIMEOUT, launch};
+use crate::claim::{Attempt, Caller, PendingAcquire, launch};
 use crate::data::AcquireError;
 use crate::engine::TaskCountGuard;
 use crate::hold::{HolderState, Intent};
@@ -88,13 +88,9 @@ impl Waiting {
     fn leave(&self) -> bool {
         let mut pools = self.cache.pools();
         let has_left = pools.leave(&self.pool, self.ticket);
-        // A short timeout is followed by a try-once claim, which the pool's own order would block.
-        let is_short = self
-            .caller
-            .plan()
-            .timeout
-            .is_some_and(|it| it < REPORT_TIMEOUT);
-        if has_left && is_short && !pools.has_waiters(&self.pool) {
+        // A try-once claim follows, which the pool's own order would block.
+        let tries_again = self.caller.has_expired_in_process();
+        if has_left && tries_again && !pools.has_waiters(&self.pool) {
             self.cache.withdraw_orders.notify_waiters();
         }
         has_left

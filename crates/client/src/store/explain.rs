@@ -23,7 +23,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Placeholder name to read if there is no claim yet. An empty name would list all claims.
 pub(crate) const NO_CLAIM: &str = "none";
-const COUNTED_WITHIN: Duration = Duration::from_millis(sluice_core::bounds::COUNTED_WITHIN.0);
+/// Time within which a running controller counts a request in the status of its limit.
+pub(crate) const COUNTED_WITHIN: Duration =
+    Duration::from_millis(sluice_core::bounds::COUNTED_WITHIN.0);
 /// Time within which a running controller grants free slots.
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);
 /// Message fragment for when no controller is running.
@@ -85,7 +87,12 @@ pub(crate) async fn explain(
         .as_ref()
         .is_some_and(|it| it.reason == Reason::LimitNotCounted)
         && state.limits.iter().any(has_no_holders);
+    let has_paused_names = state.names.iter().any(|it| it.paused().is_some());
     let obstacles = Obstacles {
+        is_reported: reported.is_some(),
+        is_controller_absent: reported.is_none()
+            && is_controller_absent(waited, &state.limits, has_paused_names),
+        is_undecided: false,
         limits: state.limits,
         ahead: reported.and_then(|reported| reported.ahead),
         is_recounting,
@@ -213,7 +220,15 @@ pub(crate) async fn check_responds(
     match tokio::time::timeout(timeout, response).await {
         Ok(Err(StoreError::Unknown(why) | StoreError::Unavailable { why, .. })) => Err(why),
         Ok(_) => Ok(()),
-        Err(_) => Err("request timed out".to_owned()),
+        Err(_) => Err(no_response(store)),
+    }
+}
+
+/// Returns the cause for a request that timed out.
+pub(crate) fn no_response(store: &dyn Store) -> String {
+    match store.server() {
+        Some(server) => format!("request to {server} timed out"),
+        None => "request timed out".to_owned(),
     }
 }
 

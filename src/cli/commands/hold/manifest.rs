@@ -12,6 +12,7 @@ use crate::cli::exit;
 use crate::client::convert::claim_mentions;
 use crate::client::store::ClaimVersion;
 use crate::ledger::Micros;
+use crate::ledger::bounds::SHORT_TIMEOUT_MAX;
 
 /// The characters that Kubernetes uses in generated names.
 const NAME_ALPHABET: &str = "bcdfghjklmnpqrstvwxz2456789";
@@ -26,6 +27,12 @@ pub(super) fn random_name() -> String {
     format!("hold-{}", suffix.collect::<String>())
 }
 
+/// Returns the request's timeout if it is so short that only the controller's report may end the wait.
+pub(super) fn short_timeout(request: &ValidatedRequest) -> Option<Duration> {
+    let short = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
+    request.timeout.filter(|it| *it < short)
+}
+
 /// Builds the spec of a hold that ends at `now`.
 pub(super) fn spec(
     request: &ValidatedRequest,
@@ -36,8 +43,8 @@ pub(super) fn spec(
     let mut spec = SlotClaimSpec {
         holder: request.holder.clone(),
         priority: request.priority,
-        // Other timeouts apply to this command only, because a later one may resume the wait.
-        timeout_seconds: (request.timeout == Some(Duration::ZERO)).then_some(0),
+        // A long timeout applies to this command only, because a later one may resume the wait.
+        timeout_seconds: short_timeout(request).map(|it| it.as_secs_f64().ceil() as i32),
         lease_duration_seconds: Some(MAX_HOLD_SECONDS),
         only_latest: request.only_latest.clone(),
         user,

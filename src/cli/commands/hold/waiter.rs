@@ -62,6 +62,8 @@ pub(super) struct Waiter<'a> {
     origin: Cell<Origin>,
     /// The time before which the timeout does not apply, because the slots may be free.
     undecided_until: watch::Sender<Instant>,
+    /// Whether the controller has reported the claim as blocked.
+    is_blocked: Cell<bool>,
     /// The controller's explanation, if the claim is waiting for something other than capacity.
     reported: RefCell<Option<String>>,
 }
@@ -77,6 +79,7 @@ impl<'a> Waiter<'a> {
             session: RefCell::default(),
             origin: Cell::new(Origin::Created),
             undecided_until: watch::Sender::new(Instant::now()),
+            is_blocked: Cell::new(false),
             reported: RefCell::default(),
         }
     }
@@ -187,8 +190,9 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Returns `true` if this command joined a claim that has since been released. The controller
-    /// deletes a released claim immediately, so a missing or replaced claim counts as released.
+    /// Returns `true` if this command joined a claim that has since been released, or reached the
+    /// timeout of the command that created it. The controller deletes a released claim immediately,
+    /// so a missing or replaced claim counts as released.
     async fn is_joined_claim_released(&self, claims: &Claims) -> bool {
         if self.origin.get() != Origin::Joined {
             return false;
@@ -197,7 +201,9 @@ impl<'a> Waiter<'a> {
             return false;
         };
         let joined = claim.filter(|it| self.session.borrow().as_ref() == Some(&it.spec.session));
-        joined.is_none_or(|it| it.spec.release || it.deleting)
+        joined.is_none_or(|it| {
+            it.spec.release || it.deleting || it.status.phase == ClaimPhase::TimedOut
+        })
     }
 
     /// Explains in one line why the claim is still waiting.
@@ -233,7 +239,10 @@ impl<'a> Waiter<'a> {
 
             let sent = Instant::now();
             let claim = self.enqueue(claims, request).await?;
-            self.defer_timeout((sent.elapsed() * DECISION_WRITES).min(DECISION_TIMEOUT));
+            self.defer_timeout(match manifest::short_timeout(request) {
+                Some(_) => DECISION_TIMEOUT,
+                None => (sent.elapsed() * DECISION_WRITES).min(DECISION_TIMEOUT),
+            });
 
             let Some(claim) = self.decided(claims, request, claim).await? else {
                 continue;
@@ -309,6 +318,7 @@ impl<'a> Waiter<'a> {
         }
         let report = |read: Result<&ClaimVersion, &StoreError>| {
             if read.is_ok_and(|claim| !claim.status.reason.is_empty()) {
+                self.is_blocked.set(true);
                 self.defer_timeout(Duration::ZERO);
             }
             let message = match read.map(|it| &it.status) {
@@ -385,11 +395,15 @@ impl<'a> Waiter<'a> {
         waited: Duration,
     ) -> CliError {
         let probe = Retry::IMMEDIATE.send(&claims.store, || claims.store.get(&self.name));
-        if probe.await.is_err_and(|error| error.is_outage()) {
-            let message = format!("failed to hold {request}: the API server is not responding");
+        if let Err(error) = probe.await
+            && error.is_outage()
+        {
+            let message =
+                format!("failed to hold {request}: the API server is not responding: {error}");
             return with_exit_code(exit::FAILED, message);
         }
-        if request.timeout == Some(Duration::ZERO) && waited >= DECISION_TIMEOUT {
+        let needed_report = manifest::short_timeout(request).is_some() && !self.is_blocked.get();
+        if needed_report && waited >= DECISION_TIMEOUT {
             let message = format!(
                 "failed to hold {request}: no controller is responding; run `sluice check`"
             );

@@ -1,0 +1,81 @@
+//! What one request's state proves about another request of the same client.
+
+use sluice_api::claim::{ClaimKind, ClaimLock, ClaimSlots};
+use sluice_api::status::LockMode;
+
+use super::Plan;
+
+impl Plan {
+    /// Returns whether `other` must wait while this request is held: for a lock, or for the refill
+    /// of this allotment.
+    pub(crate) fn excludes(&self, other: &Self) -> bool {
+        let conflicts = |own: &ClaimLock| {
+            let mut locks = other.spec.locks.iter();
+            locks.any(|it| it.lock == own.lock && it.mode.max(own.mode) == LockMode::Exclusive)
+        };
+        let serves = |own: &ClaimSlots| other.slots_of(own).is_some();
+        let serves_takes = self.is_allotment() && other.spec.kind == ClaimKind::RateLimit;
+        self.spec.locks.iter().any(conflicts) || serves_takes && self.spec.slots.iter().any(serves)
+    }
+
+    /// Returns whether `other` is blocked whenever this request is.
+    pub(crate) fn needs_no_more_than(&self, other: &Self) -> bool {
+        let has_lock = |own: &ClaimLock| {
+            let mut locks = other.spec.locks.iter();
+            locks.any(|it| it.lock == own.lock && it.mode >= own.mode)
+        };
+        let has_slots = |own: &ClaimSlots| {
+            let slots = other.slots_of(own);
+            slots.is_some_and(|slots| slots >= own.slots || self.is_allotment())
+        };
+        self.spec.locks.iter().all(has_lock) && self.spec.slots.iter().all(has_slots)
+    }
+
+    fn is_allotment(&self) -> bool {
+        self.spec.kind == ClaimKind::RateLimit && self.spec.reusable
+    }
+
+    /// Returns the slots that this request needs of the limit in `entry`.
+    fn slots_of(&self, entry: &ClaimSlots) -> Option<i32> {
+        let mut own = self.spec.slots.iter();
+        let found = own.find(|it| it.limit == entry.limit && it.worker == entry.worker)?;
+        Some(found.slots)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::{Draft, limit_entries, lock_entries};
+
+    /// Parses `lock KEY` or a list of limits.
+    fn plan(text: &str) -> Plan {
+        let mut draft = Draft::default();
+        match text.strip_prefix("lock ") {
+            Some(lock) => draft.locks = lock_entries(lock.to_owned(), LockMode::Exclusive),
+            None => draft.slots = limit_entries(text.to_owned(), 1),
+        }
+        draft.plan().unwrap().unwrap()
+    }
+
+    #[test]
+    fn only_certain_conflicts_count_as_evidence() {
+        // The first request, the second, and whether the first blocks it when held and when blocked.
+        for (first, second, when_held, when_blocked) in [
+            ("lock a", "lock a", true, true),
+            ("lock a", "lock b", false, false),
+            ("lock a", "lock a:shared", true, false),
+            ("lock a:shared", "lock a", true, true),
+            ("lock a:shared", "lock a:shared", false, true),
+            ("gpu", "gpu=2,db", false, true),
+            ("gpu=2", "gpu", false, false),
+            ("gpu,db", "gpu", false, false),
+        ] {
+            let found = (
+                plan(first).excludes(&plan(second)),
+                plan(first).needs_no_more_than(&plan(second)),
+            );
+            assert_eq!(found, (when_held, when_blocked), "{first}, {second}");
+        }
+    }
+}
