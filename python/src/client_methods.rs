@@ -9,8 +9,8 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice_api::LockSpec;
 use sluice_api::key::QualifiedKey;
-use sluice_client::store::{Store as _, StoreError, Wanted};
-use sluice_client::{self as client, ClaimRef, Embedded, EmbeddedError, Limits};
+use sluice_client::store::{Lookup, Store as _, StoreError, Wanted};
+use sluice_client::{self as client, ClaimRef, Embedded, EmbeddedError, Limits, LookupKind};
 
 use crate::client::Client;
 use crate::connection::close;
@@ -34,6 +34,14 @@ use crate::wait::wait;
 /// Validates the key of a limit whose operation reports no result.
 fn check_key(py: Python<'_>, key: &str) -> PyResult<()> {
     QualifiedKey::check(key).map_err(|why| exception(py, "Denied", format!("limit {key:?}: {why}")))
+}
+
+/// Returns the `Limit` that was read, or Python's `None` if it does not exist.
+fn limit_or_error(py: Python<'_>, lookup: Lookup) -> PyResult<Py<PyAny>> {
+    match lookup.error {
+        Some(error) => Err(acquire_error(py, error.into())),
+        None => to_py_limit(py, lookup.status),
+    }
 }
 
 #[pymethods]
@@ -191,15 +199,14 @@ impl Client {
     /// Reads the state of limits, or of locks if `locks` is set.
     fn _look(&self, py: Python<'_>, keys: Vec<String>, locks: bool) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;
-        let found = async move {
-            if locks {
-                client.look_lock_keys(keys).await
-            } else {
-                client.look(keys).await
-            }
+        let kind = if locks {
+            LookupKind::LockKey
+        } else {
+            LookupKind::Limit
         };
+        let found = async move { client.look_up(kind, keys).await };
         Ok(pending(found, |py, found| {
-            let found = found.into_iter().map(|status| to_py_limit(py, status));
+            let found = found.into_iter().map(|lookup| limit_or_error(py, lookup));
             let found = found.collect::<PyResult<Vec<_>>>()?;
             Ok(PyTuple::new(py, found)?.into_any().unbind())
         }))
@@ -210,7 +217,7 @@ impl Client {
     fn _find(&self, py: Python<'_>, key: String) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;
         let found = async move { find(&client, &key).await };
-        Ok(pending(found, to_py_limit))
+        Ok(pending(found, limit_or_error))
     }
 
     /// Resumes slots from the string that `Slots.detach` returned.

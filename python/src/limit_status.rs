@@ -2,48 +2,40 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use sluice_api::key::QualifiedKey;
-use sluice_client::store::LimitStatus;
-use sluice_client::{Client, OnDemandLock};
+use sluice_client::store::{LimitStatus, Lookup};
+use sluice_client::{AcquireError, Client, LookupKind, OnDemandLock};
 
-use crate::exception::exception;
-
-/// Returns the status of the limit with this key, or else of the lock with this key or name.
-pub(crate) async fn find(client: &Client, key: &str) -> LimitStatus {
-    let lock = async |key: &str| client.look_locks(key).await.pop().unwrap_or_default();
+/// Reads the limit with this key, or else the lock with this key or name.
+pub(crate) async fn find(client: &Client, key: &str) -> Lookup {
+    let read = async |kind, key: &str| {
+        let mut lookups = client.look_up(kind, vec![key.to_owned()]).await;
+        lookups.pop().unwrap_or_default()
+    };
     if let Some(key) = key.strip_prefix("lock/") {
-        return lock(key).await;
+        return read(LookupKind::Lock, key).await;
     }
-    let limit = client.look(key).await.pop().unwrap_or_default();
+
+    let limit = read(LookupKind::Limit, key).await;
     // As the key of a limit, a hashed name is invalid or in a namespace that may be unreadable.
     let may_be_name = OnDemandLock::new(key).hashed_key().is_some();
-    if limit.found.is_some() || !(limit.missing || may_be_name) {
+    if limit.status.found.is_some() || !(limit.status.missing || may_be_name) {
         return limit;
     }
-    let lock = lock(key).await;
-    if limit.missing || lock.found.is_some() {
+
+    let lock = read(LookupKind::Lock, key).await;
+    let is_invalid = matches!(limit.error, Some(AcquireError::Invalid(_)));
+    if limit.status.missing || lock.status.found.is_some() || is_invalid && lock.error.is_some() {
         lock
     } else {
         limit
     }
 }
 
-/// Returns the `Limit` for a status, or Python's `None` if the limit does not exist.
+/// Returns the `Limit` for a status, or Python's `None` if it has no state.
 pub(crate) fn to_py_limit(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
     let key = status.key().to_owned();
     let Some(found) = status.found else {
-        if status.missing {
-            return Ok(py.None());
-        }
-        if let Err(why) = QualifiedKey::check(&key) {
-            let why = format!("{}: {why}", status.what);
-            return Err(exception(py, "Denied", why));
-        }
-        let why = format!(
-            "failed to read {}: permission denied, or the server is not responding",
-            status.what
-        );
-        return Err(exception(py, "Unavailable", why));
+        return Ok(py.None());
     };
     let holders = found.holders.iter().map(|held_by| match &held_by.holder {
         none if none.is_empty() => held_by.who.clone(),

@@ -61,9 +61,15 @@ fn not_found_hint(status: &Status) -> &'static str {
     }
 }
 
-/// Formats an error and its sources, skipping duplicates.
+/// Formats an error and its sources, skipping duplicates. An error that already names its root
+/// cause needs none of them.
 fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
+    let root = std::iter::successors(error.source(), |it| (*it).source()).last();
+    if root.is_some_and(|root| text.contains(&root.to_string())) {
+        return text;
+    }
+
     let mut cause = error.source();
     while let Some(error) = cause {
         let message = error.to_string();

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use crate::key::{is_segment, is_subdomain, quoted};
+use crate::key::{BadKey, Key, QualifiedKey, is_segment, is_subdomain, quoted};
 
 /// The maximum length of a label value, and of a label key without its prefix.
 pub const MAX_LABEL_LENGTH: usize = 63;
@@ -79,6 +79,28 @@ pub fn with_names(text: &str) -> String {
         let (word, rest) = part.split_at(word.len());
         done + ":" + &name(word) + rest
     })
+}
+
+/// Parses the key of a limit as a client writes it: its last segment may be any worker name.
+#[doc(hidden)]
+pub fn parse_key(text: &str) -> Result<QualifiedKey, BadKey> {
+    QualifiedKey::parse(&with_segments(text))
+}
+
+/// Returns advice for a missing limit whose key has a mapped segment, which only a family can serve.
+/// `key` has no namespace.
+#[doc(hidden)]
+pub fn advice_without_family(key: &str) -> Option<String> {
+    let (family, mapped) = key.rsplit_once(':')?;
+    let worker = name(mapped);
+    if worker == mapped {
+        return None;
+    }
+    let closest = Key::like(&format!("{family}:{worker}"))?;
+    Some(format!(
+        "{worker} is valid only as the name of a worker, and {family} is not a per-worker limit; \
+         did you mean {closest}?"
+    ))
 }
 
 /// Replaces the worker name that ends each key in a list such as `gpu:GPU_small=2, db` with its

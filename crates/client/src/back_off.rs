@@ -108,6 +108,7 @@ impl Client {
             holder: Some("back-off".to_owned()),
             ..Draft::default()
         };
+        let mut has_warned = false;
         loop {
             match Request::new(self.clone(), draft.clone()).acquire().await {
                 Ok(slots) => match slots.lost().await {
@@ -116,7 +117,15 @@ impl Client {
                     loss => return Err(loss.to_string()),
                 },
                 Err(AcquireError::Closed) => return Ok(()),
-                Err(AcquireError::Unavailable(_)) => {}
+                Err(error @ AcquireError::Unavailable(_)) => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        warn!(
+                            target: "sluice::client",
+                            "back_off: failed to suspend limit {}: {error}; only this client's requests wait \
+                             until a retry succeeds", quoted(key)
+                        );
+                    }
+                }
                 Err(error) => return Err(error.problem()),
             }
             tokio::time::sleep(RETRY_DELAY).await;

@@ -3,11 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::data::{Draft, Health, Keys, LimitStatus, Pod, SeededBug, Wanted, resolved_key};
+use crate::data::{Draft, Health, Pod, SeededBug, Wanted, resolved_key};
 use crate::engine::{DrainReport, Engine};
 use crate::reuse::{BackOffs, RateDebt, ReuseCache};
-use crate::store::{Pace, Store, explain, find_lock};
-use sluice_api::worker::with_segments;
+use crate::store::{Pace, Store, explain};
 use tokio::sync::Notify;
 
 /// A handle for acquiring slots and locks.
@@ -109,66 +108,6 @@ impl Client {
     pub fn after_fork(&self) {
         self.engine().claim_names.abandon();
         self.engine().idle_claims.abandon();
-    }
-
-    /// Returns the status of the given limits: slots in use, holders and the number of waiting
-    /// requests.
-    ///
-    /// This is a read-only query and acquires nothing. The first few holders include their
-    /// descriptions, if the caller has permission to read them.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
-    /// let slots = client.concurrency("matlab").acquire().await?;
-    /// for limit in client.look(["matlab", "no-such-limit"]).await {
-    ///     match limit.found {
-    ///         Some(found) => println!("{}: {} of {:?} held", limit.what, found.held, found.slots),
-    ///         None => println!("{}: missing {}", limit.what, limit.missing),
-    ///     }
-    /// }
-    /// # let found = client.look("matlab").await.remove(0).found.unwrap_or_default();
-    /// # assert_eq!((found.held, found.slots), (1, Some(2)));
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn look(&self, keys: impl Keys) -> Vec<LimitStatus> {
-        let keys = keys
-            .keys()
-            .into_iter()
-            .map(|key| with_segments(&key).into_owned());
-        self.statuses(false, keys.collect()).await
-    }
-
-    /// Like [`Client::look`], for locks.
-    ///
-    /// A string that is not the key of a readable lock is tried as the name of an
-    /// [`OnDemandLock`](crate::OnDemandLock). If both locks exist, the key wins, and a warning is
-    /// logged.
-    pub async fn look_locks(&self, keys: impl Keys) -> Vec<LimitStatus> {
-        let keys = keys.keys();
-        let query = |store: Arc<dyn Store>| async move {
-            let reads = keys.iter().map(|it| find_lock(store.as_ref(), it));
-            futures::future::join_all(reads).await
-        };
-        self.engine().call_store(query).await.unwrap_or_default()
-    }
-
-    /// Like [`Client::look_locks`], but never treats a key as a name.
-    #[doc(hidden)]
-    pub async fn look_lock_keys(&self, keys: impl Keys) -> Vec<LimitStatus> {
-        self.statuses(true, keys.keys()).await
-    }
-
-    async fn statuses(&self, lock: bool, keys: Vec<String>) -> Vec<LimitStatus> {
-        let wanted = keys.into_iter().map(|key| Wanted { lock, key });
-        let wanted: Vec<Wanted> = wanted.collect();
-        let query =
-            |store: Arc<dyn Store>| async move { explain::statuses(store.as_ref(), &wanted).await };
-        self.engine().call_store(query).await.unwrap_or_default()
     }
 
     /// Returns the outage during which requests with

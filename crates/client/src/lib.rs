@@ -43,7 +43,7 @@
 //
 // acquire, request, rate, rate_charge          the request API
 // builder, drain, worker, scope, locks, wait,  the rest of the public API
-// back_off
+// back_off, look
 // client               the `Client` handle
 // reuse                claim pooling and rate allotments
 // claim                claim tasks and the `Slots` guard
@@ -73,6 +73,7 @@ mod engine;
 mod fail_open;
 mod hold;
 mod locks;
+mod look;
 mod rate;
 mod rate_charge;
 mod request;
@@ -119,6 +120,8 @@ pub use embedded::{Embedded, EmbeddedError, Limits};
 pub use engine::{DrainReport, LockedName};
 pub use hold::{Event, EventKind};
 pub use locks::{LockError, LockManager, Locks};
+#[doc(hidden)]
+pub use look::LookupKind;
 pub use rate::RateLimit;
 pub use request::{LimitTemplate, Request};
 pub use scope::Scope;

@@ -161,6 +161,8 @@ pub fn outcome(error: kube::Error) -> (Outcome, String) {
 pub(super) fn classify(error: &kube::Error) -> (Outcome, String) {
     let status = match error {
         kube::Error::Api(status) => status,
+        // kube's wrapper adds only its own name.
+        kube::Error::Service(cause) => return (Outcome::Unknown, cause.to_string()),
         other => return (Outcome::Unknown, other.to_string()),
     };
     let outcome = match status.code {

@@ -14,12 +14,12 @@ use super::apiserver::get_opt;
 use super::requests::store_error;
 use crate::convert::limit_spec;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
-use crate::store::{NameStatus, Retryable as _, StoreError};
+use crate::store::{NameStatus, StoreError};
 
 /// Maximum number of holders to read from a status.
 const HOLDERS_MAX: usize = 100;
 
-/// Reads the state of a limit or lock, if the caller has permission.
+/// Reads the state of a limit or lock. An invalid key leaves it unknown.
 pub(crate) async fn status(
     client: &Client,
     own_namespace: &str,
@@ -63,13 +63,8 @@ pub(crate) async fn status(
             })
         })
     };
-    match read {
-        Ok(None) => status.missing = true,
-        Ok(found) => status.found = found,
-        Err(error) if error.is_transient() => return Err(store_error(&error, false)),
-        // The object is unreadable (typically permission denied), so leave its state unknown.
-        Err(_) => {}
-    }
+    status.found = read.map_err(|error| store_error(&error, false))?;
+    status.missing = status.found.is_none();
     Ok((status, names))
 }
 

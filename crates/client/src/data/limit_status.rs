@@ -2,6 +2,8 @@
 
 use sluice_api::Decay;
 
+use super::AcquireError;
+
 /// A limit or lock that a request refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Wanted {
@@ -36,6 +38,15 @@ impl LimitStatus {
     pub fn key(&self) -> &str {
         self.what.split_once(' ').map_or("", |(_, key)| key)
     }
+}
+
+/// The result of reading a limit or lock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lookup {
+    /// The state, as far as it is known.
+    pub status: LimitStatus,
+    /// Why the state is unknown.
+    pub error: Option<AcquireError>,
 }
 
 /// The observed state of a limit or lock.

@@ -28,7 +28,7 @@ use crate::store::{ClaimVersion, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
-use error::unknown;
+use error::read_failed;
 use guard::Guard;
 use key_holder::KeyHolder;
 use shared::SharedClaim;
@@ -235,7 +235,7 @@ impl Locks {
         let found = self
             .call_store(retry, |store| async move { store.get(&id).await })
             .await;
-        let found = found.map_err(|error| unknown(key_holder.key, error))?;
+        let found = found.map_err(|error| read_failed(key_holder.key, error))?;
         Ok(found.filter(ClaimVersion::is_held))
     }
 

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use super::error::unknown;
+use super::error::{read_failed, unknown};
 use super::guard::Guard;
 use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
 use crate::claim::Slots;
-use crate::data::{Found, HeldBy, Loss, ReleaseError, Wanted};
+use crate::data::{AcquireError, Found, HeldBy, Loss, ReleaseError, Wanted};
 use crate::store::{Retry, StoreError, explain};
 
 /// How long a release waits for the lock's status to reflect it, which takes up to three writes.
@@ -53,7 +53,7 @@ impl Locks {
         let released = self.call_store(Retry::DEFAULT, |_| async move { claim.release().await });
         released
             .await
-            .map_err(|error| unknown(key_holder.key, error))?;
+            .map_err(|error| read_failed(key_holder.key, error))?;
         Ok(tokens.unwrap_or_default())
     }
 
@@ -74,23 +74,25 @@ impl Locks {
             Ok(_) | Err(StoreError::NotFound(_)) => {
                 Ok(claim.status.grants.iter().map(|it| it.token).collect())
             }
-            Err(error) => Err(unknown(key_holder.key, error)),
+            Err(error) => Err(read_failed(key_holder.key, error)),
         }
     }
 
     /// Returns a [`LockError::NotHolder`] that names the current holder, if known.
     async fn not_holder(&self, key_holder: &KeyHolder<'_>, detail: &str) -> LockError {
-        match self
-            .held_by(key_holder.key, Retry::SHORT)
-            .await
-            .ok()
-            .flatten()
-        {
-            Some(held_by) => key_holder.not_holder(
+        match self.held_by(key_holder.key, Retry::SHORT).await {
+            Ok(Some(held_by)) => key_holder.not_holder(
                 &format!("{detail}; the current holder is {held_by}"),
                 Some(held_by.who),
             ),
-            None => key_holder.not_holder(detail, None),
+            // Sluice is not installed.
+            Err(
+                error @ LockError::Acquire {
+                    error: AcquireError::Missing { .. },
+                    ..
+                },
+            ) => error,
+            Ok(None) | Err(_) => key_holder.not_holder(detail, None),
         }
     }
 
@@ -108,7 +110,7 @@ impl Locks {
             explain::load_description(store.as_ref(), &mut held_by, Retry::SHORT).await;
             Ok(Some(held_by))
         });
-        described.await.map_err(|error| unknown(key, error))
+        described.await.map_err(|error| read_failed(key, error))
     }
 
     /// Waits until none of these tokens is held.
@@ -143,11 +145,11 @@ impl Locks {
             retry,
             |store| async move { store.read_limit(&wanted).await },
         );
-        let (status, _) = read.await.map_err(|error| unknown(key, error))?;
+        let (status, _) = read.await.map_err(|error| read_failed(key, error))?;
         if status.missing {
             return Ok(Found::default());
         }
-        let cause = "permission denied; check that this account has get permission on locks";
+        let cause = "the store did not return it";
         status.found.ok_or_else(|| unknown(key, cause))
     }
 }

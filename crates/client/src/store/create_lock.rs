@@ -4,7 +4,7 @@ use futures::future::join_all;
 use sluice_api::key::quoted;
 use sluice_api::lock::LockSpec;
 
-use super::{Retry, Store, StoreError, probe_lock};
+use super::{Retry, Retryable as _, Store, StoreError, probe_lock};
 use crate::data::{AcquireError, LimitStatus, OnDemandLock, Wanted, advice};
 
 /// Creates a lock, and succeeds if it already exists.
@@ -99,6 +99,10 @@ async fn status(store: &dyn Store, key: &str, retry: Retry) -> Result<LimitStatu
         lock: true,
         key: key.to_owned(),
     };
-    let (status, _) = retry.send(store, || store.read_limit(&wanted)).await?;
-    Ok(status)
+    match retry.send(store, || store.read_limit(&wanted)).await {
+        Ok((status, _)) => Ok(status),
+        Err(error) if error.is_transient() => Err(error),
+        // Creating or acquiring a lock needs no permission to read it.
+        Err(_) => Ok(LimitStatus::of(&wanted)),
+    }
 }

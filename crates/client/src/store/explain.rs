@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{NameStatus, Retry, Store, StoreError};
-use crate::data::{Found, Health, HeldBy, LimitStatus, Obstacles, Wanted};
+use super::{NameStatus, Retry, Retryable as _, Store, StoreError};
+use crate::data::{Found, Health, HeldBy, LimitStatus, Lookup, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
 
@@ -48,8 +48,8 @@ struct State {
     names: Vec<NameStatus>,
     /// The end time of each listed hold, by the name of its claim.
     hold_ends: BTreeMap<String, Timestamp>,
-    /// A transient error that left a limit unread.
-    failure: Option<StoreError>,
+    /// The error that left each limit unread, in the same order.
+    errors: Vec<Option<StoreError>>,
 }
 
 impl State {
@@ -124,7 +124,8 @@ async fn outage(
     reported: Option<&StatusMessage>,
 ) -> Option<String> {
     let is_read = |it: &LimitStatus| it.missing || it.found.is_some();
-    let why = match &state.failure {
+    let mut errors = state.errors.iter().flatten();
+    let why = match errors.find(|it| it.is_transient()) {
         _ if reported.is_some() => return None,
         Some(StoreError::Unknown(why) | StoreError::Unavailable { why, .. }) => why.clone(),
         Some(error) => return Some(error.to_string()),
@@ -233,17 +234,23 @@ pub(crate) fn no_response(store: &dyn Store) -> String {
 }
 
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
-pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitStatus> {
-    read_limits(store, wanted, Retry::SHORT).await.limits
+pub(crate) async fn look_up(store: &dyn Store, wanted: &[Wanted]) -> Vec<Lookup> {
+    let state = read_limits(store, wanted, Retry::SHORT).await;
+    let reads = state.limits.into_iter().zip(state.errors);
+    let lookups = reads.map(|(status, error)| Lookup {
+        error: error.map(|it| it.for_request(&format!("failed to read {}", status.what))),
+        status,
+    });
+    lookups.collect()
 }
 
-/// Like [`statuses`], but also returns the state of slot names and the end times of holds.
+/// Like [`look_up`], but also returns the state of slot names and the end times of holds.
 async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> State {
     let reads = wanted
         .iter()
         .map(|wanted| retry.send(store, move || store.read_limit(wanted)));
     let reads = futures::future::join_all(reads).await;
-    let failure = reads.iter().find_map(|read| read.as_ref().err()).cloned();
+    let errors = reads.iter().map(|it| it.as_ref().err().cloned()).collect();
     let unread = |wanted| (LimitStatus::of(wanted), NameStatus::default());
     let (mut statuses, names): (Vec<LimitStatus>, _) = reads
         .into_iter()
@@ -261,7 +268,7 @@ async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> Stat
         limits: statuses,
         names,
         hold_ends: hold_ends.into_iter().flatten().collect(),
-        failure,
+        errors,
     }
 }
 
@@ -525,7 +532,7 @@ mod tests {
             holder: "demo".to_owned(),
         };
         let state = State {
-            failure: None,
+            errors: Vec::new(),
             limits: vec![limit(Found {
                 held: 1,
                 holders: vec![hold],

@@ -37,7 +37,7 @@ use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
 use crate::data::{AcquireError, advice};
-pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
+pub use crate::data::{Found, HeldBy, LimitStatus, Lookup, Wanted};
 // The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 pub(crate) use create_lock::{create_lock, create_on_demand};
@@ -311,8 +311,8 @@ pub trait Store: Debug + Send + Sync + 'static {
         statuses.map(|it| (it, NameStatus::default())).collect()
     }
 
-    /// Like [`Store::limit_statuses_with_names`] for one limit or lock, but fails if a retry may
-    /// succeed.
+    /// Like [`Store::limit_statuses_with_names`] for one limit or lock, but returns the error
+    /// of a failed read.
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
         let mut statuses = self
             .limit_statuses_with_names(std::slice::from_ref(wanted))

@@ -2,6 +2,7 @@
 //!
 //! Every write has a precondition or a fixed name, so it is safe to repeat after a lost response.
 
+use crate::cli::api_error;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
@@ -65,7 +66,7 @@ impl Claims {
                 match client.apiserver_version().await {
                     // An error response has a date too.
                     Ok(_) | Err(kube::Error::Api(_)) => Ok(()),
-                    Err(error) => Err(StoreError::Unknown(error.to_string())),
+                    Err(error) => Err(StoreError::Unknown(api_error::describe(&error))),
                 }
             });
             read.await.map_err(|error| failed(WHAT, error))?;

@@ -9,9 +9,11 @@
 //! and a watch never reuses a connection.
 
 use std::cell::Cell;
+use std::error::Error;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use http::header::{AUTHORIZATION, CONNECTION};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use kube::client::{Body, ClientBuilder, DynBody};
@@ -39,6 +41,22 @@ const STALE_AFTER: Duration = Duration::from_secs(2);
 struct ResponseTimeout {
     server: http::Uri,
     within: Duration,
+}
+
+/// A request failed before it had a response.
+#[derive(Debug, thiserror::Error)]
+#[error("request to {server} failed: {}", root_cause(.source.as_ref()))]
+struct ConnectionFailed {
+    server: http::Uri,
+    source: BoxError,
+}
+
+/// Returns the innermost error. The outer ones only name the layers of the HTTP client.
+fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error
 }
 
 /// A response from the API server.
@@ -145,6 +163,10 @@ impl AuthClient {
             headers.insert(AUTHORIZATION, authorization.clone());
         }
         let sent = self.send_hedged(&cached.material, request);
+        let sent = sent.map_err(|source| {
+            let server = self.config.cluster_url.clone();
+            BoxError::from(ConnectionFailed { server, source })
+        });
         let Some(within) = self.response_timeout else {
             return sent.await;
         };
