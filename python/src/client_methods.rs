@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice_api::LockSpec;
-use sluice_api::key::QualifiedKey;
+use sluice_api::worker::parse_key;
 use sluice_client::store::{Lookup, Store as _, StoreError, Wanted};
 use sluice_client::{self as client, ClaimRef, Embedded, EmbeddedError, Limits, LookupKind};
 
@@ -33,7 +33,8 @@ use crate::wait::wait;
 
 /// Validates the key of a limit whose operation reports no result.
 fn check_key(py: Python<'_>, key: &str) -> PyResult<()> {
-    QualifiedKey::check(key).map_err(|why| exception(py, "Denied", format!("limit {key:?}: {why}")))
+    let invalid = |why| exception(py, "Denied", format!("limit {key:?}: {why}"));
+    parse_key(key).map(drop).map_err(invalid)
 }
 
 /// Returns the `Limit` that was read, or Python's `None` if it does not exist.

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use sluice_api::claim::MIN_LEASE_DURATION_SECONDS;
-use sluice_api::key::{QualifiedKey, quoted};
-use sluice_api::worker::with_segments;
+use sluice_api::key::quoted;
+use sluice_api::worker::parse_key;
 use tracing::warn;
 
 use crate::client::Client;
@@ -53,15 +53,15 @@ impl Client {
             return warn!(target: "sluice::client", "back_off: {error}");
         }
         for key in keys.keys() {
-            if let Err(why) = self.start_back_off(&with_segments(&key), time.min(BACK_OFF_MAX)) {
+            if let Err(why) = self.start_back_off(&key, time.min(BACK_OFF_MAX)) {
                 warn!(target: "sluice::client", "back_off: failed to suspend limit {}: {why}", quoted(&key));
             }
         }
     }
 
     fn start_back_off(&self, key: &str, time: Duration) -> Result<(), String> {
-        QualifiedKey::check(key).map_err(|why| why.to_string())?;
-        let key = self.key(key, None);
+        let key = parse_key(key).map_err(|why| why.to_string())?;
+        let key = self.key(&key.to_string(), None);
         let extended = locked(self.back_offs()).extend(&key, time, self.engine().now());
         match extended {
             Extended::New => self.engine().spawn(self.clone().run_back_off(key)),

@@ -14,8 +14,7 @@ use crate::rate_charge::{READ_TIMEOUT, take};
 use crate::request::{LimitTemplate, Request};
 use crate::reuse::Spend;
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
-use sluice_api::key::QualifiedKey;
-use sluice_api::worker::with_segments;
+use sluice_api::worker::parse_key;
 
 /// The maximum absolute amount for one call to [`Client::spent`].
 const SPENT_MAX: i64 = 1_000_000;
@@ -77,11 +76,13 @@ impl Client {
     pub fn spent(&self, keys: impl Keys, slots: i64) {
         let clamped = slots.clamp(-SPENT_MAX, SPENT_MAX);
         for key in keys.keys() {
-            let key = with_segments(&key);
-            if let Err(why) = QualifiedKey::check(&key) {
-                warn!(target: "sluice::client", "spent: invalid limit key {key:?}: {why}");
-                continue;
-            }
+            let key = match parse_key(&key) {
+                Ok(key) => key.to_string(),
+                Err(why) => {
+                    warn!(target: "sluice::client", "spent: invalid limit key {key:?}: {why}");
+                    continue;
+                }
+            };
             if clamped != slots {
                 warn!(target: "sluice::client", "spent: clamped {slots} slots of limit {key} to \
                      the maximum of {clamped}");

@@ -76,9 +76,9 @@ pub(in crate::cli) fn parse(
     let QualifiedKey {
         namespace: own,
         key,
-    } = qualified(rest).or_else(|cause| {
-        let worker = with_worker(rest).filter(|_| kind == LimitKind::Limit);
-        worker.ok_or_else(|| bad(&cause))
+    } = qualified(rest).or_else(|cause| match worker::parse_key(rest) {
+        Ok(key) if kind == LimitKind::Limit => Ok(key),
+        _ => Err(bad(&cause)),
     })?;
     if kind == LimitKind::Lock {
         key.check_lock().map_err(|cause| bad(&cause))?;
@@ -108,12 +108,6 @@ fn qualified(text: &str) -> Result<QualifiedKey, crate::api::BadKey> {
         let key = Key::from_object_name(name).map_err(|_| error)?;
         QualifiedKey::parse(&format!("{namespace}{key}"))
     })
-}
-
-/// Parses the key of a family, followed by any worker name.
-fn with_worker(text: &str) -> Option<QualifiedKey> {
-    let (family, name) = text.rsplit_once(':')?;
-    QualifiedKey::parse(&format!("{family}:{}", worker::segment(name).ok()?)).ok()
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::lock_names::LockNames;
 use super::request;
 use super::suggest;
 use super::workload::Workload;
-use crate::api::ConcurrencyLimitSpec;
+use crate::api::{ConcurrencyLimitSpec, worker};
 use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::args::{connection, kind, lock_name};
@@ -172,6 +172,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         )
     } else if let Some(hint) = meant_as_worker(server, target).await {
         hint
+    } else if let Some(hint) = worker::advice_without_family(&target.text()) {
+        hint
     } else if let Some(candidate) = find_similar(server, target).await {
         format!(
             "did you mean {candidate}? Run `sluice limits -n {namespace}` to list limits and locks"
@@ -185,7 +187,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             "run `sluice limits -n {namespace}` to list limits and locks, or `{create}` to create it"
         )
     };
-    CliError::Missing(format!("{target} does not exist; {remedy}"))
+    let written = worker::with_names(&target.to_string());
+    CliError::Missing(format!("{written} does not exist; {remedy}"))
 }
 
 /// Returns a hint if the last segment of the key is a slot name of an existing limit.

@@ -589,7 +589,7 @@ impl ClaimLifecycle {
         self.actions.push(match status.phase {
             ClaimPhase::TimedOut => Action::TimedOut,
             ClaimPhase::Denied if is_missing(&reason) => {
-                Action::Fail(AcquireError::Missing { request, detail })
+                Action::Fail(advice::missing(&self.params.plan, detail))
             }
             ClaimPhase::Denied => Action::Fail(AcquireError::Denied {
                 request,

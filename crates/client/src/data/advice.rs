@@ -5,9 +5,10 @@
 //! This is the only place that recognizes that advice. The result is for display only: a message
 //! that is worded differently is displayed in full.
 
+use sluice_api::worker;
 use sluice_core::Reason;
 
-use super::{AcquireError, Denial};
+use super::{AcquireError, Denial, Plan};
 
 /// The start of each piece of advice that the controller appends to `LimitNotFound`.
 const IF_MISSING: [(&str, Advice); 3] = [
@@ -43,7 +44,7 @@ pub enum Advice {
     RequestAsLimit,
     /// Request a lock instead of slots, because the name belongs to a lock.
     RequestAsLock,
-    /// HolderState the slots instead of taking them from a rate, because they do not refill.
+    /// Hold the slots instead of taking them from a rate, because they do not refill.
     HoldSlots,
     /// Name a worker, because the limit has separate slots for each.
     NameWorker,
@@ -114,5 +115,22 @@ pub(crate) fn not_found(message: &str) -> String {
         format!("{message}; create the namespace, or use an existing one")
     } else {
         format!("{message}; check that Sluice is installed on this cluster")
+    }
+}
+
+/// Returns the error for a request that the controller denied with this message, because a limit is
+/// missing. A limit that is named like a worker cannot be created, so it gets other advice.
+pub(crate) fn missing(plan: &Plan, detail: String) -> AcquireError {
+    let advice = plan.wanted().into_iter().find_map(|wanted| {
+        let key = wanted.key.rsplit('/').next()?;
+        let advice = worker::advice_without_family(key)?;
+        let limit = worker::with_names(&wanted.key);
+        detail
+            .contains(key)
+            .then(|| format!("limit {limit} does not exist: {advice}"))
+    });
+    AcquireError::Missing {
+        request: worker::with_names(&plan.summary),
+        detail: advice.unwrap_or(detail),
     }
 }
