@@ -157,7 +157,8 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
     let (acquired, variables) = match keeper.wait_for_grant(&mut signals, quiet).await {
         Ok(granted) => granted,
         Err(error) => {
-            keeper.cancel().await;
+            // The keeper finishes its release even if this process exits first.
+            signals.unless_interrupted(keeper.cancel()).await;
             return Err(error.unless_quiet(quiet));
         }
     };
@@ -198,6 +199,8 @@ struct KeeperProcess {
 
 /// Capacity of the channel for keeper messages.
 const CHANNEL_CAPACITY: usize = 16;
+/// How often a cancelled keeper is checked for its exit.
+const EXIT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
 
 impl KeeperProcess {
     /// Spawns a keeper with the same arguments as this process.
@@ -274,9 +277,10 @@ impl KeeperProcess {
     /// Instructs the keeper to release its slots, and waits for it to exit.
     async fn cancel(mut self) {
         drop(self.child.stdin.take());
-        let exited = tokio::task::spawn_blocking(move || self.child.wait());
-        // The keeper's exit status does not matter.
-        let _ = exited.await;
+        // Polled, because a blocking wait would delay the exit after a second Ctrl-C.
+        while matches!(self.child.try_wait(), Ok(None)) {
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
     }
 }
 

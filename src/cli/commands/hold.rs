@@ -247,7 +247,7 @@ async fn acquire(arguments: &Arguments) -> Result<(), CliError> {
         Ok(()) => Ok(()),
         Err(error) => Err(waiter.cancel(error, &mut signals).await),
     };
-    backend.close().await;
+    signals.unless_interrupted(backend.close()).await;
     result
 }
 

@@ -62,7 +62,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let backend = Backend::open(&arguments.scope, None, warnings::print).await?;
     let (acquiring, quiet) = (backend.take(&request), arguments.quiet);
     let result = progress::with_progress(acquiring, &backend, &request, &mut signals, quiet).await;
-    backend.close().await;
+    signals.unless_interrupted(backend.close()).await;
     result
         .map(|()| 0)
         .map_err(|error| error.unless_quiet(quiet))

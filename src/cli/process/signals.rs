@@ -8,7 +8,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, raise};
 use tokio::signal::unix::{SignalKind, signal};
@@ -37,6 +37,8 @@ const STOPS: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
 /// Time before a signal can interrupt a wait. The signal that killed the command may reach this
 /// process slightly later, and must not interrupt it.
 pub(super) const SIGNAL_GRACE: Duration = Duration::from_secs(1);
+/// Time in which another SIGINT is a copy of the first. `timeout` signals its child and its group.
+const REPEAT_WINDOW: Duration = Duration::from_millis(100);
 /// Window within which signals count as simultaneous, for example because the process was not
 /// scheduled. The kernel delivers such signals in numeric order but their handlers run in reverse,
 /// so they are sorted by number.
@@ -51,6 +53,10 @@ pub(in crate::cli) struct Signals {
     receiver: mpsc::Receiver<Signal>,
     sender: mpsc::Sender<Signal>,
     has_command: Arc<AtomicBool>,
+    /// When a SIGINT first interrupted a wait.
+    interrupted_at: Option<Instant>,
+    /// Whether a signal has cancelled a clean-up step, which also skips the later ones.
+    is_aborted: bool,
 }
 
 impl Signals {
@@ -88,6 +94,8 @@ impl Signals {
             receiver,
             sender,
             has_command: Arc::default(),
+            interrupted_at: None,
+            is_aborted: false,
         })
     }
 
@@ -128,27 +136,35 @@ impl Signals {
     pub(in crate::cli) async fn next_terminating(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
+            if signal == Signal::SIGINT {
+                self.interrupted_at.get_or_insert_with(Instant::now);
+            }
             if is_terminating(signal) {
                 return signal;
             }
         }
     }
 
-    /// Awaits a future that usually completes quickly. After [`SIGNAL_GRACE`], a terminating signal
-    /// cancels it and `None` is returned.
+    /// Awaits a future that usually completes quickly. A second Ctrl-C cancels it and `None` is
+    /// returned, as does any terminating signal after [`SIGNAL_GRACE`].
     pub(in crate::cli) async fn unless_interrupted<T>(
         &mut self,
         future: impl Future<Output = T>,
     ) -> Option<T> {
+        let started = Instant::now();
         let mut future = std::pin::pin!(future);
-        if let Ok(output) = tokio::time::timeout(SIGNAL_GRACE, &mut future).await {
-            return Some(output);
+        while !self.is_aborted {
+            let signal = tokio::select! {
+                biased;
+                output = &mut future => return Some(output),
+                signal = self.next_terminating() => signal,
+            };
+            let is_repeated = |at: Instant| at.elapsed() >= REPEAT_WINDOW;
+            let is_second =
+                signal == Signal::SIGINT && self.interrupted_at.is_some_and(is_repeated);
+            self.is_aborted = is_second || started.elapsed() >= SIGNAL_GRACE;
         }
-        while self.receiver.try_recv().is_ok() {}
-        tokio::select! {
-            output = future => Some(output),
-            _ = self.next_terminating() => None,
-        }
+        None
     }
 }
 
