@@ -154,7 +154,7 @@ impl Request {
         // This applies even if the claim would wait for missing limits, because waiting would not
         // help.
         let without_decay = shape.and_then(|shape| context.without_decay(shape));
-        if without_decay.is_some() || !wants.deny_missing {
+        if without_decay.is_some() || !(wants.deny_missing || wants.ignore_missing) {
             return without_decay;
         }
 
@@ -167,7 +167,7 @@ impl Request {
                 QueueState::Unresolvable(cause @ Cause::Forbidden(key)) => {
                     let spec = context.limits.authoritative_spec(key);
                     let own_only = spec.is_some_and(|spec| spec.admits == Admits::Same);
-                    own_only.then(|| cause.clone())
+                    (own_only && wants.deny_missing).then(|| cause.clone())
                 }
                 QueueState::Unresolvable(_)
                 | QueueState::NotWaiting
@@ -181,11 +181,10 @@ impl Request {
         let denies = if let Cause::ExceedsLimit(key) = &cause {
             // A limit may be scaled to 0 temporarily, so wait for it.
             context.limits.get(key).is_some_and(|it| it.capacity() > 0)
+        } else if matches!(cause, Cause::NotFound(_)) {
+            wants.deny_missing
         } else {
-            matches!(
-                cause,
-                Cause::NotFound(_) | Cause::ExceedsShare(_) | Cause::TooManyNames(_)
-            )
+            matches!(cause, Cause::ExceedsShare(_) | Cause::TooManyNames(_))
         };
         denies.then_some(cause)
     }

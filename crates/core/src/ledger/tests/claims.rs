@@ -131,6 +131,25 @@ fn claim_released_before_its_deletion_frees_its_slots_immediately() {
 }
 
 #[test]
+fn claim_that_ignores_missing_limits_is_denied_by_a_small_one() {
+    let mut harness = harness(&[("gpu", 2), ("drained", 0)]);
+    for (name, slots, expected) in [
+        ("large", "gpu=3, nothing=1", ClaimPhase::Denied),
+        ("fits", "gpu=2, nothing=1", ClaimPhase::Granted),
+        ("waits", "drained=1", ClaimPhase::Pending),
+    ] {
+        let mut view = claim(name, slots, 60);
+        if let Ask::Wants(wants) = &mut view.ask {
+            wants.deny_missing = false;
+            wants.ignore_missing = true;
+        }
+        let uid = create(&mut harness, view);
+        harness.settle(2);
+        assert_eq!(phase(&harness, &uid), Some(expected), "{name}");
+    }
+}
+
+#[test]
 fn missing_or_small_limit_denies_only_new_claims() {
     let mut harness = harness(&[("gpu", 1)]);
     let missing = create(&mut harness, claim("missing", "nothing=1", 60));

@@ -216,7 +216,7 @@ impl Checker {
             let keys = [Some(key), family];
             keys.into_iter().flatten().any(|key| {
                 self.was(&key, times.created, at, |capacity| match capacity {
-                    None => true,
+                    None => wants.deny_missing,
                     Some(Capacity {
                         is_family: true, ..
                     }) => true,
@@ -224,7 +224,9 @@ impl Checker {
                 })
             })
         });
-        if wants.deny_missing && evidence || self.exempted.contains(&now.claim.uid) {
+        if (wants.deny_missing || wants.ignore_missing) && evidence
+            || self.exempted.contains(&now.claim.uid)
+        {
             return Ok(());
         }
         claim_violation(
