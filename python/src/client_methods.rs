@@ -280,6 +280,12 @@ impl Client {
         self.options.holder.as_deref()
     }
 
+    /// The namespace of the client's claims.
+    #[getter]
+    fn _namespace(&self, py: Python<'_>) -> PyResult<String> {
+        self.with(py, |client| client.namespace().to_owned())
+    }
+
     /// Whether this is the implicit default client.
     #[getter]
     fn _is_default(&self) -> bool {

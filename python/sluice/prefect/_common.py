@@ -70,7 +70,10 @@ def key_of(name: str) -> str:
     namespace, slash, plain = name.rpartition("/")
     like = _key_like(plain)
     if like is None:
-        raise ConcurrencySlotAcquisitionError(f"invalid limit name {name!r}: it must contain a letter or digit")
+        raise ConcurrencySlotAcquisitionError(
+            f"invalid limit name {name!r}: it must have at most 253 characters, "
+            "and an ASCII letter or digit in each part between colons"
+        )
     key = namespace + slash + like
     known = _names.setdefault(key, name)
     if known != name:
@@ -171,7 +174,8 @@ class Call:
     def log_missing(self, missing: Iterable[str]) -> None:
         """Logs the limits that are skipped because they do not exist."""
         if names := [self.keys[key] for key in missing]:
-            logger().warning(f"Concurrency limits {names!r} do not exist - skipping acquisition.")
+            where = "" if self._client.is_embedded else f" The client's namespace is {self._client._namespace}."
+            logger().warning(f"Concurrency limits {names!r} do not exist - skipping acquisition.{where}")
 
     def end(self, slots: sluice.Slots) -> None:
         """Releases the slots. If they were lost, logs a warning, because the body kept running without them."""
@@ -221,6 +225,10 @@ class Call:
                 is_missing = bool(slots.missing)
             if is_missing:
                 self._client.concurrency(key, wait=False, create=NOT_ENFORCED).acquire().release()
+                logger().warning(
+                    f"Created concurrency limit {self.keys[key]!r} as Disabled, so it is not enforced. "
+                    f"To enforce it, run `sluice resume {key} -n {self._client._namespace}`."
+                )
         _creation_attempts[self._client][key] = time.monotonic()
         # The size is read again after the acquisition.
         _sizes[self._client][key] = float("-inf"), None

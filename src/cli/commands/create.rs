@@ -1,5 +1,6 @@
 //! `sluice create`: creates a limit or lock. Omitted fields get the server's defaults.
 
+mod disabled;
 mod names;
 mod pruning;
 
@@ -146,6 +147,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
     let api = limits::api(&server.client, &target);
     let created = pruning::create(&api, &target, &object).await?;
+    for warning in disabled::warnings(&server, &target, &created).await {
+        warnings::print(&warning);
+    }
+
     let text = || {
         let slots = created.data["spec"]["slots"].as_u64();
         let slots = slots.map(|it| format::counted(it, "slot"));
@@ -175,14 +180,17 @@ async fn post(
     params: &PostParams,
     object: &DynamicObject,
 ) -> Result<DynamicObject, CliError> {
-    api.create(params, object)
-        .await
-        .map_err(|error| match error {
-            kube::Error::Api(status) if status.is_already_exists() => {
-                CliError::Conflict(already_exists_message(target))
+    match api.create(params, object).await {
+        Ok(created) => Ok(created),
+        Err(kube::Error::Api(status)) if status.is_already_exists() => {
+            let mut message = already_exists_message(target);
+            if let Some(note) = disabled::existing(api, target).await {
+                message = format!("{message}. {note}");
             }
-            source => failed(format!("failed to create {target}"), source),
-        })
+            Err(CliError::Conflict(message))
+        }
+        Err(source) => Err(failed(format!("failed to create {target}"), source)),
+    }
 }
 
 /// Returns a warning for each option that another option overrides.

@@ -1,0 +1,60 @@
+//! Notes about `Disabled` limits, which admit every request whatever their size.
+//!
+//! A failed read omits the note, because the command needs no permission to read.
+
+use kube::api::{Api, DynamicObject};
+
+use crate::apiserver;
+use crate::cli::args::Server;
+use crate::cli::args::target::qualified_args;
+use crate::cli::objects::list_all;
+use crate::cli::query::limits;
+use crate::ledger::{LimitKey, LimitKind};
+
+/// Returns a note if the limit or lock that has this name is `Disabled`.
+pub(super) async fn existing(api: &Api<DynamicObject>, target: &LimitKey) -> Option<String> {
+    let object = apiserver::get_opt(api, target.name.as_str()).await.ok()??;
+    is_disabled(&object).then(|| format!("The {}", note(target)))
+}
+
+/// Returns a warning for a new object that is `Disabled`, and for each `Disabled` limit that has the
+/// name of one of a new family's workers.
+pub(super) async fn warnings(
+    server: &Server,
+    target: &LimitKey,
+    created: &DynamicObject,
+) -> Vec<String> {
+    if is_disabled(created) {
+        return vec![note(target)];
+    }
+    if !limits::is_family(created) {
+        return Vec::new();
+    }
+
+    let api = limits::api(&server.client, target);
+    let disabled = list_all(&api, "concurrencylimits", is_disabled).await;
+    let mut warnings = Vec::new();
+    for object in disabled.unwrap_or_default() {
+        let name = object.metadata.name.unwrap_or_default();
+        let namespace = &target.namespace;
+        let key = LimitKey::new(LimitKind::Limit, namespace.clone(), name.as_str().into());
+        if key.parent().is_some_and(|(family, _)| family == *target) {
+            warnings.push(format!(
+                "{key} already exists and is Disabled, so this family does not limit that worker; \
+                 run `kubectl delete climit {name} -n {namespace}`"
+            ));
+        }
+    }
+    warnings
+}
+
+fn note(target: &LimitKey) -> String {
+    format!(
+        "{target} is Disabled, so it admits every request; to enforce it, run `sluice resume {}`",
+        qualified_args(target)
+    )
+}
+
+fn is_disabled(object: &DynamicObject) -> bool {
+    object.data["spec"]["mode"] == "Disabled"
+}
