@@ -20,6 +20,13 @@ use environment::{PACKAGE, SITE, environment, run};
 /// Runs tests in parallel, since many of them wait. Idle workers steal tests that have not started.
 const PARALLEL: [&str; 4] = ["-n", "6", "--dist", "worksteal"];
 
+/// Selects the tests that do not import Prefect.
+const WITHOUT_PREFECT: [&str; 3] = [
+    "tests",
+    "--ignore=tests/test_prefect.py",
+    "--ignore=tests/test_causes.py",
+];
+
 fn pytest(requirements: &str) -> Command {
     let mut pytest = Command::new(environment(requirements).join("python"));
     pytest
@@ -55,7 +62,7 @@ fn show(output: &std::process::Output) {
 #[test]
 fn embedded() {
     show(&run(pytest("requirements.txt")
-        .args(["tests", "--ignore", "tests/test_prefect.py"])
+        .args(WITHOUT_PREFECT)
         .args(["-k", "not cluster"])
         .args(PARALLEL)));
 }
@@ -65,12 +72,31 @@ async fn control_plane() {
     let cluster = Cluster::start().await;
     let mut pytest = pytest("requirements.txt");
     pytest
-        .args(["tests", "--ignore", "tests/test_prefect.py"])
+        .args(WITHOUT_PREFECT)
         .args(["-k", "cluster"])
         .args(PARALLEL)
         .envs(cluster.variables());
     let output = tokio::task::spawn_blocking(move || run(&mut pytest));
     show(&output.await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn causes() {
+    let run_stage = async |cluster: &Cluster, stage: &str| {
+        let mut pytest = pytest("requirements-prefect.txt");
+        pytest
+            .args(["tests/test_causes.py", "-W", "default"])
+            .env("SLUICE_STAGE", stage)
+            .envs(cluster.variables());
+        let output = tokio::task::spawn_blocking(move || run(&mut pytest));
+        show(&output.await.unwrap());
+    };
+    let cluster = Cluster::without_sluice().await;
+    run_stage(&cluster, "no CRDs").await;
+    cluster.install_crds().await;
+    run_stage(&cluster, "no controller").await;
+    cluster.start_controller();
+    run_stage(&cluster, "healthy").await;
 }
 
 #[test]

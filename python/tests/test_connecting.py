@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import subprocess
@@ -50,8 +51,8 @@ def test_process_in_a_pod_uses_a_lease_unless_it_opts_in(backend: Backend, monke
             watch.kill()
 
 
-def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
-    backend.create({"gpu": 1})
+def write_plugin(kubeconfig: dict[str, Any], folder: Path, script: str) -> Path:
+    """Writes a kubeconfig whose credential plugin runs this script in `folder`, and then succeeds."""
     user = kubeconfig["users"][0]["user"]
     credential = {
         "apiVersion": "client.authentication.k8s.io/v1",
@@ -61,11 +62,52 @@ def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any],
             "clientKeyData": b64decode(user["client-key-data"]).decode(),
         },
     }
-    (tmp_path / "credential").write_text(json.dumps(credential))
-    plugin = {"apiVersion": credential["apiVersion"], "command": "cat", "args": [str(tmp_path / "credential")]}
+    (folder / "credential").write_text(json.dumps(credential))
+    arguments = ["-c", f'cd "$0"; {script}; cat credential', str(folder)]
+    plugin = {"apiVersion": credential["apiVersion"], "command": "sh", "args": arguments}
     kubeconfig["users"][0]["user"] = {"exec": {**plugin, "interactiveMode": "Never"}}
-    path = tmp_path / "kubeconfig"
+    path = folder / "kubeconfig"
     path.write_text(json.dumps(kubeconfig))
+    return path
+
+
+def test_first_calls_share_one_login_that_blocks_no_event_loop(
+    backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path
+) -> None:
+    backend.create({}, tuple("abcd"))
+    path = write_plugin(kubeconfig, tmp_path, "echo run >> runs; until [ -e go ]; do sleep 0.05; done")
+    client = backend.client(kubeconfig=path, context="other")
+    locks = [client.lock(key) for key in "abcd"]
+
+    async def acquire_all() -> list[bool]:
+        threads = [asyncio.to_thread(lock.acquire, timeout=TIMEOUT) for lock in locks[1:]]
+        calls = asyncio.gather(locks[0].aacquire(timeout=TIMEOUT), *threads)
+        # Only a running event loop lets the login finish.
+        while not (tmp_path / "runs").exists() and not calls.done():
+            await asyncio.sleep(0.05)
+        (tmp_path / "go").touch()
+        return await calls
+
+    assert asyncio.run(acquire_all()) == [True] * 4
+    assert (tmp_path / "runs").read_text() == "run\n"
+    # The one connection knows all four claims.
+    assert len(client.close(0)) == 4
+
+
+def test_login_continues_after_a_timeout(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+    backend.create({"gpu": 1})
+    path = write_plugin(kubeconfig, tmp_path, "echo run >> runs; until [ -e go ]; do sleep 0.05; done")
+    client = backend.client(kubeconfig=path, context="other")
+    with pytest.raises(sluice.Unavailable, match="credential plugin sh did not finish"):
+        client.concurrency("gpu", wait=False, if_unavailable="proceed").acquire()
+    (tmp_path / "go").touch()
+    with client.concurrency("gpu", timeout=TIMEOUT):
+        assert (tmp_path / "runs").read_text() == "run\n"
+
+
+def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+    backend.create({"gpu": 1})
+    path = write_plugin(kubeconfig, tmp_path, "true")
     with (
         backend.client(kubeconfig=path, context="other") as client,
         client.concurrency("gpu", timeout=TIMEOUT) as slots,

@@ -17,15 +17,30 @@ const POLL: Duration = Duration::from_millis(100);
 pub(crate) struct Cluster {
     plane: ControlPlane,
     /// Dropping this sender stops the controller.
-    _stop: watch::Sender<bool>,
+    stop: watch::Sender<bool>,
 }
 
 impl Cluster {
     /// Starts the control plane and the controller.
     pub(crate) async fn start() -> Self {
+        let cluster = Self::without_sluice().await;
+        cluster.install_crds().await;
+        cluster.start_controller();
+        cluster
+    }
+
+    /// Starts only the control plane.
+    pub(crate) async fn without_sluice() -> Self {
         let options = Options::default().without_scheduler();
         let plane = ControlPlane::start(options.without_controller_manager());
-        let plane = plane.await.unwrap_or_else(|error| panic!("{error}"));
+        Self {
+            plane: plane.await.unwrap_or_else(|error| panic!("{error}")),
+            stop: watch::Sender::new(false),
+        }
+    }
+
+    pub(crate) async fn install_crds(&self) {
+        let plane = &self.plane;
         plane.install_crds().await.unwrap();
         // The tests use kubectl, which also needs the kinds in API discovery. That can lag behind serving them.
         let kinds = ["get", "concurrencylimits,locks.sluice.dev,slotclaims", "-A"];
@@ -36,10 +51,12 @@ impl Cluster {
         eventually("kubectl to discover the CRDs", TIMEOUT, POLL, discovered)
             .await
             .unwrap();
-        let (stop, stopped) = watch::channel(false);
-        let kubeconfig = plane.kubeconfig();
+    }
+
+    pub(crate) fn start_controller(&self) {
+        let stopped = self.stop.subscribe();
+        let kubeconfig = self.plane.kubeconfig();
         tokio::spawn(async move { run_controller(&kubeconfig, stopped).await.unwrap() });
-        Self { plane, _stop: stop }
     }
 
     /// Returns the environment variables that a test process needs to use this cluster.
