@@ -104,7 +104,7 @@ class Forbidden(AcquireError, PermissionError):
 
 
 class Unavailable(AcquireError, ConnectionError):
-    """The cluster is unreachable or did not respond. It is not `retryable` if the kubeconfig is missing or invalid."""
+    """The cluster is unreachable or did not respond. Not `retryable` if the kubeconfig is missing or invalid."""
 
     retryable = True
 
