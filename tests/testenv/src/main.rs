@@ -23,6 +23,9 @@ enum Command {
         /// Older minor version to emulate, such as 1.35.
         #[arg(long, value_name = "VERSION")]
         emulate: Option<String>,
+        /// Make etcd sync each write to disk, as benchmarks need.
+        #[arg(long)]
+        fsync: bool,
     },
     /// Build any missing binaries (the control plane and Helm) ahead of the tests, and print their paths.
     Build,
@@ -31,7 +34,7 @@ enum Command {
 #[tokio::main]
 async fn main() -> ExitCode {
     let result = match Arguments::parse().command {
-        Command::Up { emulate } => up(emulate).await,
+        Command::Up { emulate, fsync } => up(emulate, fsync).await,
         Command::Build => build().await,
     };
     match result {
@@ -50,7 +53,7 @@ async fn build() -> Result<(), Error> {
     Ok(())
 }
 
-async fn up(emulate: Option<String>) -> Result<(), Error> {
+async fn up(emulate: Option<String>, fsync: bool) -> Result<(), Error> {
     let signals = |kind| {
         signal(kind).map_err(|source| Error::Io {
             what: "listen for signals".into(),
@@ -66,6 +69,7 @@ async fn up(emulate: Option<String>) -> Result<(), Error> {
         None => Options::default().pinned(),
     }
     .type_checks();
+    let options = if fsync { options.fsync() } else { options };
     let running = async {
         let plane = ControlPlane::start(options).await?;
         let names = ["node-1", "node-2", "node-3"];
