@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import subprocess
+import time
 from base64 import b64decode
 from pathlib import Path
 from typing import Any
@@ -79,12 +80,17 @@ def test_first_calls_share_one_login_that_blocks_no_event_loop(
     client = backend.client(kubeconfig=path, context="other")
     locks = [client.lock(key) for key in "abcd"]
 
+    def wait_for_plugin() -> None:
+        deadline = time.monotonic() + TIMEOUT
+        while not (tmp_path / "runs").exists():
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+
     async def acquire_all() -> list[bool]:
         threads = [asyncio.to_thread(lock.acquire, timeout=TIMEOUT) for lock in locks[1:]]
         calls = asyncio.gather(locks[0].aacquire(timeout=TIMEOUT), *threads)
         # Only a running event loop lets the login finish.
-        while not (tmp_path / "runs").exists() and not calls.done():
-            await asyncio.sleep(0.05)
+        await asyncio.to_thread(wait_for_plugin)
         (tmp_path / "go").touch()
         return await calls
 
