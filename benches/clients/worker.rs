@@ -37,6 +37,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
         println!("{started} {}", now()?);
     }
-    client.close(std::time::Duration::from_secs(10)).wait();
+    client.close(std::time::Duration::from_secs(10)).wait()?;
     Ok(())
 }

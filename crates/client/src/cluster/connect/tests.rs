@@ -198,7 +198,7 @@ async fn connecting_fails_if_the_plugin_fails() {
         error.contains("credential plugin") && error.contains("none"),
         "{error}"
     );
-    assert!(wait_for_credentials(&config).await.is_err());
+    assert!(wait_for_credentials(&config, None).await.is_err());
 }
 
 #[test]
