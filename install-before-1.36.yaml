@@ -594,7 +594,7 @@ spec:
               conditions:
                 default: []
                 description: 'Current conditions: `Ready` (true even if all slots
-                  are in use), `Saturated`, `OverCommitted`, `Quarantined` and `Unguarded`.'
+                  are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1250,7 +1250,7 @@ spec:
               conditions:
                 default: []
                 description: 'Current conditions: `Ready` (true even if all slots
-                  are in use), `Saturated`, `OverCommitted`, `Quarantined` and `Unguarded`.'
+                  are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

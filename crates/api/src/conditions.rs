@@ -7,6 +7,13 @@
 //! A full limit is still `Ready`; only `Saturated` reports that all slots are in use. A tool that
 //! waits for readiness therefore does not hang on a busy limit.
 
+/// The type of the condition that records when `spec.mode` last changed.
+///
+/// Its reason is the mode, and it is true unless that is `Active`. An object that has always been
+/// `Active` does not have it, and neither does a worker's limit. It is not a [`ConditionType`],
+/// because programs match that enum exhaustively.
+pub const INACTIVE: &str = "Inactive";
+
 /// The type of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConditionType {
@@ -159,6 +166,12 @@ mod tests {
             let mut reasons = ConditionReason::ALL.iter();
             assert!(reasons.any(|reason| reason.condition() == type_ && reason.holds()));
         }
+    }
+
+    #[test]
+    fn ledger_uses_the_same_name_for_the_mode_condition() {
+        let ledger = include_str!("../../core/src/data/limit_object.rs");
+        assert!(ledger.contains(&format!("const INACTIVE: &str = {INACTIVE:?};")));
     }
 
     /// The ledger cannot depend on this crate, so the test scans its source code.

@@ -11,7 +11,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use serde_json::{Value, json};
 
 use crate::annotation_table::{SLUICE_NAMES, USER_NAMES};
-use crate::conditions::ConditionReason;
+use crate::conditions::{ConditionReason, INACTIVE};
 use crate::{all_crds, key, request};
 
 const HEADER: &str =
@@ -123,6 +123,14 @@ fn conditions() -> String {
             reason.as_str()
         );
     }
+
+    let _ = writeln!(
+        out,
+        "| `{INACTIVE}` | True | `Paused`, `Disabled` | the object has had this `mode` since \
+         `lastTransitionTime`. A worker's limit does not have this condition; check its family |\n\
+         | `{INACTIVE}` | False | `Active` | the object has been `Active` since \
+         `lastTransitionTime`. Absent if the mode has never changed |"
+    );
     out
 }
 
@@ -146,6 +154,11 @@ fn kind(
         text(&names["categories"][0]),
         scale(version),
     );
+    if name == "Lock" {
+        out.push_str(
+            "\nCrossplane also has a kind `Lock`. If it is installed, use `kubectl get slock`.\n",
+        );
+    }
     for part in ["spec", "status"] {
         let _ = writeln!(out, "\n### {name}: {part}\n");
         let mut fields = Vec::new();

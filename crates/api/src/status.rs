@@ -101,7 +101,7 @@ pub struct LedgerStatus<A> {
     /// For a family, the total over its workers.
     #[schemars(range(min = 0))]
     pub in_use: i32,
-    /// Number of waiting requests. Can be up to five seconds out of date.
+    /// Number of waiting requests. Can lag by five seconds, or longer when many limits change.
     /// For a family, the total over its workers.
     #[schemars(range(min = 0))]
     pub waiting: i32,
@@ -119,7 +119,7 @@ pub struct LedgerStatus<A> {
     #[schemars(length(max = MAX_LEASES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
     pub adopted: Vec<Lease<A>>,
     /// Current conditions: `Ready` (true even if all slots are in use), `Saturated`,
-    /// `OverCommitted`, `Quarantined` and `Unguarded`.
+    /// `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.
     #[schemars(
         length(max = 16),
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"])

@@ -110,9 +110,11 @@ pub use data::{
     is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
+pub use data::{LimitGroup, Timing, TimingKind};
 pub use deprecated::*;
 pub use ledger::{
-    BlockedRequests, Ledger, LimitSummary, RequestState, StuckHolders, Wait, Waiter, audit,
+    BlockedRequests, Ledger, LimitSummary, ModeSummary, RequestState, StuckHolders, Wait, Waiter,
+    audit,
 };
 pub use messages::StallLocation;
 pub use messages::{

@@ -7,7 +7,7 @@ use super::patch::{add, annotation_path, remove, test, without_nulls};
 use crate::api::{names, slot_names, worker};
 use crate::convert::api_decay;
 use crate::ledger::{
-    Admits, FamilyRef, LimitKey, LimitSpec, Mode, Name, NamedSlots, Operator, Order, ReleasePolicy,
+    Admits, FamilyRef, LimitKey, LimitSpec, Name, NamedSlots, Operator, Order, ReleasePolicy,
     Requirement, Sharing, Span, Uid,
 };
 
@@ -104,11 +104,7 @@ fn spec_json(spec: &LimitSpec) -> Value {
         Order::Strict => ("Strict", None),
         Order::Backfill { reserve_after } => ("Backfill", Some(reserve_after)),
     };
-    let mode = match spec.mode {
-        Mode::Active => "Active",
-        Mode::Paused => "Paused",
-        Mode::Disabled => "Disabled",
-    };
+    let mode = spec.mode.as_str();
     let (policy, settle) = match spec.release {
         ReleasePolicy::Confirmed => ("Confirmed", None),
         ReleasePolicy::Presumed { settle } => ("Presumed", Some(settle)),

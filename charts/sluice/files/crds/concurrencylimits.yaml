@@ -418,7 +418,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: 'Current conditions: `Ready` (true even if all slots are in use), `Saturated`, `OverCommitted`, `Quarantined` and `Unguarded`.'
+                description: 'Current conditions: `Ready` (true even if all slots are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -660,7 +660,7 @@ spec:
                 type: integer
               waiting:
                 default: 0
-                description: Number of waiting requests. Can be up to five seconds out of date. For a family, the total over its workers.
+                description: Number of waiting requests. Can lag by five seconds, or longer when many limits change. For a family, the total over its workers.
                 format: int32
                 minimum: 0.0
                 type: integer

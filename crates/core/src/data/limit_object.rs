@@ -74,6 +74,23 @@ impl LimitObject {
         self.outside
             .filter(|_| counts && spec.decay.is_none() && spec.names.is_none())
     }
+
+    /// Returns when a controller first observed the current mode, by the server's clock.
+    ///
+    /// Returns `None` if the object has always been `Active`, if no controller has recorded the
+    /// current mode yet, and for a worker limit, whose mode follows its family.
+    pub fn mode_since(&self) -> Option<Micros> {
+        let (mode, since) = self.recorded_mode()?;
+        (mode == self.spec.read()?.mode).then_some(since)
+    }
+
+    /// Returns the mode in the `Inactive` condition, which may lag behind the spec, and its time.
+    pub(crate) fn recorded_mode(&self) -> Option<(Mode, Micros)> {
+        let condition = self.status.read()?.conditions.get(INACTIVE)?;
+        let mut modes = [Mode::Active, Mode::Paused, Mode::Disabled].into_iter();
+        let mode = modes.find(|mode| *mode.as_str() == *condition.reason)?;
+        Some((mode, condition.since))
+    }
 }
 
 /// The most recently reported usage of a limit outside Sluice.
@@ -129,6 +146,20 @@ pub enum Mode {
     /// Never blocks, and does not count holders.
     Disabled,
 }
+
+impl Mode {
+    /// Returns the name of the mode in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "Active",
+            Self::Paused => "Paused",
+            Self::Disabled => "Disabled",
+        }
+    }
+}
+
+/// The type of the condition that records when the mode changed. Its reason is the mode.
+pub(crate) const INACTIVE: &str = "Inactive";
 
 /// The policy for overtaking a blocked request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -23,6 +23,7 @@ mod selector;
 mod stall;
 mod stats;
 mod time;
+mod timing;
 
 pub use claim_view::{ClaimPhase, ClaimView, LeaseTerms, Reuse, ReusePurpose, RevokeReason};
 pub use command::{ChildOutcome, Command, Found, PatchKind, PatchOutcome, WriteOutcome};
@@ -38,6 +39,7 @@ pub use ids::{
 pub use job_view::JobView;
 pub use labels::Labels;
 pub use limit_key::{LimitKey, LimitKeyParts, LimitKind, SEGMENT_SEPARATOR};
+pub(crate) use limit_object::INACTIVE;
 pub use limit_object::{
     Condition, Decay, ExternalUsage, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec,
     LimitState, Mode, Order, Owner, Parsed, ReleasePolicy, Sharing,
@@ -56,3 +58,4 @@ pub use selector::{Admits, Operator, Requirement};
 pub use stall::Stall;
 pub use stats::Stats;
 pub use time::{Micros, Now, Span, Tick};
+pub use timing::{LimitGroup, Timing, TimingKind};

@@ -17,7 +17,9 @@ use crate::data::{
 use crate::messages::{Cause, Overtaking, Reason, RequestPhase, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
 use crate::request::{PhaseKind, Request, Uncounted};
-pub use results::{BlockedRequests, LimitSummary, RequestState, StuckHolders, Wait, Waiter};
+pub use results::{
+    BlockedRequests, LimitSummary, ModeSummary, RequestState, StuckHolders, Wait, Waiter,
+};
 
 impl Ledger {
     /// Returns a summary of every existing limit and lock, in key order.
@@ -126,7 +128,10 @@ impl Ledger {
                 continue;
             };
 
-            let is_capacity = matches!(cause, Some(Cause::NoRoom(_) | Cause::Reserved(_)));
+            let is_capacity = matches!(
+                cause,
+                Some(Cause::NoRoom(_) | Cause::Reserved(_) | Cause::ExceedsLimit(_))
+            );
             let each = match shape.demand.get(key) {
                 Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) if is_capacity => {
                     amount.units()
@@ -144,6 +149,30 @@ impl Ledger {
             wait.slots = wait.slots.saturating_add(slots);
         }
         waits
+    }
+
+    /// Returns how many slots a limit would need in addition to its capacity to grant the requests
+    /// in `wait` immediately. This is 0 if none of them is blocked by capacity.
+    pub fn missing_slots(&self, key: &LimitKey, wait: &Wait) -> Units {
+        match self.context.limits.get(key) {
+            Some(limit) if wait.slots > 0 => limit.missing(wait.slots, self.context.now.tick),
+            Some(_) | None => 0,
+        }
+    }
+
+    /// Returns the mode of every valid limit, lock and family, in key order. Workers are omitted,
+    /// because they have the mode of their family.
+    pub fn modes(&self) -> impl Iterator<Item = ModeSummary> + '_ {
+        self.context.limits.iter().filter_map(|(key, limit)| {
+            if limit.is_worker_limit() {
+                return None;
+            }
+            Some(ModeSummary {
+                key: key.clone(),
+                mode: limit.mode()?,
+                since: limit.object()?.mode_since(),
+            })
+        })
     }
 
     /// Returns the usage per namespace of each limit or lock that admits several namespaces: slots

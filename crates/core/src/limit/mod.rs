@@ -326,9 +326,21 @@ impl Limit {
     /// Returns the units that are free now: not held, about to be held, used outside Sluice,
     /// waiting to be refilled or paused.
     pub(crate) fn free(&self, now: Tick) -> Units {
+        self.usable_capacity().saturating_sub(self.unavailable(now))
+    }
+
+    /// Returns the capacity that would have to be added to grant `requested` more units now.
+    pub(crate) fn missing(&self, requested: Units, now: Tick) -> Units {
+        let outside = self.outside().map_or(0, |outside| outside.units);
+        let used = self.unavailable(now).saturating_add(outside);
+        used.saturating_add(requested)
+            .saturating_sub(self.capacity())
+    }
+
+    /// Returns the units that are held, about to be held, waiting to be refilled or paused.
+    fn unavailable(&self, now: Tick) -> Units {
         let usage = self.usage.units.saturating_add(self.unrefilled(now));
-        let usage = usage.saturating_add(self.blocked_by_names());
-        self.usable_capacity().saturating_sub(usage)
+        usage.saturating_add(self.blocked_by_names())
     }
 
     /// Returns the units held in excess of the usable capacity.

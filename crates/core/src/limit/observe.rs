@@ -35,6 +35,9 @@ impl Limit {
         let cached = self.object();
         let is_same = cached.is_some_and(|cached| cached.uid == object.uid);
         delta.is_replaced = !is_same;
+        if is_same && cached.and_then(recorded_mode_of) != recorded_mode_of(object) {
+            delta.new_mode = recorded_mode_of(object);
+        }
         delta.pod_label = cached.and_then(pod_label_of) != pod_label_of(object);
         delta.is_reshaped = !is_same
             || cached.and_then(family_of) != family_of(object)
@@ -234,6 +237,10 @@ impl Limit {
             && !self.read.is_disputed()
             && !self.worker.is_being_written
     }
+}
+
+fn recorded_mode_of(object: &LimitObject) -> Option<Mode> {
+    object.recorded_mode().map(|(mode, _)| mode)
 }
 
 fn units_outside(object: &LimitObject) -> Option<Units> {

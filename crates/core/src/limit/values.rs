@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Verdict;
 use crate::data::{
-    Attempt, ChildWrite, Epoch, FamilyRef, Lease, LimitObject, LimitSpec, Micros, Name, Now,
+    Attempt, ChildWrite, Epoch, FamilyRef, Lease, LimitObject, LimitSpec, Micros, Mode, Name, Now,
     ReusePurpose, StatusWrite, Tick, Token, Uid, Units,
 };
 use crate::messages::NameConflict;
@@ -188,6 +188,8 @@ pub(crate) struct LimitDelta {
     pub(crate) pod_label: bool,
     /// Whether the limit entered or left quarantine.
     pub(crate) quarantine: bool,
+    /// The mode that the status records, if the previous version recorded another or none.
+    pub(crate) new_mode: Option<Mode>,
     /// Whether what the limit inherits, or passes on to its workers, may have changed.
     pub(crate) affects_inheritance: bool,
     /// Whether every request that names or holds the limit is affected.

@@ -381,6 +381,7 @@ impl Limit {
             kind: self.key.kind,
             generation: cached.generation,
             deleting: cached.deleting,
+            is_worker: self.is_worker_limit(),
             spec: self.spec(),
             external: self.outside().map_or(0, |outside| outside.units),
             consumed: self.units_of(next.level),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
 use crate::data::{
-    Condition, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Units,
+    Condition, INACTIVE, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Units,
 };
 
 /// The inputs to a limit's conditions, apart from its status.
@@ -18,6 +18,8 @@ pub(crate) struct ConditionInputs<'a> {
     pub(crate) kind: LimitKind,
     pub(crate) generation: i64,
     pub(crate) deleting: bool,
+    /// Whether the limit is a worker's, and so has the mode of its family.
+    pub(crate) is_worker: bool,
     /// The spec, or `None` if it is invalid.
     pub(crate) spec: Option<&'a LimitSpec>,
     /// Units in use outside Sluice.
@@ -102,7 +104,37 @@ pub(crate) fn describe(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     let (ready, reason, message) = readiness(inputs, next);
     inputs.condition(next, READY, ready, reason, &message);
     describe_capacity(inputs, next);
+    describe_mode(inputs, next);
     describe_quarantined(inputs, next);
+}
+
+/// Sets the `Inactive` condition, whose time is that of the last change of mode.
+///
+/// `Ready` cannot provide that time: it stays true in every mode, and changes with every recount.
+fn describe_mode(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
+    let Some(spec) = inputs.spec else { return };
+    let before = next.conditions.get(INACTIVE);
+    let is_inactive = spec.mode != Mode::Active;
+    // Most limits are never paused, and every grant rewrites their status.
+    if inputs.is_worker || (before.is_none() && !is_inactive) {
+        return;
+    }
+
+    let reason = spec.mode.as_str();
+    // Between Paused and Disabled the condition stays true, which would retain its time.
+    if before.is_some_and(|before| *before.reason != *reason) {
+        Arc::make_mut(&mut next.conditions).remove(INACTIVE);
+    }
+    inputs.condition(next, INACTIVE, is_inactive, reason, mode_effect(spec.mode));
+}
+
+/// Describes the effect of a mode on requests.
+pub(super) const fn mode_effect(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Active => "slots are granted as they become free",
+        Mode::Paused => "holders keep their slots; nothing new is granted",
+        Mode::Disabled => "pods start without waiting and are not counted",
+    }
 }
 
 fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
@@ -255,11 +287,7 @@ fn readiness<'a>(
         return (true, "Family", "each worker has its own limit".into());
     }
     match spec.mode {
-        Mode::Disabled => (
-            true,
-            "Disabled",
-            "pods start without waiting and are not counted".into(),
-        ),
+        Mode::Disabled => (true, "Disabled", mode_effect(Mode::Disabled).into()),
         _ if !next.fenced => match inputs.rejection {
             Some(why) if inputs.is_adopting => (false, "TooManyHolders", (&**why).into()),
             _ => (
@@ -269,11 +297,7 @@ fn readiness<'a>(
                     .into(),
             ),
         },
-        Mode::Paused => (
-            true,
-            "Paused",
-            "holders keep their slots; nothing new is granted".into(),
-        ),
+        Mode::Paused => (true, "Paused", mode_effect(Mode::Paused).into()),
         Mode::Active if spec.names.is_some() && !next.entries().all(Lease::is_named) => (
             false,
             "UnnamedHolders",
@@ -286,11 +310,7 @@ fn readiness<'a>(
              holders have finished"
                 .into(),
         ),
-        Mode::Active => (
-            true,
-            "Granting",
-            "slots are granted as they become free".into(),
-        ),
+        Mode::Active => (true, "Granting", mode_effect(Mode::Active).into()),
     }
 }
 

@@ -3,9 +3,10 @@
 //! `ledger/event_recorder.rs` decides whether to emit an event, and formats the message only if it
 //! does.
 
+use super::conditions::mode_effect;
 use super::text::duration;
-use super::{Cause, NO_PODS, NameConflict, Quarantine};
-use crate::data::{HolderKind, LimitKey, Span, Token};
+use super::{Cause, NO_PODS, NameConflict, Quarantine, how_to_resume};
+use crate::data::{HolderKind, LimitKey, Mode, Span, Token};
 
 /// The content of an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +57,8 @@ pub(crate) enum EventMessage {
     Quarantined(Quarantine),
     /// A limit left quarantine.
     QuarantineEnded,
+    /// The mode of a limit, lock or family changed to this one.
+    ModeChanged(LimitKey, Mode),
 }
 
 impl EventMessage {
@@ -96,6 +99,9 @@ impl EventMessage {
             Self::BackupRestored => ("BackupRestored", true),
             Self::Quarantined(_) => ("Quarantined", true),
             Self::QuarantineEnded => ("QuarantineEnded", false),
+            Self::ModeChanged(_, Mode::Active) => ("Activated", false),
+            Self::ModeChanged(_, Mode::Paused) => ("Paused", false),
+            Self::ModeChanged(_, Mode::Disabled) => ("Disabled", false),
         }
     }
 
@@ -191,6 +197,16 @@ impl EventMessage {
             Self::QuarantineEnded => {
                 "quarantine ended; grants resume once running pods are counted".to_owned()
             }
+            Self::ModeChanged(key, mode) => mode_changed(&key, mode),
         }
+    }
+}
+
+/// Returns the message for a new mode, with the command that restores `Active`.
+fn mode_changed(key: &LimitKey, mode: Mode) -> String {
+    let change = format!("mode set to {}: {}", mode.as_str(), mode_effect(mode));
+    match mode {
+        Mode::Active => change,
+        Mode::Paused | Mode::Disabled => format!("{change}; {}", how_to_resume(key)),
     }
 }

@@ -412,6 +412,11 @@ impl Request {
         }
     }
 
+    /// Returns when this process first observed the request holding its slots.
+    pub(crate) fn held_since(&self) -> Option<Tick> {
+        self.held_since
+    }
+
     /// Records that the request no longer holds anything. Returns the hold time that this process
     /// observed.
     pub(crate) fn stop_holding(&mut self, now: Tick) -> Option<Span> {

@@ -1,7 +1,7 @@
 //! The result types of the ledger's queries.
 
 use crate::data::{
-    Amount, ExternalUsage, HolderKind, LimitKey, Micros, Name, RequestView, Uid, Units,
+    Amount, ExternalUsage, HolderKind, LimitKey, Micros, Mode, Name, RequestView, Uid, Units,
 };
 use crate::messages::Cause;
 
@@ -44,6 +44,18 @@ pub struct LimitSummary {
     /// Whether the limit has stopped granting until its problem is fixed or an operator lifts the
     /// quarantine.
     pub quarantined: bool,
+}
+
+/// The mode of a limit, lock or family, for metrics.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ModeSummary {
+    /// The limit, lock or family.
+    pub key: LimitKey,
+    /// The mode in its spec.
+    pub mode: Mode,
+    /// When the mode was set, as [`LimitObject::mode_since`](crate::LimitObject::mode_since)
+    /// returns it.
+    pub since: Option<Micros>,
 }
 
 /// A request that is waiting for a limit or lock.

@@ -18,6 +18,7 @@ mod leadership;
 mod lists;
 mod long_running;
 mod loop_guard;
+mod metrics;
 mod named_slots;
 mod old_clusters;
 mod only_latest;
