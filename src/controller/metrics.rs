@@ -1,12 +1,14 @@
 //! Controller metrics in the OpenMetrics text format.
 //!
 //! There are series per limit and lock ([`limits`]) but never per pod, so cardinality grows only
-//! with the number of limits. Gauges are computed lazily: [`Metrics::scrape`] requests them from
-//! the reconciler, which avoids needless work when there are many limits.
+//! with the number of limits. Their histograms have a fixed bound ([`timings`]). Gauges are computed
+//! lazily: [`Metrics::scrape`] requests them from the reconciler, which avoids needless work when
+//! there are many limits.
 
 mod limits;
 #[cfg(feature = "cli")]
 mod table;
+mod timings;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -24,6 +26,7 @@ use tokio::time::Instant;
 use tracing::error;
 
 use self::limits::{GaugeSnapshot, LimitCollector};
+use self::timings::TimingCollector;
 use super::admission_denials::AdmissionDenials;
 use super::transport::Failure;
 use crate::ledger::{Ledger, Span, Stats};
@@ -46,6 +49,10 @@ const HOLD_BUCKETS: [f64; 13] = [
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long scrapes reuse the same gauges, which are expensive to compute with many limits.
 const GAUGE_TTL: Duration = Duration::from_millis(500);
+
+/// The API server's message for a patch whose `test` operation failed because the object had
+/// changed. The response has the same code and reason as a failed validation.
+const PATCH_TEST_FAILED: &str = "the server rejected our request due to an error in our request";
 
 /// Labels of the `api_writes` counter.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -169,6 +176,7 @@ struct MetricsState {
     measured: watch::Sender<Option<Instant>>,
     last: Mutex<Stats>,
     limits: LimitCollector,
+    timings: TimingCollector,
     reconcile_loops: Counter,
     requests: Gauge,
     leader: Gauge,
@@ -194,6 +202,7 @@ impl Metrics {
             measured: watch::Sender::default(),
             last: Mutex::default(),
             limits: LimitCollector::default(),
+            timings: TimingCollector::default(),
             reconcile_loops: Counter::default(),
             requests: Gauge::default(),
             leader: Gauge::default(),
@@ -250,6 +259,7 @@ impl Metrics {
             Ok(_) => "applied",
             Err(Failure::NotFound(_)) => "not_found",
             Err(Failure::Conflict(_)) => "conflict",
+            Err(Failure::Invalid(message)) if message.starts_with(PATCH_TEST_FAILED) => "conflict",
             Err(Failure::Invalid(_)) => "invalid",
             Err(Failure::Refused(_)) => "refused",
             Err(Failure::Busy(_)) => "busy",
@@ -281,6 +291,7 @@ impl Metrics {
     pub(super) fn record_stats(&self, ledger: &mut Ledger) {
         let stats = ledger.take_stats();
         let inner = &self.0;
+        inner.timings.observe(ledger.take_timings());
         let mut last = inner.last.lock().unwrap_or_else(PoisonError::into_inner);
         let add = |counter: &Counter, read: ReadStat| {
             counter.inc_by(read(&stats).saturating_sub(read(&last)));
@@ -333,7 +344,9 @@ impl Metrics {
         // Only the leader exports limits; otherwise sums across replicas would count each limit
         // several times.
         let snapshot = ledger.leads().then(|| GaugeSnapshot::from_ledger(ledger));
-        self.0.limits.publish(snapshot.unwrap_or_default());
+        let snapshot = snapshot.unwrap_or_default();
+        self.0.timings.update_groups(snapshot.groups(ledger));
+        self.0.limits.publish(snapshot);
     }
 }
 
@@ -341,6 +354,7 @@ impl MetricsState {
     fn register(&mut self) {
         let registry = &mut self.registry;
         registry.register_collector(Box::new(self.limits.clone()));
+        registry.register_collector(Box::new(self.timings.clone()));
         for (counter, stat) in self.stat_counters.iter().zip(&STAT_COUNTERS) {
             registry.register(stat.name, stat.help, counter.clone());
             if stat.name == "recounts" {
@@ -422,5 +436,31 @@ impl MetricsState {
             self.writes.clone(),
         );
         self.denials.register(registry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patch_of_a_changed_object_counts_as_a_conflict() {
+        let metrics = Metrics::new();
+        for (kind, message) in [
+            (
+                "child",
+                "the server rejected our request due to an error in our request",
+            ),
+            (
+                "status",
+                "ConcurrencyLimit.sluice.dev \"gpu\" is invalid: status: Invalid value",
+            ),
+        ] {
+            metrics.record_write::<()>(kind, &Err(Failure::Invalid(message.to_owned())));
+        }
+
+        let scrape = metrics.render();
+        assert!(scrape.contains(r#"sluice_api_writes_total{kind="child",outcome="conflict"} 1"#));
+        assert!(scrape.contains(r#"sluice_api_writes_total{kind="status",outcome="invalid"} 1"#));
     }
 }

@@ -78,6 +78,7 @@ impl Reconciler {
         let mut scrapes = self.metrics.gauge_requests();
         let mut batch = Vec::with_capacity(BATCH_MAX);
         let mut passes: u64 = 0;
+        self.ledger.enable_timings();
         if self.history.is_some() {
             self.ledger.enable_history();
         }

@@ -14,13 +14,14 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::ledger::{
-    Ledger, LimitKey, LimitKind, LimitSummary, Name, Stall, StuckHolders, Units, Wait,
+    Ledger, LimitGroup, LimitKey, LimitKind, LimitSummary, Mode, ModeSummary, Name, Stall,
+    StuckHolders, Units, Wait,
 };
 
 /// Maximum number of per-namespace series for each limit and each reason.
 const NAMESPACES_MAX: usize = 50;
 /// Label value that aggregates the remaining namespaces. It is not a valid namespace name.
-const OTHERS: &str = "_others";
+pub(super) const OTHERS: &str = "_others";
 
 /// A collector that exports the latest [`GaugeSnapshot`].
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,9 @@ pub(super) struct GaugeSnapshot {
     waiting: BTreeMap<&'static str, usize>,
     /// The requests blocked on each limit.
     waits: BTreeMap<LimitKey, Wait>,
+    /// The additional slots that would start those requests.
+    missing: BTreeMap<LimitKey, Units>,
+    modes: Vec<ModeSummary>,
     /// Requests that need user action, by reason and namespace.
     stuck: BTreeMap<&'static str, Vec<(Name, Units)>>,
     /// Holders that make no progress, by limit and cause.
@@ -52,11 +56,23 @@ impl GaugeSnapshot {
             *count = count.saturating_add(more);
         }
 
+        let waits = ledger.waits();
+        let missing = waits
+            .iter()
+            .map(|(key, wait)| (key.clone(), ledger.missing_slots(key, wait)))
+            .collect();
+        // Each lock on demand has a new name, so only a paused or disabled one gets series.
+        let modes = ledger.modes().filter(|it| {
+            it.mode != Mode::Active || matches!(ledger.limit_group(&it.key), LimitGroup::Limit(_))
+        });
+
         let held = ledger.held_by_namespace().into_iter();
         Self {
             limits: ledger.limits().collect(),
             waiting: ledger.waiting_by_reason(),
-            waits: ledger.waits(),
+            waits,
+            missing,
+            modes: modes.collect(),
             stuck_holders: ledger.stuck_holders(),
             stuck: stuck
                 .into_iter()
@@ -64,6 +80,16 @@ impl GaugeSnapshot {
                 .collect(),
             held: held.map(|(key, it)| (key, top_namespaces(it))).collect(),
         }
+    }
+
+    /// Returns the group of every limit and lock, and whether it has holders or waiting requests.
+    pub(super) fn groups(&self, ledger: &Ledger) -> BTreeMap<LimitGroup, bool> {
+        let mut groups = BTreeMap::new();
+        for limit in &self.limits {
+            let is_busy: &mut bool = groups.entry(ledger.limit_group(&limit.key)).or_default();
+            *is_busy |= limit.in_use > 0 || limit.waiting > 0;
+        }
+        groups
     }
 }
 
@@ -105,6 +131,12 @@ impl GaugeSnapshot {
             limits: vec![limit],
             waiting: [("", 0)].into(),
             waits: [(key.clone(), wait)].into(),
+            missing: BTreeMap::new(),
+            modes: vec![ModeSummary {
+                key: key.clone(),
+                mode: Mode::Paused,
+                since: Some(Micros::default()),
+            }],
             stuck: [("", vec![(name(), 0)])].into(),
             held: [(key, vec![(name(), 0)])].into(),
         }
@@ -143,6 +175,7 @@ impl Collector for LimitCollector {
         let mut scrape = Scrape { snapshot, encoder };
         scrape.requests()?;
         scrape.stuck_holders()?;
+        scrape.modes()?;
         scrape.gauge(
             "slots_capacity",
             "Capacity of a limit in slots. Not reported for locks; a per-worker limit is reported for each worker",
@@ -183,19 +216,18 @@ impl Collector for LimitCollector {
             |limit| Some(number(limit.waiting)),
         )?;
 
-        let wait = |limit: &LimitSummary| snapshot.waits.get(&limit.key);
         scrape.gauge(
             "slots_wanted",
             "Additional slots that the limit would need to start all of its waiting requests",
             |limit| {
-                let wanted = wait(limit).map_or(0, |wait| wait.slots);
+                let wanted = snapshot.missing.get(&limit.key).copied().unwrap_or(0);
                 has_slots(limit).then(|| number(wanted))
             },
         )?;
         scrape.gauge(
             "oldest_request_timestamp_seconds",
             "Arrival time of the longest-waiting request. Absent if no request is waiting",
-            |limit| wait(limit).map(|wait| number(wait.since.0 / 1_000_000)),
+            |limit| Some(number(snapshot.waits.get(&limit.key)?.since.0 / 1_000_000)),
         )?;
         scrape.gauge(
             "quarantined",
@@ -264,6 +296,29 @@ impl Scrape<'_, '_> {
         )
     }
 
+    /// Encodes the mode of each limit, lock and family, and since when it has had that mode.
+    fn modes(&mut self) -> fmt::Result {
+        let modes = self.snapshot.modes.iter().map(|it| {
+            let [kind, namespace, name] = limit_labels(&it.key);
+            (
+                [kind, namespace, name, ("mode", it.mode.as_str())],
+                it.since,
+            )
+        });
+        self.series(
+            "mode",
+            "1 for the current mode of a limit, lock or family: Active, Paused or Disabled. Not \
+             reported for workers or for active locks on demand",
+            modes.clone().map(|(labels, _)| (labels, 1)),
+        )?;
+        self.series(
+            "mode_timestamp_seconds",
+            "Time at which that mode was set. Survives a failover. Absent if the mode has always \
+             been Active",
+            modes.filter_map(|(labels, since)| Some((labels, number(since?.0 / 1_000_000)))),
+        )
+    }
+
     /// Encodes a gauge with one series for each limit or lock that has a value.
     fn gauge(
         &mut self,
@@ -302,7 +357,7 @@ fn has_slots(limit: &LimitSummary) -> bool {
 }
 
 /// Returns the labels that identify a limit or lock.
-fn limit_labels(key: &LimitKey) -> [(&'static str, &str); 3] {
+pub(super) fn limit_labels(key: &LimitKey) -> [(&'static str, &str); 3] {
     let kind = match key.kind {
         LimitKind::Limit => "limit",
         LimitKind::Lock => "lock",
@@ -389,6 +444,19 @@ mod tests {
             ],
             waiting: [("NamespaceFull", 4), ("WaitingForSlots", 2)].into(),
             waits: [(limit(LimitKind::Limit, "gpu", 3, 1).key, wait)].into(),
+            missing: [(limit(LimitKind::Limit, "gpu", 3, 1).key, 4)].into(),
+            modes: vec![
+                ModeSummary {
+                    key: limit(LimitKind::Limit, "gpu", 3, 1).key,
+                    mode: Mode::Active,
+                    since: None,
+                },
+                ModeSummary {
+                    key: limit(LimitKind::Lock, "door", 1, 1).key,
+                    mode: Mode::Paused,
+                    since: Some(Micros(8_000_000)),
+                },
+            ],
             stuck: [("LimitNotFound", vec![("data".into(), 4)])].into(),
             held: [(
                 limit(LimitKind::Lock, "door", 1, 1).key,
@@ -413,6 +481,10 @@ mod tests {
                 r#"sluice_stuck_requests{namespace="data",reason="LimitNotFound"} 4"#.to_owned(),
                 r#"sluice_slots_held{kind="lock",namespace="team",name="door",holder_namespace="ci"} 1"#
                     .to_owned(),
+                r#"sluice_mode{kind="limit",namespace="team",name="gpu",mode="Active"} 1"#.to_owned(),
+                r#"sluice_mode{kind="lock",namespace="team",name="door",mode="Paused"} 1"#.to_owned(),
+                r#"sluice_mode_timestamp_seconds{kind="lock",namespace="team",name="door",mode="Paused"} 8"#
+                    .to_owned(),
                 format!("sluice_slots_capacity{gpu} 3"),
                 format!("sluice_slots_in_use{gpu} 1"),
                 format!("sluice_slots_in_use{door} 1"),
@@ -424,7 +496,7 @@ mod tests {
                 format!("sluice_waiting{gpu} 2"),
                 format!("sluice_waiting{door} 2"),
                 format!("sluice_waiting{free} 2"),
-                format!("sluice_slots_wanted{gpu} 6"),
+                format!("sluice_slots_wanted{gpu} 4"),
                 format!("sluice_oldest_request_timestamp_seconds{gpu} 5"),
                 format!("sluice_quarantined{pool} 0"),
                 format!("sluice_quarantined{gpu} 0"),

@@ -5,12 +5,15 @@ use std::fmt::Write as _;
 
 use super::limits::GaugeSnapshot;
 use super::{KindLabel, Metrics, WriteLabels};
+use crate::ledger::LimitGroup;
 
 /// Returns a Markdown table with the name, type, labels and help text of each metric.
 pub(crate) fn reference() -> String {
     let metrics = Metrics::new();
     let inner = &metrics.0;
     inner.limits.publish(GaugeSnapshot::with_all_series());
+    let group = LimitGroup::LocksOnDemand("".into());
+    inner.timings.update_groups([(group, true)].into());
     // A labelled metric has no series until a label set is created.
     let kind = "";
     let outcome = "";
