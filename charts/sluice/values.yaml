@@ -166,6 +166,9 @@ metrics:
   service: true
   # -- Create a ServiceMonitor for that Service. Needs the Prometheus operator.
   serviceMonitor: false
+  # -- The ServiceMonitor's metricRelabelings, for example to drop series: [{action: drop, sourceLabels: [__name__],
+  # regex: sluice_slots_kept}].
+  metricRelabelings: []
   # -- Create a PrometheusRule with alerts. Needs the Prometheus operator.
   alerts: false
   # -- URL of your copy of docs/runbook.md, which the alerts link to.

@@ -12,6 +12,7 @@ tests:
   - {series: 'sluice_slots_in_use{kind="limit",namespace="render",name="gpu"}', values: '8x120'}
   - {series: 'sluice_slots_wanted{kind="limit",namespace="render",name="gpu"}', values: '21x120'}
   - {series: 'sluice_quarantined{kind="limit",namespace="render",name="gpu"}', values: '0x120'}
+  - {series: 'sluice_mode{kind="limit",namespace="render",name="gpu",mode="Active"}', values: '1x120'}
   - {series: 'sluice_unguarded', values: '0x120'}
   - {series: 'sluice_releases_total{kind="presumed"}', values: '0x120'}
   - {series: 'sluice_releases_total{kind="expired"}', values: '0+1x120'}
@@ -129,21 +130,12 @@ tests:
 - name: the remaining alerts fire
   interval: 1m
   input_series:
-  - {series: 'sluice_waiting_requests{reason="LimitPaused"}', values: '4x1600'}
-  - {series: 'sluice_waiting_requests{reason="NamesPaused"}', values: '2x1600'}
   - {series: 'sluice_unguarded', values: '1x60'}
   - {series: 'sluice_requests_beyond_bound_total', values: '0x10 7x60'}
   - {series: 'sluice_releases_total{kind="presumed"}', values: '0x10 1x60'}
   - {series: 'sluice_api_writes_total{kind="status",outcome="applied"}', values: '0+9x60'}
   - {series: 'sluice_api_writes_total{kind="status",outcome="refused"}', values: '0+1x60'}
   alert_rule_test:
-  - eval_time: 25h
-    alertname: SluicePausedForADay
-    exp_alerts:
-    - exp_labels: {severity: info}
-      exp_annotations:
-        summary: "6 pods or clients have been waiting for paused limits or slot names for a day."
-        runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepausedforaday
   - eval_time: 20m
     alertname: SluiceUnguarded
     exp_alerts:
@@ -224,3 +216,29 @@ tests:
       exp_annotations:
         summary: "Pods repeatedly reach the timeout of a startup limit without becoming Ready, which delays other workloads."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicestartuptimeouts
+- name: a pause and a disabled lock are named after a day, despite an outage in hour 20
+  interval: 1m
+  input_series:
+  - {series: 'sluice_mode_timestamp_seconds{pod="a",kind="limit",namespace="ops",name="warehouse",mode="Paused"}', values: '0x1200 stale'}
+  - {series: 'sluice_mode_timestamp_seconds{pod="b",kind="limit",namespace="ops",name="warehouse",mode="Paused"}', values: '_x1260 0x300'}
+  - {series: 'sluice_mode_timestamp_seconds{pod="a",kind="lock",namespace="ops",name="deploy",mode="Disabled"}', values: '0x1200 stale'}
+  - {series: 'sluice_mode_timestamp_seconds{pod="b",kind="lock",namespace="ops",name="deploy",mode="Disabled"}', values: '_x1260 0x300'}
+  # This limit was resumed long ago.
+  - {series: 'sluice_mode_timestamp_seconds{pod="b",kind="limit",namespace="ops",name="gpu",mode="Active"}', values: '_x1260 0x300'}
+  alert_rule_test:
+  - {eval_time: 23h, alertname: SluicePausedForADay, exp_alerts: []}
+  - {eval_time: 23h, alertname: SluiceDisabledForADay, exp_alerts: []}
+  - eval_time: 25h
+    alertname: SluicePausedForADay
+    exp_alerts:
+    - exp_labels: {severity: info, kind: limit, namespace: ops, name: warehouse}
+      exp_annotations:
+        summary: "limit ops/warehouse has been paused for 1d 1h 0m 0s and is not granting requests."
+        runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepausedforaday
+  - eval_time: 25h
+    alertname: SluiceDisabledForADay
+    exp_alerts:
+    - exp_labels: {severity: info, kind: lock, namespace: ops, name: deploy}
+      exp_annotations:
+        summary: "lock ops/deploy has been disabled for 1d 1h 0m 0s and is not enforced."
+        runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicedisabledforaday

@@ -1,10 +1,11 @@
 //! Tests the alerts and the dashboard against the metrics that a real controller exports.
 //!
-//! `promtool` tests the alerts on those series, and every dashboard query must return data from a
-//! Prometheus that has scraped a controller.
+//! `promtool` tests the alerts and the dashboard's queries on those series, and every query must
+//! return data from a Prometheus that has scraped a controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -21,6 +22,9 @@ const ADDED: [&str; 3] = ["instance", "job", "pod"];
 /// Prometheus evaluates subqueries at whole multiples of five minutes. A query this far in the future includes the newest
 /// samples.
 const STEP_SECONDS: u64 = 299;
+
+const ALERT_TESTS: &str = "tests/alerts/alerts_test.yaml";
+const DASHBOARD_TESTS: &str = "tests/alerts/dashboard_test.yaml";
 
 /// Parses the name and labels of a series from a scrape, a query or a test.
 fn series(text: &str) -> (String, BTreeSet<String>) {
@@ -64,17 +68,39 @@ async fn finish(fixture: Fixture) {
     fixture.finish().await;
 }
 
+fn read_yaml(path: &str) -> Value {
+    serde_yaml::from_str(&read_repository_file(path)).unwrap()
+}
+
+fn assert_promtool_passes(tests: &Path) {
+    let mut promtool = Command::new(tool("promtool", PACKAGE));
+    let (code, printed, stderr) = run_to_exit(promtool.args(["test", "rules"]).arg(tests));
+    assert_eq!(code, Some(0), "{printed}{stderr}");
+}
+
+/// Runs promtool on `tests`, with `rules` as their rule files.
+pub(crate) fn assert_promtool_passes_with(mut tests: Value, rules: &[Value]) {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: String, content: &Value| {
+        let path = folder.path().join(name);
+        std::fs::write(&path, content.to_string()).unwrap();
+        path
+    };
+
+    let files = rules.iter().enumerate();
+    let files: Vec<_> = files
+        .map(|(index, it)| write(format!("rules-{index}.yaml"), it))
+        .collect();
+    tests["rule_files"] = json!(files);
+    assert_promtool_passes(&write("tests.yaml".to_owned(), &tests));
+}
+
 #[test]
 #[ignore = "full"]
 fn alerts_fire_only_when_expected() {
-    let tests = repository().join("tests/alerts/alerts_test.yaml");
-    let mut promtool = Command::new(tool("promtool", PACKAGE));
-    let (code, printed, stderr) = run_to_exit(promtool.args(["test", "rules"]).arg(&tests));
-    assert_eq!(code, Some(0), "{printed}{stderr}");
-    let rules: Value =
-        serde_yaml::from_str(&read_repository_file("charts/sluice/files/alerts.yaml")).unwrap();
-    let tests: Value =
-        serde_yaml::from_str(&read_repository_file("tests/alerts/alerts_test.yaml")).unwrap();
+    assert_promtool_passes(&repository().join(ALERT_TESTS));
+    let rules = read_yaml("charts/sluice/files/alerts.yaml");
+    let tests = read_yaml(ALERT_TESTS);
     let runbook = read_repository_file("docs/runbook.md");
     let cases = tests["tests"].as_array().unwrap().iter();
     let cases: Vec<&Value> = cases
@@ -109,9 +135,8 @@ fn alerts_fire_only_when_expected() {
 #[ignore = "full"]
 async fn alert_tests_use_exported_series() {
     let fixture = fixture_with_all_series("exported").await;
-    let tests = read_repository_file("tests/alerts/alerts_test.yaml");
-    let tests: Value = serde_yaml::from_str(&tests).unwrap();
-    let inputs = tests["tests"].as_array().unwrap().iter();
+    let files = [ALERT_TESTS, DASHBOARD_TESTS].map(read_yaml);
+    let inputs = files.iter().flat_map(|it| it["tests"].as_array().unwrap());
     let inputs = inputs.flat_map(|it| it["input_series"].as_array().unwrap());
     let used: BTreeSet<_> = inputs
         .map(|it| series(it["series"].as_str().unwrap()))
@@ -134,7 +159,7 @@ async fn alert_tests_use_exported_series() {
     finish(fixture).await;
 }
 
-/// Returns every dashboard query, with its variables substituted.
+/// Returns every dashboard query, with its variables substituted, by its panel's title and its refId.
 fn queries() -> BTreeMap<String, String> {
     let text = read_repository_file("charts/sluice/files/dashboard.json");
     let dashboard: Value = serde_json::from_str(&text).unwrap();
@@ -149,10 +174,47 @@ fn queries() -> BTreeMap<String, String> {
             let query = target["expr"].as_str().unwrap();
             let filled = query.replace("$namespace", ".*").replace("$name", ".*");
             let filled = filled.replace("$__rate_interval", "1m");
-            queries.insert(filled, title.to_owned());
+            let name = format!("{title} {}", target["refId"].as_str().unwrap());
+            assert!(
+                queries.insert(name, filled).is_none(),
+                "{title} is ambiguous"
+            );
         }
     }
     queries
+}
+
+#[test]
+#[ignore = "full"]
+fn every_dashboard_query_has_the_expected_result() {
+    let queries = queries();
+    let mut untested: BTreeSet<&String> = queries.keys().collect();
+    let mut tests = read_yaml(DASHBOARD_TESTS);
+    for test in tests["tests"].as_array_mut().unwrap() {
+        for case in test["promql_expr_test"].as_array_mut().unwrap() {
+            let name = case["expr"].as_str().unwrap().to_owned();
+            case["expr"] = json!(queries.get(&name).expect(&name));
+            untested.remove(&name);
+        }
+    }
+
+    assert!(untested.is_empty(), "{DASHBOARD_TESTS} lacks {untested:#?}");
+    assert_promtool_passes_with(tests, &[]);
+}
+
+/// Grafana displays a panel's `noValue` when its query returns nothing.
+#[test]
+fn no_panel_displays_missing_data_as_zero() {
+    let dashboard = read_yaml("charts/sluice/files/dashboard.json");
+    for panel in dashboard["panels"].as_array().unwrap() {
+        let placeholder = &panel["fieldConfig"]["defaults"]["noValue"];
+        assert_ne!(placeholder, "0", "{}", panel["title"]);
+    }
+}
+
+fn unix_seconds() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.unwrap().as_secs()
 }
 
 /// Returns the number of series in the Prometheus response, or an error if the query failed.
@@ -197,11 +259,8 @@ async fn every_dashboard_query_returns_data() {
     let queries = queries();
     assert!(queries.len() > 15, "{queries:#?}");
     let empty_queries = || {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap()
-            .as_secs();
-        let is_empty = |(query, title): (&String, &String)| {
+        let now = unix_seconds();
+        let is_empty = |(title, query): (&String, &String)| {
             let times = [now, now + STEP_SECONDS];
             let counts = times.map(|time| series_count(address, query, time));
             let found = counts
@@ -211,6 +270,17 @@ async fn every_dashboard_query_returns_data() {
         };
         queries.iter().filter_map(is_empty).collect::<Vec<_>>()
     };
+    // The quantiles need a grant and a release between two scrapes.
+    let holds = "sluice_limit_hold_seconds_count{name=\"gpu\"}";
+    fixture
+        .eventually("the first scrape", async || {
+            series_count(address, holds, unix_seconds()) == Ok(1)
+        })
+        .await;
+    fixture.pod("c").slots("gpu").create().await;
+    fixture.end("a").await;
+    fixture.granted("b").await;
+
     fixture
         .eventually("every query to return data", async || {
             let left = empty_queries();

@@ -13,7 +13,11 @@ spec:
       app.kubernetes.io/instance: {{ toYaml .Release.Name }}
   endpoints:
   # The "namespace" metric label is the limit's namespace, not the controller's.
-  - {port: metrics, honorLabels: true}
+  - port: metrics
+    honorLabels: true
+    {{- with .Values.metrics.metricRelabelings }}
+    metricRelabelings: {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}
 {{- if .Values.metrics.alerts }}
 ---
@@ -24,7 +28,19 @@ metadata:
   namespace: {{ toYaml .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 {{- $runbook := "https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md" }}
-spec: {{- .Files.Get "files/alerts.yaml" | replace $runbook (.Values.metrics.runbookUrl | default $runbook) | nindent 2 }}
+{{- $spec := .Files.Get "files/alerts.yaml" | replace $runbook (.Values.metrics.runbookUrl | default $runbook) | fromYaml }}
+{{- /* Each release alerts for itself. Only its own ServiceMonitor is known to label the series with `service`. */}}
+{{- if .Values.metrics.serviceMonitor }}
+{{- $service := printf "%s-metrics" (include "sluice.fullname" .) }}
+{{- $selector := printf "{service=%q}" $service }}
+{{- range $rule := (first $spec.groups).rules }}
+{{- $selected := regexReplaceAll "sluice_[a-z_]+" $rule.expr (printf "${0}%s" $selector) }}
+{{- /* Merge the new selector with one that the metric already has. */}}
+{{- $_ := set $rule "expr" (replace "}{" "," $selected) }}
+{{- $_ = set $rule.labels "service" $service }}
+{{- end }}
+{{- end }}
+spec: {{- toYaml $spec | nindent 2 }}
 {{- end }}
 {{- if .Values.metrics.dashboard }}
 ---

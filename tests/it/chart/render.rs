@@ -8,6 +8,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::helm::{Helm, REGISTRY, chart, rendered};
+use crate::metrics::assert_promtool_passes_with;
 use crate::support::tools::words;
 use crate::support::{read_repository_file, repository};
 
@@ -274,6 +275,7 @@ async fn prometheus_finds_the_metrics_and_gets_alerts() {
         "metrics.alerts=true",
         r#"metrics.runbookUrl="https://wiki.example/sluice""#,
         "metrics.dashboard=true",
+        r#"metrics.metricRelabelings=[{"action": "drop", "sourceLabels": ["name"], "regex": "a.*"}]"#,
         r#"metrics.operatorLabels={"release": "prometheus"}"#,
     ];
     let objects = rendered(NEWEST, &values).await;
@@ -289,6 +291,10 @@ async fn prometheus_finds_the_metrics_and_gets_alerts() {
     );
     let port = &monitor["spec"]["endpoints"][0]["port"];
     assert_eq!(*port, service["spec"]["ports"][0]["name"]);
+    assert_eq!(
+        monitor["spec"]["endpoints"][0]["metricRelabelings"],
+        json!([{"action": "drop", "sourceLabels": ["name"], "regex": "a.*"}])
+    );
 
     let dashboard = find(&objects, "ConfigMap", "sluice-dashboard");
     assert_eq!(dashboard["metadata"]["labels"]["grafana_dashboard"], "1");
@@ -312,7 +318,53 @@ async fn prometheus_finds_the_metrics_and_gets_alerts() {
         for metric in metrics {
             assert!(documented.contains(&format!("`{metric}`")), "{metric}");
         }
+        let restricted = query.matches(r#"{service="sluice-metrics""#).count();
+        assert_eq!(restricted, query.matches("sluice_").count(), "{query}");
     }
+}
+
+/// Another scrape job may not add the label `service`, so the rules must not require it.
+#[tokio::test]
+async fn alerts_without_a_service_monitor_are_unrestricted() {
+    let objects = rendered(NEWEST, &["metrics.alerts=true"]).await;
+    let file = read_repository_file("charts/sluice/files/alerts.yaml");
+    let rules: Value = serde_yaml::from_str(&file).unwrap();
+    assert_eq!(find(&objects, "PrometheusRule", "sluice")["spec"], rules);
+}
+
+#[tokio::test]
+#[ignore = "full"]
+async fn each_release_alerts_for_itself() {
+    let mut rules = Vec::new();
+    for name in ["down", "up"] {
+        let fullname = format!("fullnameOverride={name:?}");
+        let values = [
+            "metrics.serviceMonitor=true",
+            "metrics.alerts=true",
+            &fullname,
+        ];
+        let objects = rendered(NEWEST, &values).await;
+        find(&objects, "Service", &format!("{name}-metrics"));
+        rules.push(find(&objects, "PrometheusRule", name)["spec"].clone());
+    }
+
+    let tests = json!({"tests": [{
+        "interval": "1m",
+        "input_series": [
+            {"series": r#"sluice_leader{service="down-metrics"}"#, "values": "1x4 stale"},
+            {"series": r#"sluice_leader{service="up-metrics"}"#, "values": "1x20"},
+            {"series": r#"sluice_unguarded{service="up-metrics"}"#, "values": "1x20"},
+        ],
+        "promql_expr_test": [{
+            "expr": r#"count by (alertname, service) (ALERTS{alertstate="firing"})"#,
+            "eval_time": "15m",
+            "exp_samples": [
+                {"labels": r#"{alertname="SluiceNoLeader",service="down-metrics"}"#, "value": 1},
+                {"labels": r#"{alertname="SluiceUnguarded",service="up-metrics"}"#, "value": 1},
+            ],
+        }],
+    }]});
+    assert_promtool_passes_with(tests, &rules);
 }
 
 /// OpenShift assigns each namespace a range of user IDs, and rejects pods that request an ID outside it.
