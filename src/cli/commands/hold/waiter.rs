@@ -110,7 +110,13 @@ impl<'a> Waiter<'a> {
             let granted = tokio::select! {
                 biased;
                 granted = self.granted_before(claims, &request, end) => granted,
-                () = self.expire(remaining) => Ok(None),
+                () = self.expire(remaining) => {
+                    let needs_report = manifest::short_timeout(&request).is_some();
+                    if needs_report && !self.is_blocked.get() {
+                        return Err(self.undecided(claims, &request).await);
+                    }
+                    Ok(None)
+                }
             };
             let result = match granted {
                 Ok(Some(claim)) => {
@@ -388,27 +394,36 @@ impl<'a> Waiter<'a> {
         to_cli_error(&claims.server, request, error).await
     }
 
+    /// Returns the error for a claim that the controller has neither granted nor found blocked.
+    async fn undecided(&self, claims: &Claims, request: &ValidatedRequest) -> CliError {
+        let cause = match self.probe(claims).await {
+            Ok(Some(_)) => "no controller is responding; run `sluice check`".to_owned(),
+            Ok(None) => "the API server did not create the claim in time".to_owned(),
+            Err(error) => format!("the API server is not responding: {error}"),
+        };
+        with_exit_code(exit::FAILED, format!("failed to hold {request}: {cause}"))
+    }
+
+    /// Reads the claim without delaying an error noticeably.
+    async fn probe(&self, claims: &Claims) -> Result<Option<ClaimVersion>, StoreError> {
+        let read = || claims.store.get(&self.name);
+        Retry::IMMEDIATE.send(&claims.store, read).await
+    }
+
     async fn timed_out(
         &self,
         claims: &Claims,
         request: &ValidatedRequest,
         waited: Duration,
     ) -> CliError {
-        let probe = Retry::IMMEDIATE.send(&claims.store, || claims.store.get(&self.name));
-        if let Err(error) = probe.await
+        if let Err(error) = self.probe(claims).await
             && error.is_outage()
         {
             let message =
                 format!("failed to hold {request}: the API server is not responding: {error}");
             return with_exit_code(exit::FAILED, message);
         }
-        let needed_report = manifest::short_timeout(request).is_some() && !self.is_blocked.get();
-        if needed_report && waited >= DECISION_TIMEOUT {
-            let message = format!(
-                "failed to hold {request}: no controller is responding; run `sluice check`"
-            );
-            return with_exit_code(exit::FAILED, message);
-        }
+
         let detail = match self.reported.take() {
             Some(reported) => reported,
             None => self.backend.obstacles(request, waited, Detail::Full).await,
@@ -457,10 +472,18 @@ impl<'a> Waiter<'a> {
     async fn release(&self, claims: &Claims, session: &str) -> bool {
         loop {
             let claim = match claims.retry(|| claims.store.get(&self.name)).await {
-                Ok(Some(claim)) if claim.spec.session == session && !claim.is_ending() => claim,
+                Ok(Some(claim)) if claim.spec.session == session => claim,
                 Ok(_) => return true,
                 Err(_) => return false,
             };
+            if claim.status.phase == ClaimPhase::TimedOut {
+                // If this fails, the controller deletes the claim later.
+                let _ = remove_ended(claims, &claim).await;
+            }
+            if claim.is_ending() {
+                return true;
+            }
+
             let seq = claim.spec.renew.seq;
             // Another command with the same `--id` may have reported success.
             if self.has_id && seq > 0 {
@@ -468,6 +491,7 @@ impl<'a> Waiter<'a> {
             }
             let at = claim.at();
             match claims.retry(|| claims.store.release_after(&at, seq)).await {
+                Ok(claim) if claim.status.phase == ClaimPhase::TimedOut => {}
                 Ok(_) | Err(StoreError::NotFound(_)) => return true,
                 Err(StoreError::Refused(_)) => tokio::time::sleep(CONFLICT_DELAY).await,
                 Err(_) => return false,
