@@ -214,6 +214,9 @@ async fn meant_as_worker(server: &Server, target: &LimitKey) -> Option<String> {
             "{parent} creates a worker's limit when a request first needs it"
         ));
     }
+    if let Some(advice) = worker::advice_without_family(&target.text()) {
+        return Some(advice);
+    }
     Some(format!(
         "{parent} is not per worker: set its spec.perWorker, or use {}",
         parent.short()
