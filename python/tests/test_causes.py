@@ -1,6 +1,6 @@
 """Tests every call against `tests/cases/causes.json`, which `tests/it/cli/causes.rs` applies to Rust and the CLI.
 
-`suite.rs` runs this file for each stage of one control plane: without CRDs, without a controller, and healthy.
+`suite.rs` runs this file for each stage of a control plane: without CRDs, without a controller, and healthy.
 """
 
 from __future__ import annotations

@@ -216,7 +216,7 @@ async fn check_rows(fixture: &Fixture, rows: &[&Row], unserved: &str) -> Vec<Str
 }
 
 #[tokio::test]
-#[ignore = "sweep"]
+#[ignore = "timing"]
 async fn one_cause_gives_one_error() {
     let table: Vec<Row> = serde_json::from_str(include_str!("../../cases/causes.json")).unwrap();
     let builder = Fixture::builder("cli-causes").on_api_server().await;
@@ -233,9 +233,28 @@ async fn one_cause_gives_one_error() {
         }
     }
 
-    let (without_crds, others): (Vec<&Row>, Vec<&Row>) =
-        table.iter().partition(|row| row.setup == "no CRDs");
-    let mut mismatches = check_rows(&fixture, &others, &unserved).await;
+    let select = |setups: &[&str]| -> Vec<&Row> {
+        let rows = table.iter();
+        rows.filter(|row| setups.contains(&row.setup.as_str()))
+            .collect()
+    };
+    let quick = select(&[
+        "healthy",
+        "stranger",
+        "expired token",
+        "failing plugin",
+        "no kubeconfig",
+    ]);
+    // These run separately, because a slow API server is another cause than a missing controller.
+    let waiting = select(&["no controller", "closed port", "hanging plugin"]);
+    let without_crds = select(&["no CRDs"]);
+    assert_eq!(
+        quick.len() + waiting.len() + without_crds.len(),
+        table.len()
+    );
+
+    let mut mismatches = check_rows(&fixture, &quick, &unserved).await;
+    mismatches.extend(check_rows(&fixture, &waiting, &unserved).await);
     fixture.kill_controllers();
     fixture
         .kubectl("delete crd slotclaims.sluice.dev concurrencylimits.sluice.dev locks.sluice.dev");
