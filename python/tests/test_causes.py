@@ -149,7 +149,8 @@ def test_every_call_names_the_cause(
         named = calls(row)
         with ThreadPoolExecutor(len(named)) as pool:
             results = dict(zip(named, pool.map(lambda call: mismatch(row, call), named.values()), strict=True))
-        assert {name: result for name, result in results.items() if result} == {}
+        mismatches = [f"{name}: {result}" for name, result in results.items() if result]
+        assert not mismatches, "\n".join(mismatches)
         if "back off" in row["calls"]:
             back_off(row, caplog)
         client.close(0)

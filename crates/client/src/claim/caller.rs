@@ -291,7 +291,7 @@ impl Caller {
         let request = self.plan.summary.clone();
         let waited = self.waited();
         let total = (self.spent + waited).as_secs();
-        if self.hold.uid().is_empty() || self.last_error.is_some() {
+        if !self.deadline.has_claim() || self.last_error.is_some() {
             let cause = match self.last_error.take() {
                 Some(error @ StoreError::NoCredentials(_)) => {
                     return self.fail(error.for_request(&request));

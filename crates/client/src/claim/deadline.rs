@@ -150,7 +150,8 @@ impl Deadline {
         !self.is_blocked && !self.is_server_failing
     }
 
-    fn has_claim(&self) -> bool {
+    /// Returns whether the server has returned a claim with the attempt's name.
+    pub(super) fn has_claim(&self) -> bool {
         matches!(self.progress, Progress::Created { .. })
     }
 

@@ -168,6 +168,19 @@ impl Engine {
         })
     }
 
+    /// Returns whether this client has an allotment of a rate limit, or a blocked take.
+    pub(crate) fn is_rate_limited(&self, key: &str) -> bool {
+        let inner = self.inner();
+        inner.names.values().any(|entry| {
+            let names_limit = |plan: &Arc<Plan>| plan.wanted().iter().any(|it| it.key == key);
+            (entry.is_blocked || !entry.hold.is_waiting())
+                && entry
+                    .plan
+                    .as_ref()
+                    .is_some_and(|it| it.is_take() && names_limit(it))
+        })
+    }
+
     /// Returns this client's claims on the limits and locks of `plan` that are being released.
     pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<HolderState>> {
         let wanted = plan.wanted();

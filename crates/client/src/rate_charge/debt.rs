@@ -12,8 +12,9 @@ use sluice_api::request::MAX_WEIGHT;
 use sluice_core::Reason;
 
 use super::{FRESH_FOR, RateCharge};
+use crate::claim::REPORT_TIMEOUT;
 use crate::client::Client;
-use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, locked};
+use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Wanted, locked};
 use crate::reuse::{PAYER_TURN, Payer, Role};
 
 /// The explanation of a timeout while a debt is being paid.
@@ -118,6 +119,7 @@ impl RateCharge {
         let limit = &self.takes[index].limit;
         let proceeds = self.request.draft.if_unavailable == IfUnavailable::Proceed;
         let mut most = client.pace(limit).map_or(MAX_WEIGHT, |pace| pace.at_once);
+        let mut needs_decision = false;
         loop {
             // Subscribe before the check, so that no payment between the two is missed.
             let changed = client.debt_changed().notified();
@@ -133,15 +135,20 @@ impl RateCharge {
                 priority: self.request.draft.priority.unwrap_or(0),
                 since: self.now(),
             });
-            let Some(_payer) = RoleGuard::acquire(client, limit, payer) else {
+            let role = RoleGuard::acquire(client, limit, payer);
+            if role.is_none() && !needs_decision {
                 let timeout = self.timeout().map(|it| it.max(FRESH_FOR));
-                tokio::select! {
+                let waited = tokio::select! {
                     biased;
-                    () = changed => {}
-                    slept = self.sleep(PAYER_TURN, timeout, IN_DEBT) => slept?,
+                    () = changed => Ok(()),
+                    slept = self.sleep(PAYER_TURN, timeout, IN_DEBT) => slept,
+                };
+                if let Err(error) = waited {
+                    self.check_payer(limit, error).await?;
+                    needs_decision = true;
                 }
                 continue;
-            };
+            }
 
             let paid = tokio::select! {
                 biased;
@@ -162,6 +169,30 @@ impl RateCharge {
                 paid => paid?,
             }
         }
+    }
+
+    /// Returns the error of a call that has waited for another call's payment. Succeeds if a short
+    /// timeout has expired without evidence that the payment is blocked, so that the call must
+    /// attempt it too.
+    async fn check_payer(&self, limit: &str, mut error: AcquireError) -> Result<(), AcquireError> {
+        let engine = self.client().engine();
+        let AcquireError::Timeout { waited, detail, .. } = &mut error else {
+            return Err(error);
+        };
+        if engine.store().direct().is_some() || engine.is_rate_limited(limit) {
+            return Err(error);
+        }
+        if *waited < REPORT_TIMEOUT {
+            return Ok(());
+        }
+
+        let wanted = Wanted {
+            lock: false,
+            key: limit.to_owned(),
+        };
+        let cause = self.client().obstacles(vec![wanted], *waited).await;
+        *detail = format!("{detail}: {cause}");
+        Err(error)
     }
 
     /// Takes as many of `slots` as fit beside the limit's holders, and records them as a payment.

@@ -14,7 +14,7 @@ impl Plan {
             locks.any(|it| it.lock == own.lock && it.mode.max(own.mode) == LockMode::Exclusive)
         };
         let serves = |own: &ClaimSlots| other.slots_of(own).is_some();
-        let serves_takes = self.is_allotment() && other.spec.kind == ClaimKind::RateLimit;
+        let serves_takes = self.is_allotment() && other.is_take();
         self.spec.locks.iter().any(conflicts) || serves_takes && self.spec.slots.iter().any(serves)
     }
 
@@ -31,8 +31,13 @@ impl Plan {
         self.spec.locks.iter().all(has_lock) && self.spec.slots.iter().all(has_slots)
     }
 
+    /// Returns whether the request consumes slots of rate limits.
+    pub(crate) fn is_take(&self) -> bool {
+        self.spec.kind == ClaimKind::RateLimit
+    }
+
     fn is_allotment(&self) -> bool {
-        self.spec.kind == ClaimKind::RateLimit && self.spec.reusable
+        self.is_take() && self.spec.reusable
     }
 
     /// Returns the slots that this request needs of the limit in `entry`.
