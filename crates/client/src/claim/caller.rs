@@ -215,6 +215,21 @@ impl Caller {
     /// Waits until the caller gives up, and sends it the matching error. After the result has been
     /// sent, only waits for the guard to be dropped.
     pub(crate) async fn gives_up(&mut self) -> GiveUpReason {
+        loop {
+            let why = self.next_reason().await;
+            let now = self.timer_started.elapsed();
+            let local_wait = || local_wait(&self.engine, &self.plan, &self.hold, self.started);
+            if why == GiveUpReason::TimedOut && self.deadline.defer(now, local_wait) {
+                continue;
+            }
+
+            self.guard_dropped |= matches!(why, GiveUpReason::GuardDropped(_));
+            self.give_up(why);
+            return why;
+        }
+    }
+
+    async fn next_reason(&mut self) -> GiveUpReason {
         let is_waiting = self.reply.is_some();
         let was_dropped = self.guard_dropped;
         let elapsed = self.timer_started.elapsed();
@@ -234,17 +249,13 @@ impl Caller {
                 None => std::future::pending().await,
             }
         };
-        let why = tokio::select! {
+        tokio::select! {
             biased;
             intent = dropped => GiveUpReason::GuardDropped(intent),
             _ = self.closing.wait_for(|closing| *closing), if is_waiting => GiveUpReason::Closed,
             () = cancelled, if is_waiting => GiveUpReason::Cancelled,
             () = sleep(left), if is_waiting => GiveUpReason::TimedOut,
-        };
-
-        self.guard_dropped |= matches!(why, GiveUpReason::GuardDropped(_));
-        self.give_up(why);
-        why
+        }
     }
 
     fn give_up(&mut self, why: GiveUpReason) {
@@ -264,15 +275,7 @@ impl Caller {
     }
 
     fn expire(&mut self) {
-        let local_wait = || {
-            if self.engine.is_blocked_locally(&self.plan, &self.hold) {
-                LocalWait::Blocked
-            } else if self.plan.needs_permit {
-                LocalWait::Shared
-            } else {
-                LocalWait::Dedicated
-            }
-        };
+        let local_wait = || local_wait(&self.engine, &self.plan, &self.hold, self.started);
         let now = self.timer_started.elapsed();
         match self.deadline.expiry(now, local_wait) {
             Expiry::TimedOut => self.fail_with_timeout(Evidence::Earlier),
@@ -407,6 +410,17 @@ impl Caller {
     fn send_result(&mut self, result: Result<(), AttemptError>) -> bool {
         let reply = self.reply.take();
         reply.is_some_and(|reply| reply.send(result).is_ok())
+    }
+}
+
+/// Returns what a request that has waited `since` then is waiting for in its own process.
+fn local_wait(engine: &Engine, plan: &Plan, hold: &Arc<HolderState>, since: Stamp) -> LocalWait {
+    if engine.is_blocked_locally(plan, hold, since) {
+        LocalWait::Blocked
+    } else if plan.needs_permit {
+        LocalWait::Shared
+    } else {
+        LocalWait::Dedicated
     }
 }
 

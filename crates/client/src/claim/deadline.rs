@@ -130,9 +130,6 @@ impl Deadline {
     /// Returns when the attempt gives up, if ever.
     pub(super) fn due(&self) -> Option<Duration> {
         let due = match self.mode {
-            WaitMode::Long if self.awaits_report() && self.has_claim() => {
-                self.timeout?.saturating_add(CONFIRM_TIMEOUT)
-            }
             WaitMode::Plain | WaitMode::Long | WaitMode::Short => self.timeout?,
             WaitMode::TryOnce => DECISION_TIMEOUT,
             WaitMode::AfterShort => REPORT_TIMEOUT,
@@ -212,14 +209,33 @@ impl Deadline {
         self.is_server_failing = true;
     }
 
+    /// Defers a long timeout that has expired while its claim has no report, at most once. Returns
+    /// whether it did.
+    pub(super) fn defer(&mut self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> bool {
+        let has_claim = self.progress != Progress::InProcess;
+        let is_unreported = self.mode == WaitMode::Long && has_claim && self.awaits_report();
+        if !is_unreported || self.deferred_until.is_some() || self.was_never_queued(now) {
+            return false;
+        }
+        if local_wait() == LocalWait::Blocked {
+            return false;
+        }
+        self.deferred_until = Some(now + CONFIRM_TIMEOUT);
+        true
+    }
+
+    /// Returns whether most of the wait was for the API server.
+    fn was_never_queued(&self, now: Duration) -> bool {
+        match self.progress {
+            Progress::Creating { since } => now.saturating_sub(since) > now / 2,
+            Progress::InProcess | Progress::Created { .. } => false,
+        }
+    }
+
     /// Returns what it means that the deadline has expired. `local_wait` is called only if the
     /// attempt has no report.
     pub(super) fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
-        let was_never_queued = match self.progress {
-            Progress::Creating { since } => now.saturating_sub(since) > now / 2,
-            Progress::InProcess | Progress::Created { .. } => false,
-        };
-        if self.mode == WaitMode::TryOnce || was_never_queued {
+        if self.mode == WaitMode::TryOnce || self.was_never_queued(now) {
             return Expiry::Undecided;
         }
         if self.is_blocked {
@@ -270,6 +286,7 @@ mod tests {
         if reached == Reached::Report {
             deadline.on_blocked();
         }
+        while deadline.defer(deadline.due().unwrap(), || local_wait) {}
         let due = deadline.due().unwrap();
         (due.as_secs(), deadline.expiry(due, || local_wait))
     }
@@ -289,7 +306,7 @@ mod tests {
             (2, Process, Shared, (2, InProcess)),
             (60, Report, Dedicated, (60, TimedOut)),
             (60, SilentController, Dedicated, (62, Unreported)),
-            (60, SilentController, Blocked, (62, TimedOut)),
+            (60, SilentController, Blocked, (60, TimedOut)),
             (60, SilentServer, Dedicated, (60, Undecided)),
             (60, Process, Blocked, (60, TimedOut)),
             (60, Process, Shared, (60, InProcess)),

@@ -290,9 +290,7 @@ impl Task {
                 self.caller.timed_out();
             }
             Action::Blocked => {
-                if let Some(registration) = &self.registration {
-                    registration.mark_blocked();
-                }
+                self.set_blocked(true);
                 self.caller.mark_blocked();
             }
             Action::ServerFailing => self.caller.mark_server_failing(),
@@ -314,9 +312,16 @@ impl Task {
         }
     }
 
+    fn set_blocked(&self, is_blocked: bool) {
+        if let Some(registration) = &self.registration {
+            registration.set_blocked(is_blocked);
+        }
+    }
+
     /// Notifies the caller that the claim is granted.
     fn hand_over(&mut self, claim: &ClaimVersion) {
         self.permit = None;
+        self.set_blocked(false);
         warn_if_lease_is_lowered(claim);
         let uses = claim.status.uses.and_then(|uses| u32::try_from(uses).ok());
         let tokens = tokens(claim);

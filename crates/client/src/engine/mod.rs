@@ -63,7 +63,7 @@ pub(crate) use health::HealthWatch;
 use idle_claims_file::IdleClaimsFile;
 pub use name_lock::LockedName;
 pub(crate) use name_lock::{NUMBERS_MAX, NameLock, NameLocks};
-use registry::RegistryEntry;
+use registry::{EndedBlock, RegistryEntry};
 pub(crate) use registry::{Registration, TaskCountGuard};
 use responsiveness::Responsiveness;
 pub use shutdown::DrainReport;
@@ -137,6 +137,8 @@ pub(crate) struct Engine {
 struct EngineState {
     tasks: BTreeMap<u64, Arc<HolderState>>,
     names: HashMap<String, RegistryEntry>,
+    /// The latest blocked claims that were given up, oldest first.
+    ended_blocks: Vec<EndedBlock>,
     orphans: HashSet<String>,
     /// UIDs of finished claims.
     done: BoundedSet,

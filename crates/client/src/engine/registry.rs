@@ -2,13 +2,17 @@
 //! never held twice. Tested by `tests/it/sdk/ids.rs`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::Engine;
 use super::claim_update::ClaimUpdate;
-use crate::data::{Plan, ReleaseError};
+use crate::data::{Plan, ReleaseError, Stamp};
 use crate::hold::{HolderState, Intent, Successor};
+
+/// Maximum number of different blocked requests to remember after their claims have ended.
+const ENDED_BLOCKS_MAX: usize = 64;
 
 /// The task that owns a claim name.
 pub(super) struct RegistryEntry {
@@ -17,23 +21,26 @@ pub(super) struct RegistryEntry {
     /// The task's request; `None` for a resumed claim.
     pub(super) plan: Option<Arc<Plan>>,
     pub(super) updates: Arc<watch::Sender<Option<ClaimUpdate>>>,
-    /// Whether the claim has been reported as blocked.
+    /// Whether the claim has been reported as blocked, and not granted since.
     is_blocked: bool,
+}
+
+/// A blocked claim that was given up. Requests that waited behind it time out at about the same time.
+pub(super) struct EndedBlock {
+    plan: Arc<Plan>,
+    /// A reading of the monotonic clock.
+    at: Duration,
 }
 
 impl RegistryEntry {
     /// Returns whether this claim proves that a request for `plan` cannot be granted now.
     fn blocks(&self, plan: &Plan, has_same_name: bool) -> bool {
-        if self.hold.intent() != Intent::Keep {
-            return false;
+        let own = self.plan.as_ref();
+        if self.is_blocked {
+            return has_same_name || own.is_some_and(|it| it.needs_no_more_than(plan));
         }
-        let is_held = !self.hold.is_waiting();
-        match &self.plan {
-            _ if has_same_name => is_held || self.is_blocked,
-            Some(own) if is_held => own.excludes(plan),
-            Some(own) => self.is_blocked && own.needs_no_more_than(plan),
-            None => false,
-        }
+        let is_held = self.hold.intent() == Intent::Keep && !self.hold.is_waiting();
+        is_held && (has_same_name || own.is_some_and(|it| it.excludes(plan)))
     }
 }
 
@@ -159,13 +166,21 @@ impl Engine {
         })
     }
 
-    /// Returns whether another acquisition of this client holds what `plan` needs, or is blocked
-    /// ahead of it. `hold` is the acquisition of `plan`.
-    pub(crate) fn is_blocked_locally(&self, plan: &Plan, hold: &Arc<HolderState>) -> bool {
+    /// Returns whether another acquisition of this client holds what `plan` needs, or has been
+    /// blocked ahead of it. `hold` is the acquisition of `plan`, which has waited `since` then.
+    pub(crate) fn is_blocked_locally(
+        &self,
+        plan: &Plan,
+        hold: &Arc<HolderState>,
+        since: Stamp,
+    ) -> bool {
         let inner = self.inner();
-        inner.names.iter().any(|(name, entry)| {
-            !Arc::ptr_eq(&entry.hold, hold) && entry.blocks(plan, name == hold.name())
-        })
+        let was_ahead =
+            |it: &EndedBlock| it.at > since.monotonic && it.plan.needs_no_more_than(plan);
+        inner.ended_blocks.iter().any(was_ahead)
+            || inner.names.iter().any(|(name, entry)| {
+                !Arc::ptr_eq(&entry.hold, hold) && entry.blocks(plan, name == hold.name())
+            })
     }
 
     /// Returns whether this client has an allotment of a rate limit, or a blocked take.
@@ -198,20 +213,30 @@ impl Engine {
 }
 
 impl Registration {
-    /// Records that the claim has been reported as blocked.
-    pub(crate) fn mark_blocked(&self) {
+    /// Records whether the claim is reported as blocked.
+    pub(crate) fn set_blocked(&self, is_blocked: bool) {
         if let Some(entry) = self.engine.inner().names.get_mut(&self.name) {
-            entry.is_blocked = true;
+            entry.is_blocked = is_blocked;
         }
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
+        let at = self.engine.now().monotonic;
         let mut inner = self.engine.inner();
         let own = inner.names.get(&self.name).map(|entry| entry.task);
-        if own == Some(self.task) {
-            inner.names.remove(&self.name);
+        if own == Some(self.task)
+            && let Some(entry) = inner.names.remove(&self.name)
+            && entry.is_blocked
+            && let Some(plan) = entry.plan
+        {
+            let blocks = &mut inner.ended_blocks;
+            blocks.retain(|it| it.plan.summary != plan.summary);
+            if blocks.len() == ENDED_BLOCKS_MAX {
+                blocks.remove(0);
+            }
+            blocks.push(EndedBlock { plan, at });
         }
         drop(inner);
         self.engine.notify_change();
