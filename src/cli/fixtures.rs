@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
+use crate::api::names;
 use crate::cli::args::kind;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
@@ -22,6 +23,25 @@ pub(in crate::cli) fn limit(name: &str, spec: Value, holders: &[(&str, u32)]) ->
     let leases = holders.iter().zip(1..);
     let leases = leases.map(|((holder, slots), token)| lease(holder, token, "slots", json!(slots)));
     object("ConcurrencyLimit", name, spec, leases.collect())
+}
+
+/// Like [`limit`], for the limit of a worker.
+pub(in crate::cli) fn worker(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
+    let mut worker = limit(name, spec, holders);
+    let generation = (names::PARENT_GENERATION.to_owned(), "1".to_owned());
+    worker.metadata.annotations = Some([generation].into());
+    worker
+}
+
+/// Pauses a limit or lock, as a controller recorded it at 09:00.
+pub(in crate::cli) fn paused_at_nine(mut limit: DynamicObject) -> DynamicObject {
+    limit.data["spec"]["mode"] = "Paused".into();
+    let conditions = limit.data["status"]["conditions"].as_array_mut().unwrap();
+    conditions.push(json!({
+        "type": "Inactive", "status": "True", "reason": "Paused", "message": "",
+        "lastTransitionTime": "2026-11-21T09:00:00Z",
+    }));
+    limit
 }
 
 /// Returns a fenced limit with slot names in namespace `team`. `holders` are (name, slot names)

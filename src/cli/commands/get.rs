@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use kube::api::DynamicObject;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,11 +11,13 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Table, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
+use crate::cli::query::loaded::LoadedLimit;
 use crate::cli::query::lock_names::LockNames;
+use crate::cli::query::mode::Inactive;
+use crate::cli::query::named_slots;
 use crate::cli::query::rows::{self, LimitRow};
-use crate::cli::query::{limits, named_slots};
 use crate::ledger::bounds::STATUS_SCHEMA;
-use crate::ledger::{LimitKind, LimitObject, Micros, later_format};
+use crate::ledger::{LimitObject, later_format};
 
 /// Arguments of `sluice get`.
 #[derive(Debug, clap::Args)]
@@ -59,6 +60,9 @@ pub(in crate::cli) struct Details {
     conditions: Vec<ConditionRow>,
     /// Per-worker limits, if this limit is a family.
     workers: Vec<LimitRow>,
+    /// A message about the mode, unless it is `Active`.
+    #[serde(skip)]
+    inactive: Option<String>,
     /// The rendered state of each slot name. Empty for an unnamed limit.
     #[serde(skip)]
     name_table: String,
@@ -86,15 +90,9 @@ struct ConditionRow {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, target) = arguments.named.open(&arguments.scope).await?;
-    let object = limits::get(&server, &target).await?;
-    let siblings = if limits::is_family(&object) {
-        let namespace = Some(target.namespace.as_str());
-        limits::list(&server.client, &server.clock, target.kind, namespace).await?
-    } else {
-        Vec::new()
-    };
-    let now = Micros(server.clock.micros());
-    let details = details(target.kind, object, &siblings, now);
+    let loaded = LoadedLimit::read(&server, &target).await?;
+    let inactive = Inactive::read(&server, &loaded.limit).await;
+    let details = details(&loaded, inactive.as_ref());
     if arguments.output.format == Format::Table {
         output::print_notes(&server.warnings([target.namespace.as_str()]).await);
         output::print_notes(&details.name_notes);
@@ -102,27 +100,18 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments.output.one(&details, || text(&details))
 }
 
-/// Builds the details of a limit or lock. `siblings` are the limits of its namespace, which include
-/// its per-worker limits.
-fn details(
-    kind: LimitKind,
-    object: DynamicObject,
-    siblings: &[LimitObject],
-    now: Micros,
-) -> Details {
-    let spec = object.data["spec"].clone();
-    let annotations = object.metadata.annotations.clone().unwrap_or_default();
-    let limit = limits::read(kind, object, now);
-    let mut names = LockNames::default();
-    names.record(&limit.key, &annotations);
+/// Builds the details of a limit or lock.
+fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
+    let limit = &loaded.limit;
+    let spec = loaded.object.data["spec"].clone();
+    let names = LockNames::of(&limit.key, &loaded.object);
     let status = limit.status.read();
     let conditions = status.into_iter().flat_map(|it| it.conditions.iter());
-    let ours = |it: &&LimitObject| it.owner.as_ref().is_some_and(|it| it.uid == limit.uid);
     Details {
-        row: rows::named_limit(&limit, &names),
+        row: rows::named_limit(limit, &names),
         spec,
         last_token: status.map_or(0, |it| it.last_token.0),
-        coming_back: coming_back(&limit),
+        coming_back: coming_back(limit),
         quarantine: limit.set_aside.as_ref().map(ToString::to_string),
         later: status
             .filter(|it| it.schema > STATUS_SCHEMA)
@@ -137,9 +126,10 @@ fn details(
                 since: format::time(it.since),
             })
             .collect(),
-        workers: siblings.iter().filter(ours).map(rows::limit).collect(),
-        name_table: named_slots::state_table(&limit),
-        name_notes: named_slots::spec_notes(&limit),
+        workers: loaded.workers.iter().map(rows::limit).collect(),
+        inactive: inactive.map(|it| it.message(&loaded.label())),
+        name_table: named_slots::state_table(limit),
+        name_notes: named_slots::spec_notes(limit),
     }
 }
 
@@ -161,6 +151,9 @@ fn text(details: &Details) -> String {
     if row.ready != Some(true) {
         line(styled(&printable(&row.message), Tone::Bad));
     }
+    if let Some(message) = &details.inactive {
+        line(styled(&printable(message), Tone::Notable));
+    }
     if let Some(used) = details.coming_back {
         let decay = &details.spec["decay"];
         line(format!(
@@ -179,7 +172,7 @@ fn text(details: &Details) -> String {
         line(styled(&message, Tone::Notable));
     }
     for condition in &details.conditions {
-        let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated");
+        let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated" | "Inactive");
         if condition.holds && !expected {
             let message = format!("{}: {}", condition.kind, condition.message);
             line(styled(&printable(&message), Tone::Notable));
@@ -216,9 +209,12 @@ fn text(details: &Details) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kube::api::DynamicObject;
     use serde_json::json;
 
     use super::*;
+    use crate::cli::query::limits;
+    use crate::ledger::{LimitKind, Micros};
 
     fn limit(status: Value) -> DynamicObject {
         let written = json!([
@@ -247,7 +243,13 @@ mod tests {
             (&json!({}), 0, 0, "0.0 used slots"),
         ] {
             let now = Micros((ten + seconds) * 1_000_000);
-            let details = details(LimitKind::Limit, limit(status.clone()), &[], now);
+            let object = limit(status.clone());
+            let loaded = LoadedLimit {
+                limit: limits::read(LimitKind::Limit, object.clone(), now),
+                workers: Vec::new(),
+                object,
+            };
+            let details = details(&loaded, None);
             assert_eq!(details.row.in_use, in_use);
             let text = text(&details);
             let line = format!("{expected} are not refilled yet (refill rate: 2 every 60 s)");

@@ -7,11 +7,10 @@ use crate::api::worker;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
-use crate::cli::query::lock_names::LockNames;
+use crate::cli::query::loaded::LoadedLimit;
 use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, HolderInfo, ReadFailure};
-use crate::cli::query::{family, limits, released, rows, unhealthy};
-use crate::controller::translate;
+use crate::cli::query::{released, rows, unhealthy};
 use crate::ledger::{HolderKind, LimitObject, Micros};
 
 /// Arguments of `sluice holders`.
@@ -50,11 +49,10 @@ struct HolderList {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, target) = arguments.named.open(&arguments.scope).await?;
-    let object = limits::get(&server, &target).await?;
-    let label = LockNames::of(&target, &object).label(&target);
-    let limit = translate::limit(target.kind, object);
-    let workers = family::workers(&server, &limit).await?;
-    let all: Vec<&LimitObject> = std::iter::once(&limit).chain(&workers).collect();
+    let loaded = LoadedLimit::read(&server, &target).await?;
+    let label = loaded.label();
+    let LoadedLimit { limit, workers, .. } = &loaded;
+    let all = loaded.all();
     let holders = |kind| {
         let entries = all.iter().flat_map(|it| rows::entries(it));
         let entries = entries.map(|(lease, _)| lease);
@@ -79,8 +77,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
     notes.extend(problems(&server, &all, now).await);
-    let mut items = rows::holders(&limit, &holder_info, now);
-    for limit in &workers {
+    let mut items = rows::holders(limit, &holder_info, now);
+    for limit in workers {
         let worker = limit
             .key
             .parent()
@@ -109,13 +107,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let list = HolderList {
         items,
         notes,
-        paused_names: named_slots::paused(&limit),
+        paused_names: named_slots::paused(limit),
     };
     arguments.output.one(&list, || {
         output::print_notes(&list.notes);
         let holders = match list.items.as_slice() {
             [] => format!("{label} has no holders\n"),
-            items => rows::holder_table(&limit, &workers, items, now),
+            items => rows::holder_table(limit, workers, items, now),
         };
         holders + &named_slots::paused_table(&list.paused_names)
     })

@@ -9,8 +9,9 @@ use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
+use crate::cli::query::loaded::LoadedLimit;
 use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::{family, limits, named_slots, rows, suggest};
+use crate::cli::query::{family, limits, named_slots, suggest};
 use crate::controller::translate;
 
 /// Arguments of `sluice pause`.
@@ -90,16 +91,22 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
     let before = object.data["spec"]["mode"].as_str().unwrap_or("Active");
     let patch = json!({"spec": {"mode": mode}});
     let changed = limits::merge(&server, &target, &object, patch).await?;
-    let limit = translate::limit(target.kind, changed);
-    let held = rows::held(&limit);
+    let limit = translate::limit(target.kind, changed.clone());
     let text = match (before == mode, mode) {
         (true, "Paused") => format!("{label} is already paused"),
         (true, _) => format!("{label} is already active"),
-        (false, "Paused") => format!(
-            "{label} is paused: no new requests are granted, and holders keep their slots \
-             ({held} held); to resume, run `sluice resume {}`",
-            qualified_args(&target)
-        ),
+        (false, "Paused") => {
+            // The pause is in effect, so a failure to count must not fail the command.
+            let held = match LoadedLimit::with_workers(&server, target.kind, changed).await {
+                Ok(loaded) => format!("{} held", loaded.held()),
+                Err(error) => error.to_string(),
+            };
+            format!(
+                "{label} is paused: no new requests are granted, and holders keep their slots \
+                 ({held}); to resume, run `sluice resume {}`",
+                qualified_args(&target)
+            )
+        }
         (false, _) => format!("{label} is active (was {before})"),
     };
     output::print_line(&text)?;

@@ -11,12 +11,13 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Cell, Table, Tone};
 use crate::cli::output::{self, Format, Output};
+use crate::cli::query::mode::Inactive;
 use crate::cli::query::overtaking::Overtakable;
 use crate::cli::query::request_status::request_status;
 use crate::cli::query::snapshot::Snapshot;
 use crate::cli::query::{holds, limits, named_slots, request, rows};
 use crate::ledger::{
-    HolderKind, LimitKey, Micros, Reason, RequestPhase, RequestStatus, Span, Waiter,
+    HolderKind, LimitKey, Micros, Mode, Reason, RequestPhase, RequestStatus, Span, Waiter,
 };
 
 /// The time within which a healthy controller grants free slots.
@@ -150,9 +151,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             }
             return output::print_line(&format!("no pods or claims are waiting for {label}"));
         }
-        if let Some(state) = snapshot.limits.get(&key).and_then(rows::halted_state) {
-            output::print_notes(&[format!("{label} is {state}; nothing is being granted")]);
-        }
+        output::print_notes(halted_note(&snapshot, &key, &label).as_slice());
         for item in &mut items {
             item.brief = item.brief.replace(&key.to_string(), &label);
         }
@@ -164,6 +163,15 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments.output.list(&items, &notes, || {
         table(snapshot.now, &key, &items, &waiters)
     })
+}
+
+/// Returns a note if the limit or lock grants nothing even when slots are free.
+fn halted_note(snapshot: &Snapshot, key: &LimitKey, label: &str) -> Option<String> {
+    if snapshot.limits.get(key)?.set_aside.is_some() {
+        return Some(format!("{label} is quarantined; nothing is being granted"));
+    }
+    let inactive = Inactive::in_snapshot(snapshot, key)?;
+    (inactive.mode == Mode::Paused).then(|| inactive.message(label))
 }
 
 /// Returns one row per waiting request.

@@ -29,7 +29,8 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
 use crate::cli::poll;
-use crate::cli::query::{limits, released, request, rows};
+use crate::cli::query::loaded::LoadedLimit;
+use crate::cli::query::{limits, named_slots, released, request, rows};
 use crate::controller::translate;
 use crate::ledger::{Amount, End, HolderKind, Lease, LimitKey, LimitObject, Name, Uid};
 use annotation::annotate;
@@ -126,9 +127,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             "--reason: expected 1 to {REASON_CHARS_MAX} characters"
         )));
     }
-    let object = poll::retry(deadline, async || limits::get(&server, &target).await).await?;
-    let limit = translate::limit(target.kind, object.clone());
     let input = arguments.holder.as_deref().unwrap_or_default();
+    let read = async || read_holding_limit(&server, &target, input).await;
+    let LoadedLimit { object, limit, .. } = poll::retry(deadline, read).await?;
+    let target = limit.key.clone();
     let holder = find(&limit, &target, input)?;
     if !arguments.force {
         return Err(CliError::Usage(
@@ -191,6 +193,43 @@ impl std::fmt::Display for ReleaseTarget {
             }
         }
     }
+}
+
+/// Reads the limit or lock that has the holder's lease. For a family, that is a worker's limit.
+async fn read_holding_limit(
+    server: &Server,
+    key: &LimitKey,
+    input: &str,
+) -> Result<LoadedLimit, CliError> {
+    let loaded = LoadedLimit::read(server, key).await?;
+    match holding_worker(&loaded, input)? {
+        Some(worker) => LoadedLimit::read(server, worker).await,
+        None => Ok(loaded),
+    }
+}
+
+/// Returns the worker that lists a holder, unless the limit lists it itself.
+fn holding_worker<'a>(
+    loaded: &'a LoadedLimit,
+    input: &str,
+) -> Result<Option<&'a LimitKey>, CliError> {
+    let lists_holder =
+        |limit: &LimitObject| !matches!(find(limit, &limit.key, input), Err(CliError::Missing(_)));
+    if lists_holder(&loaded.limit) {
+        return Ok(None);
+    }
+
+    let workers = loaded.workers.iter().filter(|it| lists_holder(it));
+    let keys: Vec<&LimitKey> = workers.map(|it| &it.key).collect();
+    if keys.len() <= 1 {
+        return Ok(keys.first().copied());
+    }
+    let names: Vec<String> = keys.iter().map(|it| it.short()).collect();
+    Err(CliError::Usage(format!(
+        "{input} is a holder of several workers of {}: {}; specify one of them as the key",
+        loaded.limit.key,
+        named_slots::summary(&names)
+    )))
 }
 
 /// Finds a holder by name or uid.
@@ -388,6 +427,22 @@ mod tests {
         }
         let error = find(&limit, &target, "c").unwrap_err().to_string();
         assert!(error.contains("sluice holders gpu -n team"), "{error}");
+    }
+
+    #[test]
+    fn holder_of_a_family_is_found_in_its_worker() {
+        let workers = [
+            fixtures::worker("gpu--one", json!({"slots": 2}), &[("a", 1), ("both", 1)]),
+            fixtures::worker("gpu--two", json!({"slots": 2}), &[("both", 1)]),
+        ];
+        let family = fixtures::limit("gpu", json!({"slots": 2, "perWorker": {}}), &[]);
+        let family = LoadedLimit::for_test(family, &workers);
+
+        let worker = holding_worker(&family, "a").unwrap();
+        assert_eq!(worker.unwrap().short(), "gpu:one");
+        assert_eq!(holding_worker(&family, "other").unwrap(), None);
+        let error = holding_worker(&family, "both").unwrap_err().to_string();
+        assert!(error.contains("gpu:one, gpu:two; specify one"), "{error}");
     }
 
     #[test]

@@ -7,13 +7,17 @@ use kube::api::DynamicObject;
 use serde_json::json;
 
 use crate::api::names::{MANUAL_SLOTS, PARENT_SLOTS};
+use crate::api::worker;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
-use crate::cli::query::{family, limits, named_slots, rows, suggest};
+use crate::cli::query::family::{self, Family};
+use crate::cli::query::loaded::LoadedLimit;
+use crate::cli::query::mode::Inactive;
+use crate::cli::query::{limits, named_slots, rows, suggest};
 use crate::controller::translate;
-use crate::ledger::{LimitKey, LimitKind};
+use crate::ledger::{LimitKey, LimitKind, LimitObject};
 
 /// Maximum number of slots of a limit.
 const SLOTS_MAX: i32 = 1_000_000;
@@ -101,33 +105,82 @@ fn ensure_enough_names(
 async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), CliError> {
     let object = limits::find(server, target).await?;
     if let Some(family) = family::family(server, target, object.as_ref()).await? {
-        ensure_enough_names(&family.target, &family.object, slots)?;
-        let worker = family.worker.as_str();
-        let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
-        limits::merge(server, &family.target, &family.object, patch).await?;
-        // A manual scale would outlast an override that already had this value.
-        if let Some(own) = object.filter(is_scaled) {
-            let annotations = json!({MANUAL_SLOTS: null});
-            let patch = json!({"metadata": {"annotations": annotations}, "spec": {"slots": slots}});
-            limits::merge(server, target, &own, patch).await?;
-        }
-        let slots = counted(slots);
-        return output::print_line(&format!(
-            "worker {worker} of {} now has {slots} (spec.perWorker.overrides)",
-            family.target
-        ));
+        return worker_slots(server, target, object, &family, slots).await;
     }
     let Some(object) = object else {
         return Err(limits::missing(server, target).await);
     };
     ensure_enough_names(target, &object, slots)?;
+
     let before = object.data["spec"]["slots"].as_i64();
     let patch = json!({"spec": {"slots": slots}});
     let changed = limits::merge(server, target, &object, patch).await?;
-    output::print_line(&describe_change(target, &changed, before, slots))?;
-    let unused = named_slots::unused_note(&translate::limit(target.kind, changed));
-    output::print_notes(unused.as_slice());
+
+    let mut notes = Vec::new();
+    let loaded = load_changed(server, changed, &mut notes).await;
+    output::print_line(&describe_change(&loaded, before, slots))?;
+    notes.extend(named_slots::unused_note(&loaded.limit));
+    notes.extend(mode_note(&loaded.limit));
+    output::print_notes(&notes);
     Ok(())
+}
+
+/// Sets the override of one worker. `own` is the worker's limit, if it exists.
+async fn worker_slots(
+    server: &Server,
+    target: &LimitKey,
+    own: Option<DynamicObject>,
+    family: &Family,
+    slots: i32,
+) -> Result<(), CliError> {
+    ensure_enough_names(&family.target, &family.object, slots)?;
+
+    let worker = family.worker.as_str();
+    let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
+    let changed = limits::merge(server, &family.target, &family.object, patch).await?;
+    // A manual scale would outlast an override that already had this value.
+    if let Some(own) = &own
+        && is_scaled(own)
+    {
+        let annotations = json!({MANUAL_SLOTS: null});
+        let patch = json!({"metadata": {"annotations": annotations}, "spec": {"slots": slots}});
+        limits::merge(server, target, own, patch).await?;
+    }
+
+    let held = own.map_or(0, |it| rows::held(&translate::limit(target.kind, it)));
+    output::print_line(&format!(
+        "worker {worker} of {} now has {} (spec.perWorker.overrides){}",
+        family.target,
+        counted(slots),
+        excess_clause(held, slots)
+    ))?;
+    output::print_notes(mode_note(&translate::limit(target.kind, changed)).as_slice());
+    Ok(())
+}
+
+/// Reads the workers of a limit that was just updated. The update is in effect, so a failure only
+/// adds a note.
+async fn load_changed(
+    server: &Server,
+    changed: DynamicObject,
+    notes: &mut Vec<String>,
+) -> LoadedLimit {
+    match LoadedLimit::with_workers(server, LimitKind::Limit, changed.clone()).await {
+        Ok(loaded) => loaded,
+        Err(error) => {
+            notes.push(format!("the holders of its workers are unknown: {error}"));
+            LoadedLimit {
+                limit: translate::limit(LimitKind::Limit, changed.clone()),
+                workers: Vec::new(),
+                object: changed,
+            }
+        }
+    }
+}
+
+/// Returns a note if the new size has no effect yet, because the limit is disabled or paused.
+fn mode_note(limit: &LimitObject) -> Option<String> {
+    Some(Inactive::of(limit)?.message(&limit.key.to_string()))
 }
 
 /// Returns whether a user has set the slots of a worker's limit.
@@ -138,24 +191,50 @@ fn is_scaled(worker: &DynamicObject) -> bool {
 }
 
 /// Describes the new slot count and its effect on current holders.
-fn describe_change(
-    target: &LimitKey,
-    changed: &DynamicObject,
-    before: Option<i64>,
-    slots: i32,
-) -> String {
-    let held = rows::held(&translate::limit(target.kind, changed.clone()));
+fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> String {
     let was = before.map_or_else(String::new, |before| format!(" (was {before})"));
-    let mut text = format!("{target} now has {}{was}", counted(slots));
-    if held > u64::try_from(slots).unwrap_or(0) {
+    let mut text = format!("{} now has {}{was}", loaded.limit.key, counted(slots));
+    let family = loaded.limit.spec.read().and_then(|it| it.family.as_ref());
+    let Some(family) = family else {
+        return text + &excess_clause(loaded.held(), slots);
+    };
+    text.push_str("; this applies to each worker without an override");
+
+    let mut exceeding = Vec::new();
+    for worker in &loaded.workers {
+        let parent = worker.key.parent();
+        let is_overridden = parent.is_some_and(|(_, name)| family.overrides.contains_key(&name));
+        let is_scaled = worker
+            .owner
+            .as_ref()
+            .is_some_and(|it| it.manual_units.is_some());
+        let held = rows::held(worker);
+        if !is_overridden && !is_scaled && exceeds(held, slots) {
+            exceeding.push(format!(
+                "{held} in {}",
+                worker::with_names(&worker.key.text())
+            ));
+        }
+    }
+    if !exceeding.is_empty() {
         text.push_str(&format!(
-            "; usage is {held}, so no new requests are granted until it fits the limit"
+            "; usage is {}, so no new requests are granted there until it fits the limit",
+            named_slots::summary(&exceeding)
         ));
     }
-    if limits::is_family(changed) {
-        text.push_str("; this applies to each worker without an override");
-    }
     text
+}
+
+/// Returns a clause about usage above the new slot count. Empty if the holders fit.
+fn excess_clause(held: u64, slots: i32) -> String {
+    if !exceeds(held, slots) {
+        return String::new();
+    }
+    format!("; usage is {held}, so no new requests are granted until it fits the limit")
+}
+
+fn exceeds(held: u64, slots: i32) -> bool {
+    held > u64::try_from(slots).unwrap_or(0)
 }
 
 fn counted(slots: i32) -> String {
@@ -165,7 +244,6 @@ fn counted(slots: i32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::target;
     use crate::cli::fixtures;
 
     #[test]
@@ -184,16 +262,33 @@ mod tests {
 
     #[test]
     fn shrink_message_reports_held_slots() {
-        let target = target::parse("gpu", false, "team").unwrap();
         let object = fixtures::limit("gpu", json!({"slots": 2}), &[("a", 1), ("b", 2)]);
         assert_eq!(
-            describe_change(&target, &object, Some(5), 2),
+            describe_change(&LoadedLimit::for_test(object, &[]), Some(5), 2),
             "limit team/gpu now has 2 slots (was 5); usage is 3, so no new requests are granted until it fits the limit"
         );
         let object = fixtures::limit("gpu", json!({"slots": 8}), &[("a", 1)]);
         assert_eq!(
-            describe_change(&target, &object, Some(2), 8),
+            describe_change(&LoadedLimit::for_test(object, &[]), Some(2), 8),
             "limit team/gpu now has 8 slots (was 2)"
+        );
+    }
+
+    #[test]
+    fn shrink_message_of_a_family_names_the_workers_that_exceed_it() {
+        let spec = json!({"slots": 1, "perWorker": {"overrides": {"large": 4}}});
+        let workers = [("busy", 2), ("fits", 1), ("large", 4)].map(|(name, held)| {
+            fixtures::worker(
+                &format!("gpu--{name}"),
+                json!({"slots": 4}),
+                &[(name, held)],
+            )
+        });
+        let family = LoadedLimit::for_test(fixtures::limit("gpu", spec, &[]), &workers);
+        let text = describe_change(&family, Some(4), 1);
+        assert!(
+            text.contains("; usage is 2 in gpu:busy, so no new"),
+            "{text}"
         );
     }
 }

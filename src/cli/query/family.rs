@@ -1,4 +1,4 @@
-//! Finds the family that owns a per-worker limit, and the limits that a family owns.
+//! Finds the family that owns a per-worker limit.
 //!
 //! The controller reverts manual edits to such a limit, so commands that modify a limit check for a
 //! family first.
@@ -8,7 +8,7 @@ use kube::api::DynamicObject;
 use super::limits;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
-use crate::ledger::{LimitKey, LimitKind, LimitObject, Name};
+use crate::ledger::{LimitKey, LimitKind, Name};
 
 /// The family of a per-worker limit.
 pub(in crate::cli) struct Family {
@@ -40,22 +40,4 @@ pub(in crate::cli) async fn family(
         object,
         worker: Name::from(&*crate::api::worker::name(worker.as_str())),
     }))
-}
-
-/// Lists the per-worker limits of `limit`, which has none unless it is a family.
-pub(in crate::cli) async fn workers(
-    server: &Server,
-    limit: &LimitObject,
-) -> Result<Vec<LimitObject>, CliError> {
-    if limit.spec.read().is_none_or(|it| it.family.is_none()) {
-        return Ok(Vec::new());
-    }
-    let namespace = Some(limit.key.namespace.as_str());
-    let mut all = limits::list(&server.client, &server.clock, LimitKind::Limit, namespace).await?;
-    all.retain(|it| {
-        it.key
-            .parent()
-            .is_some_and(|(family, _)| family == limit.key)
-    });
-    Ok(all)
 }

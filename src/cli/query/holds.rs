@@ -98,9 +98,12 @@ pub(in crate::cli) fn among<'a>(
     holds
 }
 
-/// Returns the holds of a limit or lock, the first to end first.
+/// Returns the holds of a limit or lock and of its workers, the first to end first.
 pub(in crate::cli) fn of_limit(snapshot: &Snapshot, key: &LimitKey) -> Vec<Hold> {
-    let leases = snapshot.limits.get(key).into_iter().flat_map(rows::entries);
+    let leases = snapshot
+        .with_workers(key)
+        .into_iter()
+        .flat_map(rows::entries);
     let holders = leases.filter_map(|(lease, _)| snapshot.requests.get(&lease.uid));
     among(holders.map(|it| &**it), snapshot.now)
 }

@@ -2,6 +2,7 @@
 //!
 //! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
 //! - [`limits`], [`family`]: limits and locks, and the family of a per-worker limit.
+//!   [`loaded`]: a limit together with its workers. [`mode`]: since when it is paused or disabled.
 //! - [`lock_names`]: the names of locks that were created on demand.
 //! - [`request`], [`pods`], [`claims`], [`jobs`], [`waiting`]: waiting requests and holders.
 //!   [`workload`]: the owners of pods.
@@ -29,7 +30,9 @@ pub(super) mod holds;
 mod job_health;
 pub(super) mod jobs;
 pub(super) mod limits;
+pub(super) mod loaded;
 pub(super) mod lock_names;
+pub(super) mod mode;
 pub(super) mod named_slots;
 pub(super) mod overtaking;
 pub(super) mod pods;

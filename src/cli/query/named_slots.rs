@@ -166,7 +166,7 @@ pub(in crate::cli) fn notes(limit: &LimitObject) -> Vec<String> {
 }
 
 /// Returns the leases of a named limit that have no names. They block all grants.
-pub(in crate::cli) fn unnamed_holders(limit: &LimitObject) -> usize {
+fn unnamed_holders(limit: &LimitObject) -> usize {
     let leases = rows::entries(limit).filter(|(lease, _)| lease.names().is_empty());
     of(limit).map_or(0, |_| leases.count())
 }

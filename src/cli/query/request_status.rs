@@ -7,6 +7,7 @@
 use super::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
+use super::mode::Inactive;
 use super::snapshot::Snapshot;
 use super::waiting::HiddenRequests;
 use super::{limits, rows};
@@ -183,7 +184,19 @@ fn observed_status(
         };
         return Some(with_reason(&status, Reason::NoController.as_str(), message));
     }
-    Some(status)
+    Some(with_pause_time(snapshot, status))
+}
+
+/// Adds the time of the pause to the message of a request that a paused limit or lock blocks.
+fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestStatus {
+    if status.reason() == Reason::LimitPaused
+        && let Some(key) = &status.limit
+        && let Some(pause) = Inactive::in_snapshot(snapshot, key)
+        && pause.since.is_some()
+    {
+        status.message = pause.message(&key.to_string());
+    }
+    status
 }
 
 /// Returns one of the request's limits or locks that the user cannot read, if any.

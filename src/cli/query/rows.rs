@@ -11,7 +11,7 @@ use super::named_slots::{self, PausedName};
 use super::request::{self, HolderInfo, RequestInfo};
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Cell, Table, Tone};
-use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed, Reason};
+use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Parsed, Reason};
 
 /// Summary of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -55,7 +55,7 @@ pub(in crate::cli) struct LimitRow {
     /// Slots used outside Sluice, as last reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) outside: Option<u64>,
-    /// Number of waiting requests. May be up to five seconds old.
+    /// Number of waiting requests. Can lag by five seconds, or longer when many limits change.
     pub(in crate::cli) waiting: i64,
     /// `Active`, `Paused` or `Disabled`. Absent if the spec is invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -451,13 +451,4 @@ pub(in crate::cli) fn holder_table(
     table.keep_if(rows.iter().any(|it| it.until.is_some()), "UNTIL");
     table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");
     table.render()
-}
-
-/// Returns `quarantined` or `paused` if the limit grants nothing even when slots are free.
-pub(in crate::cli) fn halted_state(limit: &LimitObject) -> Option<&'static str> {
-    match limit.spec.read().map(|spec| spec.mode) {
-        _ if limit.set_aside.is_some() => Some("quarantined"),
-        Some(Mode::Paused) => Some("paused"),
-        Some(Mode::Disabled | Mode::Active) | None => None,
-    }
 }

@@ -16,7 +16,7 @@ use super::controller_health::Controllers;
 use super::lock_names::LockNames;
 use super::request::RequestInfo;
 use super::waiting::{HiddenRequests, Reader};
-use super::{events, limits};
+use super::{events, limits, loaded};
 use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
@@ -79,6 +79,30 @@ impl Snapshot {
         extra: Vec<RequestInfo>,
         priority_max: Option<i32>,
     ) -> Result<Self, CliError> {
+        let reader = Reader {
+            server,
+            namespaces,
+            cluster_wide: false,
+            priority_max,
+        };
+        Self::read_with(reader, extra).await
+    }
+
+    /// Reads the limits, locks and requests of all namespaces.
+    pub(in crate::cli) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
+        let namespaces = BTreeSet::from([server.namespace.clone()]);
+        let reader = Reader {
+            server,
+            namespaces: &namespaces,
+            cluster_wide: true,
+            priority_max: None,
+        };
+        Self::read_with(reader, Vec::new()).await
+    }
+
+    async fn read_with(mut reader: Reader<'_>, extra: Vec<RequestInfo>) -> Result<Self, CliError> {
+        let server = reader.server;
+        let namespaces = reader.namespaces;
         let mut visibility = Visibility::default();
         let mut lock_names = LockNames::default();
         let found = read_limits(server, namespaces, &mut visibility, &mut lock_names).await?;
@@ -87,12 +111,7 @@ impl Snapshot {
         } else {
             Labels::new()
         };
-        let reader = Reader {
-            server,
-            namespaces,
-            cluster_wide: found.iter().any(serves_others),
-            priority_max,
-        };
+        reader.cluster_wide |= found.iter().any(serves_others);
         let controllers = Controllers::read(&server.client, &server.clock);
         let (requests, controllers) = tokio::join!(reader.all(&mut visibility), controllers);
         let mut requests = requests?;
@@ -214,6 +233,13 @@ impl Snapshot {
     pub(in crate::cli) fn family_of(&self, limit: &LimitKey) -> Option<&LimitObject> {
         let family = self.limits.get(&limit.parent()?.0)?;
         family.spec.read()?.family.is_some().then_some(family)
+    }
+
+    /// Returns a limit or lock, followed by its workers if it is a family.
+    pub(in crate::cli) fn with_workers(&self, key: &LimitKey) -> Vec<&LimitObject> {
+        let all = self.limits.values();
+        let workers = all.filter(|it| loaded::family_key(it).as_ref() == Some(key));
+        self.limits.get(key).into_iter().chain(workers).collect()
     }
 
     /// Returns whether the limits and locks in the namespace of `limit` were read.

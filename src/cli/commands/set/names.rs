@@ -1,5 +1,7 @@
 //! `sluice set names`: replaces the slot names of a limit, or adds names to a plain limit.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use crate::api::ConcurrencyLimitSpec;
@@ -8,9 +10,9 @@ use crate::cli::acquisition::warnings;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, format};
+use crate::cli::query::loaded::LoadedLimit;
 use crate::cli::query::{family, limits, named_slots, rows, suggest};
-use crate::controller::translate;
-use crate::ledger::{LimitObject, Name};
+use crate::ledger::Name;
 
 /// Arguments of `sluice set names`.
 #[derive(Debug, clap::Args)]
@@ -78,7 +80,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         },
         named_slots::summary(arguments.names.names())
     ))?;
-    output::print_notes(&notes(&translate::limit(target.kind, changed)));
+
+    let mut all_notes = Vec::new();
+    let loaded = super::load_changed(&server, changed, &mut all_notes).await;
+    all_notes.extend(notes(&loaded));
+    output::print_notes(&all_notes);
     Ok(())
 }
 
@@ -92,9 +98,11 @@ fn default_slots(spec: &ConcurrencyLimitSpec, names: &SlotNames) -> i32 {
 }
 
 /// Describes the effects of the new list on current holders, and names that will not be granted.
-fn notes(limit: &LimitObject) -> Vec<String> {
+fn notes(loaded: &LoadedLimit) -> Vec<String> {
+    let limit = &loaded.limit;
+    let holders = loaded.holders();
     let mut notes = named_slots::spec_notes(limit);
-    let unnamed = named_slots::unnamed_holders(limit);
+    let unnamed = holders.iter().filter(|it| it.names().is_empty()).count();
     if unnamed > 0 {
         notes.push(format!(
             "{} has {} without a name; nothing is granted until all of them have finished",
@@ -105,11 +113,10 @@ fn notes(limit: &LimitObject) -> Vec<String> {
     let listed = named_slots::of(limit)
         .map(|it| it.list())
         .unwrap_or_default();
-    let held = rows::entries(limit).flat_map(|(lease, _)| lease.names());
-    let removed: Vec<String> = held
-        .filter(|it| !listed.contains(it))
-        .map(Name::to_string)
-        .collect();
+    let entries = loaded.all().into_iter().flat_map(rows::entries);
+    let held = entries.flat_map(|(lease, _)| lease.names());
+    let removed: BTreeSet<&Name> = held.filter(|it| !listed.contains(it)).collect();
+    let removed: Vec<String> = removed.into_iter().map(Name::to_string).collect();
     if !removed.is_empty() {
         notes.push(format!(
             "removed names stay in use until their holders finish: {}",
@@ -148,14 +155,14 @@ mod tests {
         let spec = json!({"slots": 2, "slotNames": ["a", "b"]});
         let unnamed = fixtures::limit("gpu", spec.clone(), &[("old", 1)]);
         assert_eq!(
-            notes(&fixtures::read(&unnamed)),
+            notes(&LoadedLimit::for_test(unnamed, &[])),
             [
                 "limit team/gpu has 1 holder without a name; nothing is granted until all of them have finished"
             ]
         );
         let renamed = fixtures::named_limit("gpu", spec, &[("x", &["a", "c"])]);
         assert_eq!(
-            notes(&fixtures::read(&renamed)),
+            notes(&LoadedLimit::for_test(renamed, &[])),
             ["removed names stay in use until their holders finish: c"]
         );
     }

@@ -1,5 +1,5 @@
 //! `sluice why lock/NAME` and `sluice why climit/NAME`: reports the state of a limit or lock and
-//! describes its holders. Tested in `tests/it/cli/unhealthy.rs`.
+//! describes its holders. Tested in `tests/it/cli/views` and `tests/it/cli/unhealthy.rs`.
 
 use serde::Serialize;
 
@@ -10,12 +10,15 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, Output};
+use crate::cli::query::controller_health::{ControllerHealth, Controllers};
 use crate::cli::query::holds::{self, Hold};
+use crate::cli::query::loaded::LoadedLimit;
 use crate::cli::query::lock_names::LockNames;
+use crate::cli::query::mode::Inactive;
 use crate::cli::query::request::{self, HolderInfo};
 use crate::cli::query::unhealthy::{self, CLAIMS_MAX, DESCRIBED_MAX};
-use crate::cli::query::{limits, named_slots, rows};
-use crate::ledger::{HolderKind, Lease, LimitKey, LimitObject, Micros, Reason};
+use crate::cli::query::{named_slots, rows};
+use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Reason};
 
 /// The output for a limit or lock.
 #[derive(Debug, Serialize)]
@@ -39,45 +42,48 @@ pub(super) async fn run(
     mut notes: Vec<String>,
     output: &Output,
 ) -> Result<(), CliError> {
-    let object = limits::get(server, key).await?;
+    let loaded = LoadedLimit::read(server, key).await?;
     let now = Micros(server.clock.micros());
-    let names = LockNames::of(key, &object);
-    let limit = limits::read(key.kind, object, now);
-    let report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
-    notes.extend(server.warnings([key.namespace.as_str()]).await);
+    let label = loaded.label();
+    let holders = loaded.holders();
+
+    let controllers = Controllers::read(&server.client, &server.clock).await;
+    notes.extend(controllers.warnings([key.namespace.as_str()]));
+    let report = unhealthy::inspect(&server.client, &loaded.all(), None, now).await;
     if let Some((count, failure)) = &report.unread {
         let pods = format::counted(count, "holder pod");
         notes.push(format!("failed to read {pods}: {failure}"));
     }
-    let claims = rows::leases(&limit).into_iter().map(|it| it.0);
-    let claims = request::keys(
-        claims
-            .filter(|it| it.kind == HolderKind::Claim)
-            .take(CLAIMS_MAX),
-    );
-    let (claims, failure) =
-        request::lookup_with_failure(&server.client, HolderKind::Claim, &claims).await;
-    notes.extend(failure.map(|it| format!("failed to read some claims: {it}")));
-    notes.extend(named_slots::notes(&limit));
-    let row = rows::limit(&limit);
-    let shortage = row.shortage();
-    let holders = format::counted(rows::entries(&limit).count(), "holder");
-    let mut lines = vec![format!("{holders}, {} waiting", row.waiting)];
-    lines.extend((row.ready != Some(true)).then_some(row.message));
-    lines.extend(held_by(&limit, &claims));
+    let claims = read_claims(server, &holders, &mut notes).await;
+    notes.extend(named_slots::notes(&loaded.limit));
+
+    let row = rows::limit(&loaded.limit);
+    let count = format::counted(holders.len(), "holder");
+    let mut lines = vec![format!("{count}, {} waiting", row.waiting)];
+    if row.ready != Some(true) {
+        lines.push(row.message.clone());
+    }
+    if let Some(inactive) = Inactive::read(server, &loaded.limit).await {
+        lines.push(inactive.message(&label));
+    }
+    lines.extend(held_by(&holders, &claims));
     lines.extend(unhealthy::messages(&report.unhealthy));
+
+    let reason = if report.unhealthy.iter().any(|it| it.needs_proof) {
+        Reason::AwaitingProof.to_string()
+    } else if row.reason.is_empty() {
+        Reason::NoController.to_string()
+    } else {
+        row.reason
+    };
+    let health = controllers.health_of(key.namespace.as_str());
+    let heading = heading(&loaded, &reason, &health);
     let explanation = LimitExplanation {
         kind: kind::resource(key.kind).kind,
         namespace: row.namespace,
         name: row.name,
-        lock_name: names.get(key),
-        reason: if report.unhealthy.iter().any(|it| it.needs_proof) {
-            Reason::AwaitingProof.to_string()
-        } else if row.reason.is_empty() {
-            Reason::NoController.to_string()
-        } else {
-            row.reason
-        },
+        lock_name: LockNames::of(key, &loaded.object).get(key),
+        reason,
         message: lines.join("; "),
         holds: holds::among(claims.values().flatten(), now),
         notes,
@@ -86,33 +92,119 @@ pub(super) async fn run(
         output::print_notes(&explanation.notes);
         let mut lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
         lines.extend(holds::lines(&explanation.holds, now));
-        // `Granting` is the reason of the `Ready` condition, which holds without a free slot too.
-        let state = match shortage {
-            Some(shortage) if explanation.reason == "Granting" => shortage,
-            _ => &explanation.reason,
-        };
         let cli_target = qualified_args(key);
         format!(
-            "{}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice \
-             queue {cli_target}` to list the queue\n",
-            names.label(key),
-            state,
+            "{label}: {heading}\n{}\nrun `sluice holders {cli_target}` to list the holders, or \
+             `sluice queue {cli_target}` to list the queue\n",
             lines.join("\n")
         )
     })
 }
 
+/// Reads the first [`CLAIMS_MAX`] claims among the holders. A failure adds a note.
+async fn read_claims(server: &Server, holders: &[&Lease], notes: &mut Vec<String>) -> HolderInfo {
+    let leases = holders.iter().copied();
+    let claims = leases.filter(|it| it.kind == HolderKind::Claim);
+    let keys = request::keys(claims.take(CLAIMS_MAX));
+
+    let (claims, failure) =
+        request::lookup_with_failure(&server.client, HolderKind::Claim, &keys).await;
+    notes.extend(failure.map(|it| format!("failed to read some claims: {it}")));
+    claims
+}
+
+/// Returns the state in the first line of the text.
+///
+/// The `Ready` reasons `Granting` and `Family` also apply when no request can start, so they are
+/// replaced with the obstacle.
+fn heading(loaded: &LoadedLimit, reason: &str, health: &ControllerHealth) -> String {
+    if !matches!(reason, "Granting" | "Family") {
+        return reason.to_owned();
+    }
+
+    let row = rows::limit(&loaded.limit).with_health(health);
+    let heading = match row.mode {
+        _ if row.ready.is_none() => row.reason.as_str(),
+        Some(mode @ ("Paused" | "Disabled")) => mode,
+        _ if loaded.limit.key.kind == LimitKind::Lock && row.in_use > 0 => "Held",
+        _ if is_drained_family(loaded) => "Drained",
+        _ => match row.shortage() {
+            Some(shortage) => shortage,
+            None if has_no_free_name(&loaded.limit) => "Full",
+            None => reason,
+        },
+    };
+    heading.to_owned()
+}
+
+/// Returns whether a limit is a family in which no worker has slots.
+fn is_drained_family(loaded: &LoadedLimit) -> bool {
+    let family = loaded.limit.spec.read().and_then(|it| it.family.as_ref());
+    let Some(family) = family else {
+        return false;
+    };
+    let mut specs = loaded.all().into_iter().filter_map(|it| it.spec.read());
+    specs.all(|it| it.capacity == 0) && family.overrides.values().all(|slots| *slots == 0)
+}
+
+/// Returns whether every name that a limit has in service is held or paused.
+fn has_no_free_name(limit: &LimitObject) -> bool {
+    let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {
+        return false;
+    };
+    let names = spec.named_slots(status);
+    let has_free_name = names
+        .iter()
+        .any(|it| it.in_service && it.paused.is_none() && it.holders.is_empty());
+    spec.family.is_none() && !names.is_empty() && !has_free_name
+}
+
 /// Names the oldest [`DESCRIBED_MAX`] holders, with the description of each claim that was read.
-fn held_by(limit: &LimitObject, claims: &HolderInfo) -> Option<String> {
-    let name = |(lease, _): &(&Lease, bool)| {
+fn held_by(holders: &[&Lease], claims: &HolderInfo) -> Option<String> {
+    let name = |lease: &&Lease| {
         let claim = claims.get(&lease.uid).and_then(Option::as_ref);
         let description = holds::quoted(claim.and_then(|it| it.holder.as_deref()));
         let kind = lease.kind.word();
         format!("{kind} {}/{}{description}", lease.namespace, lease.name)
     };
-    let leases = rows::leases(limit);
-    let mut names: Vec<String> = leases.iter().take(DESCRIBED_MAX).map(name).collect();
-    let more = leases.len().saturating_sub(DESCRIBED_MAX);
+    let mut names: Vec<String> = holders.iter().take(DESCRIBED_MAX).map(name).collect();
+    let more = holders.len().saturating_sub(DESCRIBED_MAX);
     names.extend((more > 0).then(|| format!("{more} more")));
     (!names.is_empty()).then(|| format!("held by {}", names.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn only_a_limit_with_a_free_slot_is_headed_granting() {
+        let names = json!({"slots": 2, "slotNames": ["a", "b"], "pausedNames": {"b": ""}});
+        let plain = |slots: u32| fixtures::limit("gpu", json!({"slots": slots}), &[("a", 1)]);
+        for (object, expected) in [
+            (plain(2), "Granting"),
+            (plain(1), "Full"),
+            (fixtures::limit("gpu", json!({"slots": 0}), &[]), "Drained"),
+            (fixtures::named_limit("env", names.clone(), &[]), "Granting"),
+            (
+                fixtures::named_limit("env", names, &[("x", &["a"])]),
+                "Full",
+            ),
+            (fixtures::lock("door", json!({}), &[]), "Granting"),
+            (
+                fixtures::lock("door", json!({}), &[("x", "Exclusive")]),
+                "Held",
+            ),
+        ] {
+            let loaded = LoadedLimit::for_test(object, &[]);
+            let actual = heading(&loaded, "Granting", &ControllerHealth::Unknown);
+            assert_eq!(actual, expected, "{}", loaded.object.data);
+
+            let leaderless = heading(&loaded, "Granting", &ControllerHealth::NoLeader(None));
+            assert_eq!(leaderless, "NoController");
+        }
+    }
 }
