@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::cache::ObjectCache;
 use super::history::History;
 use super::watches::Live;
+use crate::cli::query::controller_health::ControllerHealth;
 use crate::cli::query::explain::advice::Advice;
 use crate::cli::query::limits::has_namespace_selector;
 use crate::cli::query::request::RequestInfo;
@@ -45,7 +46,7 @@ pub(in crate::cli) struct LiveSnapshot {
     pub(in crate::cli) history: History,
     /// Advice to append to the messages of individual pods.
     pub(in crate::cli) advice: BTreeMap<Uid, Advice>,
-    /// The Jobs and claims that were stuck when they were last inspected.
+    /// The holders that had a problem when they were last inspected.
     pub(in crate::cli) stuck: Vec<Unhealthy>,
 }
 
@@ -181,15 +182,31 @@ impl LiveSnapshot {
     /// Returns the reasons why nothing is being granted in `namespace`, or in any namespace if it
     /// is `None`.
     pub(in crate::cli) fn warnings(&self, namespace: Option<&str>) -> Vec<String> {
+        self.cluster
+            .controllers
+            .warnings(self.namespaces(namespace))
+    }
+
+    /// Returns whether a release that serves `namespace`, or any namespace in use, has no leader.
+    pub(in crate::cli) fn is_leaderless(&self, namespace: Option<&str>) -> bool {
+        self.namespaces(namespace).into_iter().any(|namespace| {
+            let health = self.cluster.controllers.health_of(namespace);
+            matches!(health, ControllerHealth::NoLeader(_))
+        })
+    }
+
+    /// Returns the selected namespace, or else all that have limits or waiting requests.
+    fn namespaces<'a>(&'a self, selected: Option<&'a str>) -> BTreeSet<&'a str> {
+        if let Some(selected) = selected {
+            return BTreeSet::from([selected]);
+        }
         let limits = self.cluster.limits.keys();
         let requests = self.cluster.requests.values().map(|it| &it.view);
         let waiting = requests.filter(|it| !it.is_gate_open());
         let namespaces = limits.map(|it| it.namespace.as_str());
-        let namespaces = namespaces.chain(waiting.map(|it| it.namespace.as_str()));
-        let namespaces = namespaces.filter(|it| namespace.is_none_or(|selected| selected == *it));
-        self.cluster
-            .controllers
-            .warnings(namespaces.chain(namespace))
+        namespaces
+            .chain(waiting.map(|it| it.namespace.as_str()))
+            .collect()
     }
 
     pub(in crate::cli) fn new(cluster: Snapshot, history: History) -> Self {

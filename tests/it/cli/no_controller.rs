@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::check::findings;
+use super::live::open;
 use super::output_json;
 use super::run::run;
+use super::ui::wait_for_text;
 use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, PodFacts as _};
 
@@ -90,7 +92,23 @@ async fn commands_lead_with_the_missing_controller() {
         .lines()
         .all(|it| it.contains(&format!(": {NO_GRANTS_NOTE}")));
     assert!(all_report_it && !stderr.contains("held"), "{stderr}");
+    page_is_headed_by_the_outage(&fixture).await;
     unserved_namespace_is_reported(&fixture).await;
+}
+
+async fn page_is_headed_by_the_outage(fixture: &Fixture) {
+    let (_page, browser) = open(fixture.sluice_here("ui"), &fixture.plane().kubeconfig());
+    let limit = format!("#/limit/{}/one", fixture.namespace());
+    for (hash, subject) in [("#/", "waiting for slots"), (&limit, "/one")] {
+        browser.run(&format!("location.hash = {hash:?}"));
+        wait_for_text(fixture, &browser, "p.lead", subject).await;
+        let headlines = "return [...document.querySelectorAll('h1')].map(it => it.textContent)";
+        assert_eq!(
+            browser.run(headlines),
+            json!(["No leader is elected, so nothing is being granted"])
+        );
+        wait_for_text(fixture, &browser, "#live.notable", "No leader").await;
+    }
 }
 
 /// The operator removes the first namespace, in which `b` is waiting, from `controller.namespaces`.

@@ -61,6 +61,8 @@ struct ViewPayload<'a> {
     same: &'a [String],
     /// Reasons why nothing is being granted, displayed at the top.
     warnings: &'a [String],
+    /// Whether one of the warnings is that no leader is elected, which becomes the headline.
+    leaderless: bool,
     notes: &'a [String],
     shown: &'a View,
 }
@@ -196,6 +198,7 @@ impl ViewStream {
                 place: &self.server.scope(),
                 same: &self.commands,
                 warnings,
+                leaderless: snapshot.is_leaderless(self.server.namespace.as_deref()),
                 notes,
                 shown,
             };

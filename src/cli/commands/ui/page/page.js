@@ -219,7 +219,7 @@ function limit(it) {
   const waiter = it => h("tr", { "data-key": link(it) }, h("td.place", {}, it.place ?? "–"), who(it),
     h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)));
   return [it.lockName ?? path(it),
-    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), slotNames(it), limitTable("Workers", "quiet", it.workers),
+    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), slotNames(it), limitTable("Workers", "quiet.workers", it.workers),
     h("div.columns", { "data-key": "columns" },
       holders("Holding", it.holders),
       table("Waiting", "people.queue", ["Place", "Who", ">Slots", ">For"], it.queue.map(waiter))),
@@ -264,14 +264,22 @@ function draw([title, ...parts]) {
   if (document.activeElement === document.body && focused?.isConnected) focused.focus({ preventScroll: true });
 }
 
-function show({ now, old, fault, place, same, warnings, notes, shown }) {
+/** Puts the outage in the place of a view's headline, which becomes an ordinary line. */
+function underOutage(title, alerts, parts) {
+  const demote = part => part?.tagName === "H1" ? h("p.lead", {}, [...part.childNodes]) : part;
+  return [`No leader · ${title}`, h("h1.bad", {}, "No leader is elected, so nothing is being granted"), alerts, parts.map(demote)];
+}
+
+function show({ now, old, fault, place, same, warnings, leaderless, notes, shown }) {
   still = old ? Date.parse(now) : 0;
   if (!old) late = Date.parse(now) - Date.now();
   const [title, ...parts] = views[shown.view](shown);
-  draw([title, warnings.map(it => h("p.bad", { role: "alert" }, prose(it))), parts, notes.map(it => h("p.faint.note", {}, it))]);
+  const alerts = warnings.map(it => h("p.bad.note", { role: "alert" }, prose(it)));
+  const page = leaderless ? underOutage(title, alerts, parts) : [title, alerts, parts];
+  draw([...page, notes.map(it => h("p.faint.note", {}, it))]);
   morph($("same"), h("span", { id: "same" }, same.length > 0 && ["In a terminal: ", same.map(command)]));
   $("place").textContent = place;
-  say(old ? `${fault} since ${clock(now)}` : fault ?? "Live");
+  say(old ? `${fault} since ${clock(now)}` : fault ?? (leaderless ? "No leader" : "Live"));
 }
 
 /** Says why the page is not live, and stops the ages at the last news. */
