@@ -6,7 +6,7 @@
 //! rejects, which only events reveal, and the stuck holders that the watches do not reveal. Tested in
 //! `tests/it/cli/live.rs`, `tests/it/cli/ui.rs` and `tests/it/cli/request_status.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +21,10 @@ use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::query::events::{self, EventSummary};
 use crate::cli::query::explain::advice::Advice;
-use crate::cli::query::pods;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::unhealthy::{self, Unhealthy};
+use crate::cli::query::waiting::HiddenRequests;
+use crate::cli::query::{pods, rows};
 use crate::ledger::{HolderKind, Lease, LimitObject, Name, Uid};
 
 /// The interval at which the details of an open view are reloaded.
@@ -40,7 +41,7 @@ pub(super) struct DetailCache {
     pub(super) events: BTreeMap<Uid, EventSummary>,
     /// Advice to append to the message of each pod.
     pub(super) advice: BTreeMap<Uid, Advice>,
-    /// The Jobs and claims that are stuck and block a request.
+    /// The inspected holders that have a problem.
     pub(super) stuck: Vec<Unhealthy>,
     /// Unmanaged pods, with the time at which they were read.
     unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
@@ -188,15 +189,23 @@ impl Live {
     }
 
     /// Inspects the blocking holders whose own object does not show whether they are stuck: whole
-    /// Jobs, claims of a pod, and claims that may have been deleted.
+    /// Jobs, claims of a pod, claims that may have been deleted, and deleted pods that need proof.
     async fn load_stuck_holders(&self, snapshot: &LiveSnapshot) {
         let cluster = &snapshot.cluster;
-        let limits = snapshot.waits.keys();
-        let limits: Vec<&LimitObject> = limits.filter_map(|it| cluster.limits.get(it)).collect();
+        let mut limits: Vec<&LimitObject> = cluster.limits.values().collect();
+        limits.retain(|it| snapshot.waits.contains_key(&it.key) || unhealthy::requires_proof(it));
+
+        let strict = limits.iter().filter(|it| unhealthy::requires_proof(it));
+        let strict = strict.flat_map(|it| rows::entries(it));
+        let needing_proof: BTreeSet<&Uid> = strict.map(|(lease, _)| &lease.uid).collect();
+        let is_complete = cluster.visibility.hidden == HiddenRequests::Nothing;
         let needs_reads = |lease: &Lease| {
-            let claim = cluster.requests.get(&lease.uid);
-            let claim = claim.and_then(|it| it.view.claim.as_ref());
-            lease.kind != HolderKind::Pod && claim.is_none_or(|it| it.pod.is_some())
+            let holder = cluster.requests.get(&lease.uid);
+            if lease.kind == HolderKind::Pod {
+                return is_complete && holder.is_none() && needing_proof.contains(&lease.uid);
+            }
+            let claim = holder.and_then(|it| it.view.claim.as_ref());
+            claim.is_none_or(|it| it.pod.is_some())
         };
         let report = unhealthy::inspect_where(&self.client, &limits, &needs_reads, self.now());
         let stuck = report.await.unhealthy;

@@ -55,11 +55,17 @@ pub(super) type Workers<'a> = BTreeMap<LimitKey, Vec<&'a LimitObject>>;
 pub(super) fn workers(snapshot: &LiveSnapshot) -> Workers<'_> {
     let mut workers = Workers::new();
     for limit in snapshot.cluster.limits.values() {
-        if let Some(family) = snapshot.cluster.family_of(&limit.key) {
+        if let Some(family) = family_of(snapshot, limit) {
             workers.entry(family.key.clone()).or_default().push(limit);
         }
     }
     workers
+}
+
+/// Returns the family of a worker's limit. A limit that only has a worker's name has none.
+fn family_of<'a>(snapshot: &'a LiveSnapshot, limit: &LimitObject) -> Option<&'a LimitObject> {
+    limit.owner.as_ref()?;
+    snapshot.cluster.family_of(&limit.key)
 }
 
 /// Returns the rows of the limits and locks that match `filter`. Workers are folded into their
@@ -70,8 +76,7 @@ pub(super) fn limit_rows(
 ) -> Vec<LiveLimitRow> {
     let workers = workers(snapshot);
     let objects = snapshot.cluster.limits.values();
-    let visible =
-        objects.filter(|it| filter(&it.key) && snapshot.cluster.family_of(&it.key).is_none());
+    let visible = objects.filter(|it| filter(&it.key) && family_of(snapshot, it).is_none());
     visible
         .map(|it| limit_row(snapshot, it, &workers))
         .collect()

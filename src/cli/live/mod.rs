@@ -15,7 +15,7 @@ pub(super) mod detail_loader;
 pub(super) mod history;
 pub(super) mod limit_row;
 pub(super) mod live_snapshot;
-mod problems;
+pub(super) mod problems;
 mod rates;
 pub(super) mod request;
 pub(super) mod request_row;

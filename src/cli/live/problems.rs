@@ -1,5 +1,7 @@
-//! Problems that need user action, each with a suggested command: blocked requests, stuck holders,
-//! quarantined or overcommitted limits, and missing admission policies.
+//! The problems that need user action, each with a suggested command.
+//!
+//! This one list is *Needs attention* in `sluice ui`, the red lines of `sluice top`, and the
+//! warnings of `sluice check`.
 
 use std::collections::BTreeMap;
 
@@ -8,50 +10,221 @@ use serde::Serialize;
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use crate::cli::args::target::qualified_args;
-use crate::cli::output::format::Time;
+use crate::cli::output::format::{self, Time};
 use crate::cli::query::controller_health::{ControllerHealth, is_controller_absent};
 use crate::cli::query::events::REJECTION_REASONS;
+use crate::cli::query::mode::Inactive;
 use crate::cli::query::request_status::request_status;
-use crate::cli::query::unhealthy::Unhealthy;
-use crate::cli::query::{health, rows, suggest};
-use crate::ledger::{BlockedRequests, Condition, LimitKey, LimitObject, Name, Reason};
+use crate::cli::query::unhealthy::{self, DESCRIBED_MAX, Unhealthy};
+use crate::cli::query::{health, named_slots, rows, suggest};
+use crate::ledger::{
+    BlockedRequests, BlockingServices, Condition, LimitKey, LimitObject, Mode, Name, Reason,
+    RequestState, RequestView,
+};
 
 /// The subject of the problem that no controller is responding.
 const ALL_REQUESTS: &str = "All waiting requests";
 
+/// The category of a problem.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum ProblemKind {
+    /// A paused limit, lock or slot name blocks requests.
+    Pause,
+    /// Requests cannot start, for example because their limit does not exist.
+    Requests,
+    /// A holder is stuck.
+    Holder,
+    /// Requests cannot fit beside the pods of long-running workloads.
+    Services,
+    /// The holders exceed a limit that has a queue.
+    Overcommitted,
+    Quarantine,
+    /// Admission policies or CRD fields are missing.
+    Unguarded,
+}
+
 /// A problem that persists until a user acts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct ProblemRow {
+    #[serde(skip)]
+    pub(in crate::cli) kind: ProblemKind,
     pub(in crate::cli) who: String,
     /// The first affected request, or the affected limit.
     pub(in crate::cli) first: RequestRow,
     pub(in crate::cli) reason: String,
+    /// The description to display beside `who`.
     pub(in crate::cli) message: String,
     pub(in crate::cli) command: String,
+    /// The problem as a sentence that names its subject.
+    #[serde(skip)]
+    pub(in crate::cli) summary: String,
+    /// The fix as an imperative.
+    #[serde(skip)]
+    pub(in crate::cli) remedy: String,
 }
 
-/// Returns all problems. Requests come before limits, longest wait first.
-pub(super) fn problems(snapshot: &LiveSnapshot, namespace: Option<&str>) -> Vec<ProblemRow> {
-    let mut stuck = snapshot.cluster.ledger.troubles();
-    stuck.extend(rejected(snapshot));
-    stuck.retain(|it| namespace.is_none_or(|of| of == it.namespace.as_str()));
-    stuck.sort_by_key(|it| it.since);
-    let global = unresponsive_controller(snapshot, namespace).into_iter();
-    let groups = stuck
+/// Returns all problems: pauses, then requests with the longest wait first, holders and limits.
+/// `unhealthy` are the holders that have a problem.
+pub(in crate::cli) fn problems(
+    snapshot: &LiveSnapshot,
+    unhealthy: &[Unhealthy],
+    namespace: Option<&str>,
+) -> Vec<ProblemRow> {
+    let is_selected = |other: &Name| namespace.is_none_or(|it| it == other.as_str());
+    let mut problems = Vec::from_iter(unresponsive_controller(snapshot, namespace));
+    problems.extend(pauses(snapshot, &is_selected));
+
+    let mut blocked = snapshot.cluster.ledger.troubles();
+    blocked.extend(rejected(snapshot));
+    blocked.extend(blocked_by_paused_names(snapshot));
+    blocked.retain(|it| is_selected(&it.namespace));
+    blocked.sort_by_key(|it| it.since);
+    let groups = blocked.iter().take(ROWS_MAX);
+    problems.extend(groups.filter_map(|it| request_problem(snapshot, it)));
+
+    let holders = unhealthy
         .iter()
-        .take(ROWS_MAX)
-        .filter_map(|it| request_problem(snapshot, it));
+        .filter(|it| is_selected(&it.limit.namespace));
+    problems.extend(holders.filter_map(|it| stuck_holder(snapshot, it)));
+    problems.extend(services(snapshot, &is_selected));
+
     let limits = snapshot.cluster.limits.values();
-    let limits = limits.filter(|it| namespace.is_none_or(|of| of == it.key.namespace.as_str()));
+    let limits = limits.filter(|it| is_selected(&it.key.namespace));
+    problems.extend(limits.clone().find_map(unguarded));
     // If requests are blocked by a quarantined limit, their row already suggests the fix.
-    let is_reported = |key: &LimitKey| stuck.iter().any(|it| it.limit.as_ref() == Some(key));
-    let quarantined = limits.clone().filter(|it| !is_reported(&it.key));
-    let quarantined = quarantined.filter_map(|it| limit(snapshot, it));
-    let holders = limits.clone().filter_map(|it| stuck_holder(snapshot, it));
-    let unguarded = limits.filter_map(unguarded).take(1);
-    let all = global.chain(groups).chain(holders);
-    let all = all.chain(unguarded).chain(quarantined);
-    all.take(ROWS_MAX).collect()
+    let is_reported = |key: &LimitKey| blocked.iter().any(|it| it.limit.as_ref() == Some(key));
+    let unreported = limits.filter(|it| !is_reported(&it.key));
+    problems.extend(unreported.filter_map(|it| limit(snapshot, it)));
+    problems
+}
+
+/// Returns the first stuck holders of each limit, according to the watches and the last inspection.
+pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
+    let cluster = &snapshot.cluster;
+    let mut found = Vec::new();
+    for object in cluster.limits.values() {
+        if !snapshot.waits.contains_key(&object.key) && !unhealthy::requires_proof(object) {
+            continue;
+        }
+
+        let holders = rows::entries(object).filter_map(|(lease, _)| {
+            let mut inspected = snapshot.stuck.iter();
+            let inspected =
+                inspected.find(|it| it.limit == object.key && it.lease.uid == lease.uid);
+            if inspected.is_some() {
+                return inspected.cloned();
+            }
+            let holder = cluster.requests.get(&lease.uid)?;
+            let problem = health::diagnose(Some(holder), None, lease.granted_at, cluster.now)?;
+            Some(Unhealthy::new(object, lease, problem))
+        });
+        found.extend(
+            holders
+                .filter(|it| it.stall().is_some())
+                .take(DESCRIBED_MAX),
+        );
+    }
+    found
+}
+
+/// Returns a problem for each paused limit or lock that blocks requests, oldest pause first.
+/// Workers are folded into their family.
+fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
+    let cluster = &snapshot.cluster;
+    let mut groups: BTreeMap<LimitKey, (Inactive, BlockedRequests)> = BTreeMap::new();
+    for (view, key) in cluster.ledger.waiting_requests() {
+        let Some(pause) = key.and_then(|key| Inactive::in_snapshot(cluster, &key)) else {
+            continue;
+        };
+        let is_visible = is_selected(&view.namespace) || is_selected(&pause.key.namespace);
+        if pause.mode != Mode::Paused || !is_visible {
+            continue;
+        }
+
+        let group = groups.entry(pause.key.clone());
+        let reason = Reason::LimitPaused.as_str();
+        let (_, blocked) =
+            group.or_insert_with(|| (pause, BlockedRequests::of(view, reason, None)));
+        blocked.add(view);
+    }
+
+    let mut problems = Vec::new();
+    for (key, (pause, blocked)) in groups {
+        let label = cluster.lock_names.label(&key);
+        let requests = format::counted(blocked.requests, "request");
+        let predicate = format!("{}, and blocks {requests}", pause.state());
+        problems.push(ProblemRow {
+            kind: ProblemKind::Pause,
+            // The name of a lock is a user's text, and the page turns parts of a message into commands.
+            message: format!("{key} {predicate}"),
+            summary: format!("{label} {predicate}"),
+            who: label,
+            first: limit_link(&key, Time(pause.since.unwrap_or(blocked.since))),
+            reason: blocked.reason.to_owned(),
+            remedy: run(&pause.command()),
+            command: pause.command(),
+        });
+    }
+    problems.sort_by_key(|it| it.first.since);
+    problems
+}
+
+/// Groups the requests that need more slot names than are unpaused.
+fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
+    let cluster = &snapshot.cluster;
+    let mut groups: BTreeMap<(&Name, LimitKey), BlockedRequests> = BTreeMap::new();
+    for (view, key) in cluster.ledger.waiting_requests() {
+        let Some(key) = key else { continue };
+        let names = cluster.limits.get(&key).and_then(named_slots::of);
+        if names.is_none_or(|it| it.paused().is_empty()) {
+            continue;
+        }
+
+        if let Some(RequestState::Waiting(Some(cause))) = cluster.ledger.request_state(&view.uid)
+            && cause.code() == Reason::NamesPaused
+        {
+            let group = groups.entry((&view.namespace, key.clone()));
+            let group =
+                group.or_insert_with(|| BlockedRequests::of(view, cause.reason(), Some(key)));
+            group.add(view);
+        }
+    }
+    groups.into_values()
+}
+
+/// Returns a problem for each limit or lock of which long-running workloads leave too little for a
+/// waiting request.
+fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
+    let cluster = &snapshot.cluster;
+    let mut groups: BTreeMap<BlockingServices, Vec<&RequestView>> = BTreeMap::new();
+    for (view, _) in cluster.ledger.waiting_requests() {
+        if is_selected(&view.namespace)
+            && let Some(workloads) = cluster.ledger.blocking_services(&view.uid)
+        {
+            groups.entry(workloads).or_default().push(view);
+        }
+    }
+
+    let problems = groups.into_iter().filter_map(|(workloads, views)| {
+        let oldest = views.iter().min_by_key(|it| it.arrival)?;
+        let first = request_row::found(snapshot, cluster.requests.get(&oldest.uid)?);
+        let mut who = format!("{} {}/{}", first.kind, first.namespace, first.name);
+        if views.len() > 1 {
+            who.push_str(&format!(" and {} more", views.len().saturating_sub(1)));
+        }
+        let remedy = workloads.remedy().to_owned();
+        Some(ProblemRow {
+            kind: ProblemKind::Services,
+            reason: Reason::WaitingForSlots.to_string(),
+            message: format!("{workloads}: {remedy}"),
+            command: why(&first),
+            summary: format!("{who} cannot start while {workloads}"),
+            remedy,
+            who,
+            first,
+        })
+    });
+    problems.collect()
 }
 
 /// Groups the requests whose updates the API server rejects, based on their latest events. The
@@ -81,45 +254,53 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
             Some(_) => format!("sluice quarantine {} --end", qualified_args(key)),
             None => format!("sluice get {}", qualified_args(key)),
         };
-        return Some(of_limit(object, quarantined, command));
+        return Some(of_limit(
+            ProblemKind::Quarantine,
+            object,
+            quarantined,
+            command,
+        ));
     }
     let full = condition(object, "OverCommitted").filter(|_| snapshot.waits.contains_key(key))?;
     let command = format!("sluice holders {}", qualified_args(key));
-    Some(of_limit(object, full, command))
+    Some(of_limit(ProblemKind::Overcommitted, object, full, command))
 }
 
-/// Returns the problem of the first stuck holder of a limit that has waiting requests.
-fn stuck_holder(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
-    snapshot.waits.get(&object.key)?;
-    let cluster = &snapshot.cluster;
-    rows::entries(object).find_map(|(lease, _)| {
-        let holder = cluster.requests.get(&lease.uid);
-        let mut inspected = snapshot.stuck.iter();
-        let inspected = inspected.find(|it| it.limit == object.key && it.lease.uid == lease.uid);
-        let unhealthy = inspected.cloned().or_else(|| {
-            let problem = health::diagnose(Some(holder?), None, lease.granted_at, cluster.now)?;
-            Some(Unhealthy::new(object, lease, problem))
-        })?;
-        let stall = unhealthy.stall()?;
-        let first = match holder {
-            Some(holder) => request_row::found(snapshot, holder),
-            None => RequestRow {
-                kind: lease.kind.word(),
-                namespace: lease.namespace.to_string(),
-                name: lease.name.to_string(),
-                since: Time(lease.granted_at),
-                ..RequestRow::default()
-            },
-        };
-        Some(ProblemRow {
-            who: format!("{} {}/{}", first.kind, first.namespace, first.name),
-            first,
-            reason: stall.name().to_owned(),
-            message: unhealthy.message(),
-            command: stall
-                .steps(&object.key, lease, &unhealthy.problem.location)
-                .1,
-        })
+/// Returns the problem of a holder that is stuck, if it blocks a request or needs proof.
+fn stuck_holder(snapshot: &LiveSnapshot, unhealthy: &Unhealthy) -> Option<ProblemRow> {
+    let stall = unhealthy.stall()?;
+    let key = &unhealthy.limit;
+    let status = snapshot
+        .cluster
+        .limits
+        .get(key)
+        .and_then(|it| it.status.read());
+    let has_queue = snapshot.waits.contains_key(key) || status.is_some_and(|it| it.waiting > 0);
+    if !has_queue && !unhealthy.needs_proof {
+        return None;
+    }
+
+    let lease = &unhealthy.lease;
+    let first = match snapshot.cluster.requests.get(&lease.uid) {
+        Some(holder) => request_row::found(snapshot, holder),
+        None => RequestRow {
+            kind: lease.kind.word(),
+            namespace: lease.namespace.to_string(),
+            name: lease.name.to_string(),
+            since: Time(lease.granted_at),
+            ..RequestRow::default()
+        },
+    };
+    let (_, command) = stall.steps(key, lease, &unhealthy.problem.location);
+    Some(ProblemRow {
+        kind: ProblemKind::Holder,
+        who: format!("{} {}/{}", first.kind, first.namespace, first.name),
+        first,
+        reason: stall.name().to_owned(),
+        message: unhealthy.message(),
+        command,
+        summary: unhealthy.summary(),
+        remedy: unhealthy.fix()?,
     })
 }
 
@@ -129,7 +310,12 @@ fn unguarded(object: &LimitObject) -> Option<ProblemRow> {
     let missing = condition(object, "Unguarded")?;
     Some(ProblemRow {
         who: "All limits".to_owned(),
-        ..of_limit(object, missing, "sluice check".to_owned())
+        ..of_limit(
+            ProblemKind::Unguarded,
+            object,
+            missing,
+            "sluice check".to_owned(),
+        )
     })
 }
 
@@ -139,21 +325,42 @@ fn condition<'a>(limit: &'a LimitObject, kind: &str) -> Option<&'a Condition> {
     conditions.get(kind).filter(|it| it.holds)
 }
 
-fn of_limit(object: &LimitObject, condition: &Condition, command: String) -> ProblemRow {
+fn of_limit(
+    kind: ProblemKind,
+    object: &LimitObject,
+    condition: &Condition,
+    command: String,
+) -> ProblemRow {
     let key = &object.key;
     ProblemRow {
+        kind,
         who: key.to_string(),
-        first: RequestRow {
-            kind: key.kind.word(),
-            namespace: key.namespace.to_string(),
-            name: key.text(),
-            since: Time(condition.since),
-            ..RequestRow::default()
-        },
+        first: limit_link(key, Time(condition.since)),
         reason: condition.reason.to_string(),
         message: condition.message.to_string(),
+        summary: format!("{key}: {}", condition.message),
+        remedy: run(&command),
         command,
     }
+}
+
+/// Returns a row that links to a limit or lock.
+fn limit_link(key: &LimitKey, since: Time) -> RequestRow {
+    RequestRow {
+        kind: key.kind.word(),
+        namespace: key.namespace.to_string(),
+        name: key.text(),
+        since,
+        ..RequestRow::default()
+    }
+}
+
+fn run(command: &str) -> String {
+    format!("run `{command}`")
+}
+
+fn why(request: &RequestRow) -> String {
+    format!("sluice why {} -n {}", request.short(), request.namespace)
 }
 
 fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<ProblemRow> {
@@ -169,10 +376,17 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         many => format!("{many} pods and claims in {}", group.namespace),
     };
     let suggestion = suggest::command(status.reason(), &group.first, &snapshot.cluster);
-    let fallback = || format!("sluice why {} -n {}", row.short(), row.namespace);
+    let command = suggestion.unwrap_or_else(|| why(&row));
+    let kind = match status.reason() {
+        Reason::NamesPaused => ProblemKind::Pause,
+        _ => ProblemKind::Requests,
+    };
     Some(ProblemRow {
+        kind,
+        summary: format!("{who} cannot start: {}", status.message),
+        remedy: run(&command),
         who,
-        command: suggestion.unwrap_or_else(fallback),
+        command,
         reason: status.reason.into_owned(),
         message: status.message,
         first: row,
@@ -194,6 +408,9 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
     let first = waiting.min_by_key(|it| it.view.arrival)?;
     let status = request_status(cluster, &first.view.uid)?;
     (status.reason() == Reason::NoController).then(|| ProblemRow {
+        kind: ProblemKind::Requests,
+        summary: "no controller is responding to the waiting requests".to_owned(),
+        remedy: "check the controller's pods and log".to_owned(),
         who: ALL_REQUESTS.to_owned(),
         command: "sluice check".to_owned(),
         first: request_row::found(live, first),

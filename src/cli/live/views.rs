@@ -6,16 +6,17 @@ use serde::Serialize;
 use super::history::Sample;
 use super::limit_row::{LiveLimitRow, limit_row, limit_rows, workers};
 use super::live_snapshot::LiveSnapshot;
-use super::problems::{ProblemRow, problems};
+use super::problems::{ProblemRow, problems, watched_holders};
 use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::search::{Matches, search};
 use crate::cli::args::target::qualified_args;
 use crate::cli::output::format::Time;
+use crate::cli::query::mode::Inactive;
 use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::rows;
 use crate::cli::query::suggest::{resume_name, set_names, set_slots};
+use crate::cli::query::{loaded, rows};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
 
 /// The location that a view displays.
@@ -83,7 +84,8 @@ pub(in crate::cli) struct All {
 pub(in crate::cli) struct Limit {
     #[serde(flatten)]
     pub(in crate::cli) line: LiveLimitRow,
-    /// The message of the `Ready` condition, if the limit is not ready.
+    /// The message of the `Ready` condition if the limit is not ready, or else about a mode other
+    /// than `Active`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
     /// The slot names, such as `amber, birch` or `0..3`. Only for a named limit.
@@ -171,10 +173,12 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
         })
         .map(|(request, _)| request.arrival)
         .collect();
+    let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
+    trouble.truncate(ROWS_MAX);
     All {
         waiting: arrivals.len(),
         since: arrivals.into_iter().min().map(Time),
-        trouble: problems(snapshot, namespace),
+        trouble,
         limits,
         more,
     }
@@ -205,8 +209,13 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         slots: line.slots.unwrap_or(1),
         waiting: u64::try_from(line.blocked).unwrap_or(u64::MAX),
     });
+    let inactive = Inactive::in_snapshot(&snapshot.cluster, &object.key);
+    let message = match row.ready {
+        Some(true) => inactive.map(|it| it.message(&format!("this {}", row.kind))),
+        Some(false) | None => Some(row.message),
+    };
     Limit {
-        message: (row.ready != Some(true)).then_some(row.message),
+        message,
         slot_names: (!row.slot_names.is_empty()).then(|| named_slots::summary(&row.slot_names)),
         paused_names: row.paused_names,
         name_notes: named_slots::spec_notes(object),
@@ -241,9 +250,13 @@ fn changes(
             changes.push(("Resume a slot name", resume_name(key, "NAME")));
         }
     }
+    // A worker's mode can be changed only in its family.
+    let mode_target = loaded::family_key(object).unwrap_or_else(|| key.clone());
+    let mode_target = qualified_args(&mode_target);
     changes.push(match mode {
-        Some("Paused") => ("Resume granting", format!("sluice resume {cli_target}")),
-        _ => ("Pause granting", format!("sluice pause {cli_target}")),
+        Some("Paused") => ("Resume granting", format!("sluice resume {mode_target}")),
+        Some("Disabled") => ("Enforce it again", format!("sluice resume {mode_target}")),
+        _ => ("Pause granting", format!("sluice pause {mode_target}")),
     });
     changes.push((
         "Release the slots of a terminated holder",

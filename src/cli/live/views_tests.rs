@@ -80,7 +80,8 @@ fn limit_counts_only_requests_it_blocks() {
             "door 1 0 [] []",
         ]
     );
-    assert_eq!((all.waiting, all.trouble.len(), all.more), (2, 0, 0));
+    assert_eq!((all.waiting, all.trouble.len(), all.more), (2, 1, 0));
+    assert_eq!(all.trouble[0].command, "sluice resume still -n team");
     assert_eq!(all.since, all.limits[0].since);
 }
 
@@ -387,7 +388,8 @@ fn limits_needing_an_operator_are_listed_as_problems() {
 fn only_workers_are_merged_into_family_row() {
     let limits = [
         limit("gpu", json!({"slots": 2, "perWorker": {}}), &[]),
-        limit("gpu--a", json!({"slots": 2}), &[("holder", 1)]),
+        fixtures::worker("gpu--a", json!({"slots": 2}), &[("holder", 1)]),
+        limit("gpu--taken", json!({"slots": 7}), &[]),
         limit("db", json!({"slots": 4}), &[]),
         limit("db--reports", json!({"slots": 1}), &[("report", 1)]),
     ];
@@ -399,7 +401,8 @@ fn only_workers_are_merged_into_family_row() {
         [
             "db 0 of Some(4)",
             "db:reports 1 of Some(1)",
-            "gpu 1 of Some(2)"
+            "gpu 1 of Some(2)",
+            "gpu:taken 0 of Some(7)"
         ]
     );
     assert!(limit_view(&snapshot, "db").holders.is_empty());
@@ -430,6 +433,17 @@ fn named_limit_view_has_names_pauses_and_matching_commands() {
     assert_eq!(names, [Some("a"), Some("b")]);
     // Every name is in service, so the API server would reject another slot.
     assert_eq!(view.changes[0].1, "sluice set names env NAMES -n team");
+}
+
+#[test]
+fn paused_names_are_a_problem_only_if_they_block_a_request() {
+    let spec = json!({"slots": 2, "slotNames": ["a", "b"], "pausedNames": {"b": ""}});
+    let env = [fixtures::named_limit("env", spec, &[])];
+    assert_eq!(all(&live_snapshot(&env, &[])).trouble, []);
+
+    let snapshot = live_snapshot(&env, &[waiting("pod", 1, slots("env=2"))]);
+    let problems = all(&snapshot).trouble;
+    assert_eq!(problems[0].command, "sluice resume env --name b -n team");
 }
 
 #[test]

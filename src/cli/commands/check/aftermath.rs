@@ -72,7 +72,7 @@ pub(super) fn disabled(limits: &[LimitObject]) -> Option<Finding> {
                 "mode Disabled, so nothing is limited: {}",
                 join_truncated(&names)
             ),
-            "set spec.mode to Active once the limit should apply again",
+            "run `sluice resume KEY -n NAMESPACE` once the limit should apply again",
         )
     })
 }

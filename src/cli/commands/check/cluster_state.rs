@@ -92,9 +92,8 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     let mut findings = vec![limits];
     findings.extend(super::aftermath::disabled(&found));
     findings.extend(super::families::unmatched_settings(&found));
-    findings.extend(super::holders::stuck(context, &found).await);
+    findings.extend(super::attention::check(context, &found).await);
     findings.extend(super::holders::released(context, &found).await);
-    findings.extend(super::long_running::blocking(context, &found).await);
     findings.extend(pods(context, found, &holders).await);
     findings.extend(unguarded);
     findings

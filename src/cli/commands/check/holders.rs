@@ -5,45 +5,33 @@ use super::finding::CheckStatus;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
 use crate::cli::query::released;
-use crate::cli::query::unhealthy::{self, DESCRIBED_MAX};
-use crate::ledger::{LimitKey, LimitObject, Micros};
+use crate::cli::query::unhealthy::{self, Unhealthy};
+use crate::ledger::{LimitObject, Micros};
 
-const CHECK: &str = "holders";
+pub(super) const CHECK: &str = "holders";
 
-/// Returns a warning for each stuck holder that blocks a request or needs proof, and a finding if
-/// some holders could not be read.
-pub(super) async fn stuck(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
+/// Inspects the holders that block a request or may need proof. Returns those with a problem, and a
+/// finding if some could not be read.
+pub(super) async fn inspect(
+    context: &CheckContext,
+    limits: &[LimitObject],
+) -> (Vec<Unhealthy>, Option<Finding>) {
     let has_queue = |it: &LimitObject| it.status.read().is_some_and(|it| it.waiting > 0);
     let relevant = limits.iter();
     let relevant = relevant.filter(|it| has_queue(it) || unhealthy::requires_proof(it));
     let relevant: Vec<&LimitObject> = relevant.collect();
     let now = Micros(context.clock.micros());
-    let mut report = unhealthy::inspect(&context.client, &relevant, None, now).await;
-    let blocks = |key: &LimitKey| relevant.iter().any(|it| it.key == *key && has_queue(it));
-    report
-        .unhealthy
-        .retain(|it| it.needs_proof || it.stall().is_some() && blocks(&it.limit));
-    let described = report.unhealthy.iter().take(DESCRIBED_MAX);
-    let mut findings: Vec<Finding> = described
-        .filter_map(|it| Some(Finding::warning(CHECK, it.summary(), it.fix()?)))
-        .collect();
-    let more = report.unhealthy.len().saturating_sub(DESCRIBED_MAX);
-    if more > 0 {
-        findings.push(Finding::warning(
-            CHECK,
-            format!("and {more} more stuck holders"),
-            "resolve the holders above, then run the command again",
-        ));
-    }
-    if let Some((count, failure)) = &report.unread {
+    let report = unhealthy::inspect(&context.client, &relevant, None, now).await;
+
+    let unread = report.unread.map(|(count, failure)| {
         let pods = format::counted(count, "pod");
         let found = format!("failed to read {pods} holding slots that may be stuck: {failure}");
-        findings.push(Finding {
+        Finding {
             result: CheckStatus::Unknown,
             ..Finding::ok(CHECK, found)
-        });
-    }
-    findings
+        }
+    });
+    (report.unhealthy, unread)
 }
 
 /// Returns a warning for each holder that is running after a forced release.

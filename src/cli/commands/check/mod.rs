@@ -7,12 +7,12 @@
 
 mod admission;
 mod aftermath;
+mod attention;
 mod cluster_state;
 mod deployment;
 mod families;
 mod finding;
 mod holders;
-mod long_running;
 mod placement;
 mod pod_rules;
 mod preflight;
@@ -35,9 +35,11 @@ const DEFAULT_NAMESPACE: &str = "sluice-system";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
-Seven checks appear only if they find a problem: `holders` (a holder is stuck), `disabled` (a limit has mode Disabled),
-`memory` (a controller was OOM-killed), `backoff` (a workload has not retried pods that the webhook failed), `placement`
-(all controller replicas share a node), `services` (a request cannot fit beside pods that do not finish) and `policies`.
+These checks appear only if they find a problem: `paused` (a pause blocks requests), `requests` (a request cannot start, as when
+its limit does not exist), `holders` (a holder is stuck), `capacity` (holders exceed a limit that has a queue), `services` (a request
+cannot fit beside pods that do not finish), `disabled` (a limit has mode Disabled), `families` (a setting matches no pod), `memory`
+(a controller was OOM-killed), `backoff` (a workload has not retried pods that the webhook failed), `placement` (all controller
+replicas share a node) and `policies`.
 `rules` appears once for each pod rule.
 Multiple releases are checked in turn and must serve different namespaces.
 

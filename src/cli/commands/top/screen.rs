@@ -9,6 +9,7 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 
 use super::columns;
 use crate::cli::live::limit_row::LiveLimitRow;
+use crate::cli::live::problems::ProblemKind;
 use crate::cli::live::request_row::RequestRow;
 use crate::cli::live::views::{Limit, Route, View};
 use crate::cli::output::format::{self, Time};
@@ -238,7 +239,10 @@ impl Screen {
             return Vec::new();
         };
         let lines = all.trouble.iter().take(PROBLEMS_MAX);
-        let lines = lines.map(|it| printable(&format!("{}: {}", it.who, it.message)));
+        let lines = lines.map(|it| match it.kind {
+            ProblemKind::Pause => printable(&format!("{}: {}", it.summary, it.remedy)),
+            _ => printable(&format!("{}: {}", it.who, it.message)),
+        });
         lines.map(|it| Text::styled(it, Color::Red)).collect()
     }
 

@@ -1,0 +1,138 @@
+//! Reports the problems that `sluice ui` lists under *Needs attention*. Tested in
+//! `tests/it/cli/views`.
+
+use std::collections::BTreeMap;
+
+use super::cluster_state::read_failure;
+use super::finding::CheckStatus;
+use super::{CheckContext, Finding, holders};
+use crate::cli::args::Server;
+use crate::cli::live::history::History;
+use crate::cli::live::live_snapshot::LiveSnapshot;
+use crate::cli::live::problems::{ProblemKind, ProblemRow, problems};
+use crate::cli::query::events;
+use crate::cli::query::snapshot::Snapshot;
+use crate::cli::query::unhealthy::DESCRIBED_MAX;
+use crate::cli::query::waiting::HiddenRequests;
+use crate::ledger::LimitObject;
+
+const REQUESTS: &str = "requests";
+
+/// Returns a warning for each problem, and a finding for any part that could not be read.
+pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
+    let (stuck, unread) = holders::inspect(context, limits).await;
+    let server = Server {
+        client: context.client.clone(),
+        clock: context.clock.clone(),
+        namespace: context.client.default_namespace().to_owned(),
+    };
+    let mut snapshot = match Snapshot::read_cluster(&server).await {
+        Ok(snapshot) => snapshot,
+        Err(error) => return vec![read_failure(REQUESTS, &error)],
+    };
+    load_rejections(&server, &mut snapshot).await;
+
+    let snapshot = LiveSnapshot::new(snapshot, History::default());
+    let mut findings = findings(problems(&snapshot, &stuck, None));
+    findings.extend(unread);
+
+    let visibility = &snapshot.cluster.visibility;
+    if visibility.hidden != HiddenRequests::Nothing {
+        findings.push(Finding {
+            result: CheckStatus::Unknown,
+            ..Finding::ok(REQUESTS, visibility.notes.join("; "))
+        });
+    }
+    findings
+}
+
+/// Loads the latest events of the waiting requests whose updates the API server has rejected.
+async fn load_rejections(server: &Server, snapshot: &mut Snapshot) {
+    let mut rejected = events::rejected(&server.client, None)
+        .await
+        .unwrap_or_default();
+    rejected.retain(|uid, _| {
+        let request = snapshot.requests.get(uid);
+        request.is_some_and(|it| !it.view.is_gate_open())
+    });
+    let requests = rejected.keys().filter_map(|uid| snapshot.requests.get(uid));
+    let requests: Vec<_> = requests
+        .map(|it| (it.view.uid.clone(), it.view.namespace.clone()))
+        .collect();
+
+    snapshot.events = rejected;
+    // A newer event may show that the request is waiting for slots again.
+    snapshot.load_events(server, requests).await;
+}
+
+/// Returns the check that warns about a kind of problem.
+fn check_name(kind: ProblemKind) -> Option<&'static str> {
+    match kind {
+        ProblemKind::Pause => Some("paused"),
+        ProblemKind::Requests => Some(REQUESTS),
+        ProblemKind::Holder => Some(holders::CHECK),
+        ProblemKind::Services => Some("services"),
+        ProblemKind::Overcommitted => Some("capacity"),
+        // These fail the checks `limits` and `policies` instead, which sets the exit code.
+        ProblemKind::Quarantine | ProblemKind::Unguarded => None,
+    }
+}
+
+/// Describes the first [`DESCRIBED_MAX`] problems of each check, and counts the others.
+fn findings(problems: Vec<ProblemRow>) -> Vec<Finding> {
+    let mut by_check: BTreeMap<&'static str, Vec<ProblemRow>> = BTreeMap::new();
+    for problem in problems {
+        if let Some(check) = check_name(problem.kind) {
+            by_check.entry(check).or_default().push(problem);
+        }
+    }
+
+    let mut findings = Vec::new();
+    for (check, problems) in by_check {
+        let more = problems.len().saturating_sub(DESCRIBED_MAX);
+        for problem in problems.into_iter().take(DESCRIBED_MAX) {
+            findings.push(Finding::warning(check, problem.summary, problem.remedy));
+        }
+        if more > 0 {
+            findings.push(Finding::warning(
+                check,
+                format!("and {more} more"),
+                "resolve the ones above, then run the command again",
+            ));
+        }
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn pauses_and_missing_limits_are_reported_up_to_a_bound() {
+        let paused = fixtures::paused_at_nine(fixtures::limit("db", json!({"slots": 1}), &[]));
+        let names = ["db", "aaa", "bbb", "ccc", "ddd", "eee", "fff", "ggg"];
+        let pods = names.map(|name| fixtures::waiting(name, 1, json!({"sluice.dev/slots": name})));
+
+        let snapshot = fixtures::live_snapshot(&[paused], &pods);
+        let findings = findings(problems(&snapshot, &[], None));
+        assert_eq!(
+            findings[0],
+            Finding::warning(
+                "paused",
+                "limit team/db is paused (since 2026-11-21 09:00:00 UTC), and blocks 1 request",
+                "run `sluice resume db -n team`"
+            )
+        );
+        let missing = &findings[1].found;
+        assert!(
+            missing.starts_with("pod team/aaa cannot start: limit team/aaa does not exist"),
+            "{missing}"
+        );
+        assert_eq!(findings[6].found, "and 2 more");
+        assert_eq!(findings.len(), 7);
+    }
+}
