@@ -42,6 +42,7 @@ mod sweep;
 mod transparency;
 mod ui;
 mod unhealthy;
+mod views;
 mod why;
 mod workers_page;
 
