@@ -373,24 +373,15 @@ fn rate_limit(cli: &Cli<'_>, shape: Shape) {
 /// Sets the limit to one slot, which is below its usage. A worker's override comes before its
 /// family, where worker `two` fits.
 fn set_slots(cli: &Cli<'_>, shape: Shape) {
-    let mut keys = vec![shape.key()];
-    match (shape.kind, shape.state) {
-        (Kind::Lock, _) => {
-            return cli
-                .run(&format!("set slots {} 1", shape.key()))
-                .exits_with(&[2]);
-        }
-        (Kind::Family, State::Disabled) => keys.push(format!("{}:one", shape.name())),
-        _ => {}
+    let output = cli.run(&format!("set slots {} 1", shape.key()));
+    if shape.kind == Kind::Lock {
+        return output.exits_with(&[2]);
     }
+    output.contains("now has 1 slot");
+    output.mentions("usage is 3", shape.held() == 3);
+    output.mentions("is Disabled", shape.state == State::Disabled);
+    output.explains_mode(shape, cli.namespace);
 
-    for key in keys {
-        let output = cli.run(&format!("set slots {key} 1"));
-        output.contains("now has 1 slot");
-        output.mentions("usage is 3", shape.held() == 3);
-        output.mentions("is Disabled", shape.state == State::Disabled);
-        output.explains_mode(shape, cli.namespace);
-    }
     if shape.kind == Kind::Family && shape.state != State::Disabled {
         let output = cli.run(&format!("set slots {} 0", shape.key()));
         output.contains(&format!("usage is 1 in {}:two,", shape.name()));

@@ -137,7 +137,7 @@ impl Shape {
     /// Returns the slots of the limit, or of all of its workers. A lock has none.
     pub(super) fn total_slots(self) -> u64 {
         match (self.kind, self.state) {
-            (Kind::Lock, _) | (_, State::Drained) | (Kind::Family, State::Disabled) => 0,
+            (Kind::Lock, _) | (_, State::Drained) => 0,
             (Kind::Family, _) => 6,
             _ => 3,
         }
@@ -148,11 +148,11 @@ impl Shape {
         format!("sluice resume {} -n {namespace}", self.owner_key())
     }
 
-    /// Returns whether the manual allows this combination. A disabled family has no workers.
+    /// Returns whether the manual allows this combination.
     fn exists(self) -> bool {
         !matches!(
             (self.kind, self.state),
-            (Kind::Named | Kind::Worker, State::Disabled) | (Kind::Lock, State::Drained)
+            (Kind::Named, State::Disabled) | (Kind::Lock, State::Drained)
         )
     }
 
