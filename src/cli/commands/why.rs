@@ -29,6 +29,7 @@ Examples:
   sluice why render-2whwv
   sluice why -n team pod/render-2whwv
   sluice why job/render                  explain the Job, or its longest-waiting pod
+  sluice why pipelinerun/release-7       explain the longest-waiting pod of a run
   sluice why claim/nightly-import
   sluice why lock/production             describe the holders of a lock (or of climit/NAME)
   sluice why render-2whwv -o json | jq -r .reason
@@ -37,8 +38,9 @@ The message names holders that have terminated, cannot start, or are on a node t
 For a limit or lock, the JSON has only kind, namespace, name, reason, message, holds and notes.")]
 pub(in crate::cli) struct Arguments {
     /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
-    /// deployment.apps/NAME), or a limit or lock (climit/NAME, lock/NAME). A bare NAME refers to a
-    /// pod if one exists, otherwise to a claim, a limit or a lock, in that order.
+    /// deployment.apps/NAME, workflow/NAME, pipelinerun/NAME, taskrun/NAME, scaledjob/NAME), or a
+    /// limit or lock (climit/NAME, lock/NAME). A bare NAME refers to a pod if one exists, otherwise
+    /// to a claim, a limit or a lock, in that order.
     #[arg(value_name = "POD|CLAIM")]
     subject: String,
     /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can

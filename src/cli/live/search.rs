@@ -92,5 +92,6 @@ fn names(read: &RequestInfo) -> Vec<String> {
     ];
     names.extend(read.owner.iter().chain(&read.holder).cloned());
     names.extend(read.workload.as_ref().map(Workload::short));
+    names.extend(Workload::labelled(|label| view.labels.get(label)).map(|it| it.short()));
     names
 }

@@ -11,20 +11,35 @@ use crate::cli::output::table::printable;
 use crate::controller::translate::MetaWire;
 use crate::controller::translate::owner::{self, TEMPLATE_HASH};
 
-/// The one workload kind that owns its pods indirectly through Jobs.
+/// The workload kind whose Jobs are created on a schedule.
 pub(in crate::cli) const CRON_JOB: &str = "CronJob";
+/// Tekton's run of a pipeline, which has a TaskRun for each task.
+pub(in crate::cli) const PIPELINE_RUN: &str = "PipelineRun";
+/// KEDA's workload, which creates Jobs on demand.
+pub(in crate::cli) const SCALED_JOB: &str = "ScaledJob";
 
-/// The workload kinds, as (kind, API group, short name). The last two belong to Argo Workflows and
-/// Tekton, which create pods without a Job.
-const KINDS: [(&str, &str, &str); 8] = [
+/// The API groups of Argo Workflows and Tekton.
+const ARGO: &str = "argoproj.io";
+const TEKTON: &str = "tekton.dev";
+
+/// The workload kinds, as (kind, API group, short name).
+const KINDS: [(&str, &str, &str); 10] = [
     (CRON_JOB, "batch", "cj"),
     ("Job", "batch", "job"),
     ("Deployment", "apps", "deploy"),
     ("StatefulSet", "apps", "sts"),
     ("ReplicaSet", "apps", "rs"),
     ("DaemonSet", "apps", "ds"),
-    ("Workflow", "argoproj.io", "wf"),
-    ("TaskRun", "tekton.dev", "tr"),
+    ("Workflow", ARGO, "wf"),
+    ("TaskRun", TEKTON, "tr"),
+    (PIPELINE_RUN, TEKTON, "pr"),
+    (SCALED_JOB, "keda.sh", "sj"),
+];
+
+/// The kinds that own their pods indirectly, each with the pod label that has the workload's name.
+const NAME_LABELS: [(&str, &str); 2] = [
+    (PIPELINE_RUN, "tekton.dev/pipelineRun"),
+    (SCALED_JOB, "scaledjob.keda.sh/name"),
 ];
 
 /// The kind and name of a workload.
@@ -38,7 +53,7 @@ pub(in crate::cli) struct Workload {
 #[derive(Clone, Copy)]
 pub(in crate::cli) struct OwnerInfo<'a> {
     controller: Option<&'a OwnerReference>,
-    template: Option<&'a String>,
+    labels: Option<&'a BTreeMap<String, String>>,
 }
 
 impl<'a> OwnerInfo<'a> {
@@ -48,8 +63,12 @@ impl<'a> OwnerInfo<'a> {
     ) -> Self {
         Self {
             controller: owners.iter().find(|it| it.controller == Some(true)),
-            template: labels.and_then(|labels| labels.get(TEMPLATE_HASH)),
+            labels,
         }
+    }
+
+    fn label(self, name: &str) -> Option<&'a String> {
+        self.labels?.get(name)
     }
 }
 
@@ -84,8 +103,22 @@ impl Workload {
     /// the ReplicaSet.
     pub(in crate::cli) fn of<'a>(pod: impl Into<OwnerInfo<'a>>) -> Option<Self> {
         let info = pod.into();
-        let workload = owner::workload(info.controller?, info.template);
+        let workload = owner::workload(info.controller?, info.label(TEMPLATE_HASH));
         Self::if_known(workload.kind.as_str(), workload.name.as_str())
+    }
+
+    /// Returns the PipelineRun or ScaledJob of a pod. `label` returns the value of a pod label.
+    pub(in crate::cli) fn labelled<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
+        let mut kinds = NAME_LABELS.into_iter();
+        kinds.find_map(|(kind, name_label)| Self::if_known(kind, label(name_label)?))
+    }
+
+    /// Returns all workloads that a pod belongs to, such as a TaskRun and its PipelineRun.
+    pub(in crate::cli) fn all_of(pod: OwnerInfo<'_>) -> impl Iterator<Item = Self> {
+        let labelled = Self::labelled(|name| pod.label(name).map(String::as_str));
+        [Self::of(pod), Self::owner(pod), labelled]
+            .into_iter()
+            .flatten()
     }
 
     /// Returns the direct owner of a pod. For a Deployment's pod, this is the ReplicaSet.
@@ -108,19 +141,36 @@ impl Workload {
         format!("{}/{}", kind.map_or(self.kind, |it| it.2), self.name)
     }
 
-    /// Returns the API group, unless the kind belongs to a workflow engine.
+    /// Returns the name in a form that kubectl cannot mistake for another kind:
+    /// `workflow.argoproj.io/nightly`.
+    pub(in crate::cli) fn qualified(&self) -> String {
+        format!(
+            "{}.{}/{}",
+            self.kind.to_lowercase(),
+            self.group(),
+            self.name
+        )
+    }
+
+    fn group(&self) -> &'static str {
+        let kind = KINDS.iter().find(|it| it.0 == self.kind);
+        kind.map_or("", |it| it.1)
+    }
+
+    /// Returns the API group, unless the kind is a custom resource.
     pub(in crate::cli) fn built_in_group(&self) -> Option<&'static str> {
-        let (_, group, _) = KINDS.iter().find(|it| it.0 == self.kind)?;
-        matches!(*group, "apps" | "batch").then_some(*group)
+        let group = self.group();
+        matches!(group, "apps" | "batch").then_some(group)
+    }
+
+    /// Returns whether this is a run of a workflow engine, which creates pods without a Job.
+    pub(in crate::cli) fn is_engine_run(&self) -> bool {
+        matches!(self.group(), ARGO | TEKTON)
     }
 
     /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
     pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
-        let info = pod.into();
-        [Self::of(info), Self::owner(info)]
-            .iter()
-            .flatten()
-            .any(|it| it == self)
+        Self::all_of(pod.into()).any(|it| it == *self)
     }
 }
 
@@ -134,7 +184,7 @@ pub(in crate::cli) fn display_owner(info: OwnerInfo<'_>) -> Option<String> {
 
 /// Returns the `pod-template-hash` of a Deployment's pod.
 pub(in crate::cli) fn template(info: OwnerInfo<'_>) -> Option<String> {
-    info.template.cloned()
+    info.label(TEMPLATE_HASH).cloned()
 }
 
 impl std::fmt::Display for Workload {
@@ -164,6 +214,12 @@ mod tests {
             ("wf/nightly", Some("Workflow nightly")),
             ("workflow.argoproj.io/nightly", Some("Workflow nightly")),
             ("taskrun/build", Some("TaskRun build")),
+            ("pr/release", Some("PipelineRun release")),
+            (
+                "pipelineruns.tekton.dev/release",
+                Some("PipelineRun release"),
+            ),
+            ("scaledjob.keda.sh/mail", Some("ScaledJob mail")),
             ("job.apps/render", None),
             ("pod/a", None),
             ("render", None),

@@ -240,3 +240,46 @@ async fn fix_for_a_corrected_template_starts_the_workload() {
     fixture.holders("gpu", []).await;
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn runs_of_workflow_engines_are_explained() {
+    let fixture = Fixture::with_limit("why-engines", "gpu", 1).await;
+    let task = |name| {
+        fixture
+            .pod(name)
+            .slots("gpu")
+            .label("tekton.dev/pipelineRun", "release")
+    };
+    task("build").create().await;
+    fixture.granted("build").await;
+    task("deploy").create().await;
+    let mail = fixture.pod("mail-x7k2p").slots("gpu");
+    mail.label("scaledjob.keda.sh/name", "mail").create().await;
+    fixture.waiting("gpu", 2).await;
+
+    let run = output_json(&fixture, "why pipelinerun/release");
+    assert_eq!(run["name"], "deploy");
+    let own = "waiting for its own PipelineRun release (pod build)";
+    assert!(run["message"].as_str().unwrap().contains(own), "{run}");
+
+    let scaled = output_json(&fixture, "why scaledjob/mail");
+    assert_eq!(scaled["name"], "mail-x7k2p");
+    assert!(!scaled.to_string().contains("its own"), "{scaled}");
+
+    let error = fixture.sluice_fails("why release");
+    assert!(error.contains("PipelineRun release exists"), "{error}");
+
+    for (kind, group, emits_events) in [
+        ("workflow", "argoproj.io", false),
+        ("taskrun", "tekton.dev", false),
+        ("pipelinerun", "tekton.dev", false),
+        ("scaledjob", "keda.sh", true),
+        ("deployment", "apps", true),
+    ] {
+        let error = fixture.sluice_fails(&format!("why {kind}/denied"));
+        let describe = format!("`kubectl describe {kind}.{group}/denied -n ");
+        assert!(error.contains(&describe), "{error}");
+        assert_eq!(error.contains("FailedCreate"), emits_events, "{error}");
+    }
+    fixture.finish().await;
+}

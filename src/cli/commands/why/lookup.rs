@@ -12,7 +12,7 @@ use crate::cli::objects::{list_as, list_matching};
 use crate::cli::output::format;
 use crate::cli::query::explain::holders;
 use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::workload::{CRON_JOB, Workload};
+use crate::cli::query::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Workload};
 use crate::cli::query::{claims, jobs, limits, pods};
 use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Version};
@@ -137,12 +137,31 @@ impl PodFallback {
                 ..
             } => format!("{workload} has no pods yet: {}", why.sentence()),
             Self::Unknown | Self::LeftAlone { .. } => format!(
-                "{workload} has no pods in namespace {namespace}; if they are denied, `kubectl \
-                 get events -n {namespace} --field-selector reason=FailedCreate` has the cause. \
-                 Otherwise run `kubectl describe` to see why, or use -n to select another \
-                 namespace"
+                "{workload} has no pods in namespace {namespace}; {}, or use -n to select \
+                 another namespace",
+                missing_pod_advice(workload, namespace)
             ),
         }
+    }
+}
+
+/// Points to where a workload's controller reports why it has not created a pod.
+fn missing_pod_advice(workload: &Workload, namespace: &str) -> String {
+    let describe = format!("`kubectl describe {} -n {namespace}`", workload.qualified());
+    let events = format!(
+        "if they are denied, `kubectl get events -n {namespace} --field-selector \
+         reason=FailedCreate` has the cause"
+    );
+    match workload.kind {
+        PIPELINE_RUN => format!(
+            "its status and that of its TaskRuns have the cause: run {describe} and `kubectl \
+             describe taskruns.tekton.dev -n {namespace} -l tekton.dev/pipelineRun={}`",
+            workload.name
+        ),
+        SCALED_JOB => format!("{events}. Otherwise run {describe} to see if a trigger is active"),
+        // Workflow engines emit no FailedCreate events.
+        _ if workload.is_engine_run() => format!("its status has the cause: run {describe}"),
+        _ => format!("{events}. Otherwise run {describe} to see why"),
     }
 }
 
@@ -190,6 +209,12 @@ async fn read_workload(
         let Ok(pod) = pods::read(&object, priority_max) else {
             return;
         };
+        // Tekton's affinity assistant would hide a run's tasks, or that they have no pods.
+        let is_task = pod.workload.as_ref().is_none_or(Workload::is_engine_run);
+        if workload.kind == PIPELINE_RUN && !is_task && !pod.has_request {
+            return;
+        }
+
         count = count.saturating_add(1);
         let order = match pod.phase.as_str() {
             "Gated" => 0,
@@ -211,14 +236,19 @@ async fn read_workload(
             fallback.without_pods(workload, namespace),
         ));
     };
-    let note = format!(
-        "{workload}: {waiting} of {} waiting; showing {}{}",
+
+    let mut note = format!(
+        "{workload}: {waiting} of {} waiting; showing {}",
         format::counted(count, "pod"),
         pod.view.name,
-        fallback
-            .note()
-            .map_or_else(String::new, |why| format!("; {why}"))
     );
+    if let Some(why) = fallback.note() {
+        note = format!("{note}; {why}");
+    }
+    if workload.is_engine_run() && request::is_terminal(&pod.phase) {
+        let advice = missing_pod_advice(workload, namespace);
+        note = format!("{note}; if a later step has no pod, {advice}");
+    }
     Ok((pod, Some(note)))
 }
 
@@ -260,7 +290,7 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
 async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
     let mut found = None;
     let visit = |pod: MetaOnly| {
-        let workload = Workload::of(&pod.metadata).filter(|it| it.name == name);
+        let workload = Workload::all_of((&pod.metadata).into()).find(|it| it.name == name);
         found = found.take().or(workload);
     };
     let api = request::api(&server.client, HolderKind::Pod, Some(&server.namespace));
@@ -274,8 +304,8 @@ fn parse_name(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
     request::parse_name(text).ok_or_else(|| {
         CliError::Usage(format!(
             "invalid pod, claim or workload {text}: expected NAME, pod/NAME, claim/NAME, \
-             job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME; use -n to \
-             set the namespace"
+             job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, workflow/NAME, pipelinerun/NAME, \
+             taskrun/NAME, scaledjob/NAME, climit/NAME or lock/NAME; use -n to set the namespace"
         ))
     })
 }

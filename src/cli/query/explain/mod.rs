@@ -2,6 +2,7 @@
 
 pub(in crate::cli) mod advice;
 mod classify;
+mod engine_run;
 pub(in crate::cli) mod holders;
 mod rollout;
 pub(in crate::cli) mod template;
@@ -190,12 +191,14 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
     let status = snapshot.ledger.told(&view.uid, |_| true);
     let status = status.filter(|it| is_blocked_by_holders(it.reason()));
     let full = status.and_then(|it| it.limit);
-    if let Some(clause) = full
-        .as_ref()
-        .and_then(|key| own_job_holds(pod, key, snapshot))
-    {
+
+    let own_holders = full.as_ref().and_then(|key| {
+        own_job_holds(pod, key, snapshot).or_else(|| engine_run::own_holders(pod, key, snapshot))
+    });
+    if let Some(clause) = own_holders.or_else(|| engine_run::waiting_step(pod, state, snapshot)) {
         message = format!("{message}; {clause}");
     }
+
     Explanation {
         kind: request::kind(view.kind()),
         namespace: view.namespace.to_string(),
