@@ -4901,13 +4901,17 @@ spec:
     expression: request.kind.kind == 'JobSet'
   - name: workflow
     expression: "request.kind.kind == 'CronWorkflow' ? object.spec.workflowSpec : object.spec"
+  # Argo ignores the metadata of these types of template, which have no pod.
+  - name: podlessTypes
+    expression: "['steps', 'dag', 'suspend', 'http', 'plugin']"
   # The annotations of each pod template in the object.
   - name: pods
     expression: >-
       variables.isJobSet
       ? object.spec.?replicatedJobs.orValue([]).map(j, j.template.spec.template.?metadata.?annotations.orValue({}))
       : [variables.workflow.?podMetadata.?annotations.orValue({})]
-        + variables.workflow.?templates.orValue([]).map(t, t.?metadata.?annotations.orValue({}))
+        + variables.workflow.?templates.orValue([]).filter(t, !variables.podlessTypes.exists(field, field in t))
+          .map(t, t.?metadata.?annotations.orValue({}))
   # Tools often write the same annotations on an object and on its pods, which is harmless.
   - name: own
     expression: >-
@@ -4918,13 +4922,26 @@ spec:
       : object.spec.?replicatedJobs.orValue([]).filter(j, variables.keys.exists(k,
           k in j.template.?metadata.?annotations.orValue({}))
         && !variables.keys.exists(k, k in j.template.spec.template.?metadata.?annotations.orValue({})))
+  # The start of the warning for each template that has a request but no pod.
+  - name: podlessRequests
+    expression: >-
+      variables.isJobSet ? []
+      : variables.workflow.?templates.orValue([])
+        .filter(t, variables.keys.exists(k, k in t.?metadata.?annotations.orValue({}))
+          && variables.podlessTypes.exists(field, field in t))
+        .map(t, 'annotation ' + variables.keys.filter(k, k in t.metadata.annotations)[0] + ' has no effect on the '
+          + variables.podlessTypes.filter(field, field in t)[0] + ' template ' + strings.quote(t.?name.orValue('')))
   validations:
   - expression: variables.own.size() == 0
     messageExpression: >-
       'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
       + (variables.isJobSet ? 'spec.replicatedJobs[].template.spec.template.metadata.annotations'
         : (request.kind.kind == 'CronWorkflow' ? 'spec.workflowSpec.' : 'spec.')
-          + 'templates[].metadata.annotations, so that each pod of that template waits for its own slots')
+          + 'templates[].metadata.annotations of a container or script template, so that each of its pods waits for its own slots')
+  - expression: variables.podlessRequests.size() == 0
+    messageExpression: >-
+      variables.podlessRequests[0] + ', which has no pod: move it to a container or script template, so that each of its'
+      + ' pods waits for its own slots'
   - expression: variables.jobs.size() == 0
     messageExpression: >-
       'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.jobs[0].name

@@ -407,6 +407,35 @@ async fn misplaced_third_party_annotations_cause_a_warning() {
     ));
     let expected = "the sluice.dev annotations on the Job leader have no effect";
     assert!(warnings.contains(expected), "{warnings}");
+
+    assert_only_argo_templates_without_pods_warn(&cluster, &requesting);
+}
+
+/// Puts a request on each type of Argo template. The CRDs must be installed.
+fn assert_only_argo_templates_without_pods_warn(cluster: &PolicyCluster, requesting: &Value) {
+    let nothing = json!({});
+    for (kind, workflow, field, body, warns) in [
+        ("Workflow", "/spec", "steps", json!([[{"name": "a"}]]), true),
+        ("Workflow", "/spec", "dag", json!({"tasks": []}), true),
+        ("Workflow", "/spec", "suspend", json!({}), true),
+        ("Workflow", "/spec", "http", json!({"url": "x"}), true),
+        ("Workflow", "/spec", "plugin", json!({"x": {}}), true),
+        ("CronWorkflow", "/spec/workflowSpec", "dag", json!({}), true),
+        ("Workflow", "/spec", "container", json!({}), false),
+        ("Workflow", "/spec", "script", json!({}), false),
+        ("Workflow", "/spec", "resource", json!({}), false),
+    ] {
+        let mut object = third_party_object(("argoproj.io", kind), [&nothing; 3]);
+        object.pointer_mut(workflow).unwrap()["templates"] = json!([
+            {"name": "entry", "steps": []},
+            {"name": "main", "metadata": requesting, (field): body},
+        ]);
+
+        let warnings = cluster.apply_warnings(&object);
+        let expected = format!("sluice.dev/slots has no effect on the {field} template \"main\"");
+        assert_eq!(warnings.contains(&expected), warns, "{field}: {warnings}");
+        assert_eq!(warnings.is_empty(), !warns, "{field}: {warnings}");
+    }
 }
 
 fn limit(spec: &Value) -> Value {
