@@ -70,11 +70,5 @@ spec:
           ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: variables.next}
           : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': variables.next}}]
 ---
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-attempt
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-attempt
+{{ include "sluice.binding" (list . "attempt" "Mutate") }}
 {{- end }}

@@ -30,12 +30,5 @@ spec:
     message: Sluice's service account may delete only claims that were released or are in a final phase
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-claim-cage
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-claim-cage
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "claim-cage" "Deny") }}
 {{- end }}

@@ -54,12 +54,5 @@ spec:
       + ' on the limit. Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-claim-guard
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-claim-guard
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "claim-guard" "Deny") }}
 {{- end }}

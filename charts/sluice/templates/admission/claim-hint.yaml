@@ -22,12 +22,5 @@ spec:
       the priority is lowered to {{ $max }}, the maximum on this cluster. Give other requests a lower priority instead,
       or ask a cluster administrator to raise the chart value controller.maxPriority
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-claim-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-claim-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "claim-hint" "Warn") }}
 {{- end }}

@@ -26,11 +26,5 @@ spec:
       expression: >-
         [JSONPatch{op: "add", path: "/spec/user", value: request.userInfo.username}]
 ---
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-claim-user
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-claim-user
+{{ include "sluice.binding" (list . "claim-user" "Mutate") }}
 {{- end }}

@@ -93,12 +93,5 @@ spec:
       'label sluice.dev/session: ' + {{ include "sluice.grammar.quoted" "variables.label.value()" }}
       + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-claim
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-claim
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "claim" "Deny") }}
 {{- end }}

@@ -63,12 +63,5 @@ spec:
     messageExpression: >-
       'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-edit-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-edit-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "edit-hint" "Warn") }}
 {{- end }}

@@ -44,11 +44,5 @@ spec:
         [JSONPatch{op: 'replace', path: '/metadata/finalizers',
           value: object.metadata.finalizers.filter(f, f != 'sluice.dev/confirm-end')}]
 ---
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-end
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-end
+{{ include "sluice.binding" (list . "end" "Mutate") }}
 {{- end }}

@@ -47,12 +47,5 @@ spec:
       the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
       spec.slots to 0
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-family-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-family-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "family-hint" "Warn") }}
 {{- end }}

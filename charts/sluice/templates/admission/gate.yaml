@@ -102,11 +102,5 @@ spec:
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []
            : [JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}])
 ---
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-gate
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-gate
+{{ include "sluice.binding" (list . "gate" "Mutate") }}
 {{- end }}

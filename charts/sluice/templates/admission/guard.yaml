@@ -201,14 +201,7 @@ spec:
   {{- include "sluice.grammar.validations" (dict "Exempt" "!variables.guarded") | nindent 2 }}
   {{- include "sluice.cage.validations" . | nindent 2 }}
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-guard
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-guard
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "guard" "Deny") }}
 ---
 # Denies the remaining pod subresources to Sluice's service accounts, even if RBAC is changed to allow them. (This
 # policy comes after "guard", so that an upgrade from a version that had the whole cage here applies "guard" first.)
@@ -230,14 +223,7 @@ spec:
     message: Sluice's service account may only patch pods and pods/status
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-cage
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-cage
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "cage" "Deny") }}
 ---
 # Binding a pod to a node copies the annotations and labels of the Binding to the pod, which would bypass the "guard"
 # policy.
@@ -263,12 +249,5 @@ spec:
     message: a binding must not have sluice.dev annotations or labels, because they would be copied to the pod
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-binding
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-binding
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "binding" "Deny") }}
 {{- end }}

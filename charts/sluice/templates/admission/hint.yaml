@@ -154,12 +154,5 @@ spec:
       'label ' + variables.outsideLabels[0] + ' has no effect outside the pod template: move it to ' + variables.place
       + (variables.outsideLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations') + ' of this ' + variables.kind
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "hint" "Warn") }}
 {{- end }}

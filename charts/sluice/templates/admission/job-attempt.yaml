@@ -70,11 +70,5 @@ spec:
           ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: string(int(variables.attempt) + 1)}
           : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': string(int(variables.attempt) + 1)}}]
 ---
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-attempt
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-job-attempt
+{{ include "sluice.binding" (list . "job-attempt" "Mutate") }}
 {{- end }}

@@ -139,12 +139,5 @@ spec:
     message: Sluice's service account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-cage
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-job-cage
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "job-cage" "Deny") }}
 {{- end }}

@@ -62,11 +62,5 @@ spec:
       expression: >-
         !variables.asks ? [] : [JSONPatch{op: 'add', path: '/spec/podReplacementPolicy', value: 'Failed'}]
 ---
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-gate
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-job-gate
+{{ include "sluice.binding" (list . "job-gate" "Mutate") }}
 {{- end }}

@@ -120,12 +120,5 @@ spec:
     message: this Job timed out waiting for slots and is being failed; create a new Job
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-guard
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-job-guard
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "job-guard" "Deny") }}
 {{- end }}

@@ -79,12 +79,5 @@ spec:
       a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a terminating pod and its replacement would use
       the same slots. {{ if include "sluice.mutates" . }}Sluice has set that value{{ else }}This cluster does not set it{{ end }}; add it to the manifest
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-job-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "job-hint" "Warn") }}
 {{- end }}

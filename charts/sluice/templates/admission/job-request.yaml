@@ -79,12 +79,5 @@ spec:
       {{- else }} automatically: set both in the manifest
       {{- end }}
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-request
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-job-request
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "job-request" "Deny") }}
 {{- end }}

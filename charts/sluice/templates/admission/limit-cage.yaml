@@ -36,12 +36,5 @@ spec:
       that have spec.idleSeconds
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-limit-cage
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-limit-cage
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "limit-cage" "Deny") }}
 {{- end }}

@@ -70,12 +70,5 @@ spec:
       'paused name ' + variables.unlisted[0] + ' has no effect, because it is not in spec.slotNames: correct or remove'
       + ' the entry in spec.pausedNames'
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-limit-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-limit-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "limit-hint" "Warn") }}
 {{- end }}

@@ -37,12 +37,5 @@ spec:
       + string(object.spec.idleSeconds) + ' idle seconds; to make it permanent, run: kubectl patch slock '
       + object.metadata.name + ' -n ' + request.namespace + ' --type merge -p \'{"spec":{"idleSeconds":null}}\''
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-lock-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-lock-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "lock-hint" "Warn") }}
 {{- end }}

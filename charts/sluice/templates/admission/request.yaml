@@ -99,12 +99,5 @@ spec:
       a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true", because
       the controller watches only pods with that label
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-request
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-request
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "request" "Deny") }}
 {{- end }}

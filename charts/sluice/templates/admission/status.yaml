@@ -24,12 +24,5 @@ spec:
       To release the slots of a holder that is gone, annotate the limit with sluice.dev/release: <uid of the holder>
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-status
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-status
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "status" "Deny") }}
 {{- end }}

@@ -56,12 +56,5 @@ spec:
       a nodeSelector or node affinity to select the node), or remove the annotations sluice.dev/slots, sluice.dev/locks
       and sluice.dev/rate-limits
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-template
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-template
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "template" "Deny") }}
 {{- end }}

@@ -86,12 +86,5 @@ spec:
       'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.jobs[0].name
       + ' have no effect: move them to template.spec.template.metadata.annotations, so that each pod waits for its own slots'
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-tool-hint
-  labels: {{- include "sluice.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-tool-hint
-  validationActions: [Warn]
+{{ include "sluice.binding" (list . "tool-hint" "Warn") }}
 {{- end }}

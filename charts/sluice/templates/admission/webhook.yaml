@@ -123,14 +123,7 @@ spec:
     message: Sluice's service account may change only the certificates (caBundle) of its webhook
     reason: Forbidden
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "sluice.fullname" . }}-webhook-cage
-  labels: {{- $labels | nindent 4 }}
-spec:
-  policyName: {{ include "sluice.fullname" . }}-webhook-cage
-  validationActions: [Deny]
+{{ include "sluice.binding" (list . "webhook-cage" "Deny") }}
 {{- end }}
 {{- else if and .Release.IsUpgrade (include "sluice.mutates" .)
   (lookup "v1" "Service" .Release.Namespace (include "sluice.webhook.service" .))
