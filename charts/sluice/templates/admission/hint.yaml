@@ -1,3 +1,15 @@
+{{- /* Repeated CEL. Helm substitutes it, because CEL has no functions and a policy variable adds to the cost. */}}
+{{- $hasJobSpec := "variables.kind in ['Job', 'CronJob']" }}
+{{- $jobSpec := "variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec" }}
+{{- $ownAnnotations := "object.metadata.?annotations.orValue({})" }}
+{{- $jobTemplateAnnotations := "variables.jobTemplateMetadata.?annotations.orValue({})" }}
+{{- /* Predicates on `k`, a key of an annotation or a label. */}}
+{{- $isUnknown := include "sluice.isUnknownKey" "k" }}
+{{- $isOurs := "k.startsWith('sluice.dev/')" }}
+{{- $isAllowedOnJob := "k in variables.keysAllowedOnJob" }}
+{{- $isLabelMissingFromPods := printf "%s && !(k in variables.podLabels)" $isOurs }}
+{{- $isAnnotationMissingFromPods := printf "%s && !(k in variables.podAnnotations)" $isOurs }}
+{{- $isKnown := "!(k in variables.unknownAnnotations)" }}
 {{- if .Values.admission.guards }}
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
@@ -28,7 +40,7 @@ spec:
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
   # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
-  - name: written-by-its-user
+  - name: managedAnnotationFields-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
       && (request.kind.kind != 'Pod'
@@ -38,121 +50,135 @@ spec:
   variables:
   - name: kind
     expression: request.kind.kind
-  - name: template
+  - name: podTemplate
     expression: >-
       variables.kind == 'Pod' ? object
       : variables.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template
-  - name: annotations
-    expression: variables.template.?metadata.?annotations.orValue({})
-  - name: labels
-    expression: variables.template.?metadata.?labels.orValue({})
+  - name: podAnnotations
+    expression: variables.podTemplate.?metadata.?annotations.orValue({})
+  - name: podLabels
+    expression: variables.podTemplate.?metadata.?labels.orValue({})
   # The metadata of a CronJob's job template does not reach the pods either.
-  - name: jobs
+  - name: jobTemplateMetadata
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate.?metadata.orValue({}) : {}"
-  - name: place
+  - name: podMetadataPath
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
-  - name: ofJob
+  - name: jobAnnotations
     expression: >-
-      variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({})
-  - name: unknown
+      variables.kind == 'Job' ? {{ $ownAnnotations }} : {{ $jobTemplateAnnotations }}
+  - name: unknownAnnotations
     expression: >-
-      variables.annotations.filter(k, {{ include "sluice.isUnknownKey" "k" }})
-      + (variables.kind == 'Pod' ? [] : (object.metadata.?annotations.orValue({}).map(k, k)
-        + variables.jobs.?annotations.orValue({}).map(k, k)).filter(k, {{ include "sluice.isUnknownKey" "k" }}))
-  - name: labelled
+      variables.podAnnotations.filter(k, {{ $isUnknown }})
+      + (variables.kind == 'Pod' ? [] : ({{ $ownAnnotations }}.map(k, k)
+        + {{ $jobTemplateAnnotations }}.map(k, k)).filter(k, {{ $isUnknown }}))
+  - name: reservedLabels
     expression: >-
-      variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
+      variables.podLabels.filter(k, {{ $isOurs }} && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
   # A request on the Job rather than in its pod template covers all of its pods together.
-  - name: wholeJob
+  - name: isWholeJob
     expression: >-
-      variables.kind in ['Job', 'CronJob']
-      && [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.ofJob && !(k in variables.annotations))
+      {{ $hasJobSpec }}
+      && [{{ include "sluice.keys.resources" . }}].exists(k,
+        k in variables.jobAnnotations && !(k in variables.podAnnotations))
   - name: parallelPods
     expression: >-
-      [variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec].map(job,
+      [{{ $jobSpec }}].map(job,
         [job.?parallelism.orValue(1), job.?completions.orValue(job.?parallelism.orValue(1))].min())[0]
-  # The limits that a whole Job requests without a slot count. Later updates of a Job do not repeat the warning.
-  - name: oneSlot
+  # The limits that a whole Job with parallel pods requests without a slot count. Later updates of a Job do not repeat
+  # the warning.
+  - name: limitsWithoutCount
     expression: >-
-      variables.wholeJob && 'sluice.dev/slots' in variables.ofJob && variables.parallelPods > 1
+      variables.isWholeJob && 'sluice.dev/slots' in variables.jobAnnotations && variables.parallelPods > 1
       && (variables.kind == 'CronJob' || request.operation == 'CREATE'
         || object.spec.?parallelism != oldObject.spec.?parallelism)
-      ? variables.ofJob['sluice.dev/slots'].split(',').map(e, e.trim()).filter(e, e.matches('^[-a-z0-9./:]{1,320}$')) : []
+      ? variables.jobAnnotations['sluice.dev/slots'].split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}$'))
+      : []
   # The "gate" policy has already removed the slot names, but the managed fields record that the user set them. A copy of a
   # granted pod also had a grant record.
-  - name: written
+  - name: managedAnnotationFields
     expression: >-
       variables.kind != 'Pod' ? []
       : dyn(object.metadata).?managedFields[?0].?fieldsV1[?'f:metadata'][?'f:annotations'].orValue({}).map(k, k)
-  - name: chosenNames
+  - name: slotNameAnnotations
     expression: >-
-      'f:sluice.dev/granted' in variables.written ? []
-      : variables.written.filter(k, k.startsWith('f:' + {{ include "sluice.keys.slotNamesPrefix" . }})).map(k, k.substring(2))
+      'f:sluice.dev/granted' in variables.managedAnnotationFields ? []
+      : variables.managedAnnotationFields.filter(k, k.startsWith('f:' + {{ include "sluice.keys.slotNamesPrefix" . }}))
+        .map(k, k.substring(2))
   # The controller's annotations and label remain on a Job after its request is removed.
-  - name: forJobs
+  - name: keysAllowedOnJob
     expression: >-
       [{{ include "sluice.keys.jobController" . }}, 'sluice.dev/managed']
-      + (variables.wholeJob ? [{{ include "sluice.keys.request" . }}, 'sluice.dev/worker'] : [])
+      + (variables.isWholeJob ? [{{ include "sluice.keys.request" . }}, 'sluice.dev/worker'] : [])
   # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
-  - name: outside
+  - name: misplacedAnnotations
     expression: >-
       variables.kind == 'Pod' ? []
-      : object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.annotations)
-          && !(k in variables.unknown) && !(variables.kind == 'Job' && k in variables.forJobs))
-        + variables.jobs.?annotations.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.annotations)
-          && !(k in variables.unknown) && !(k in variables.forJobs))
-  - name: outsideLabels
+      : {{ $ownAnnotations }}.filter(k,
+          {{ $isAnnotationMissingFromPods }}
+          && {{ $isKnown }} && !(variables.kind == 'Job' && {{ $isAllowedOnJob }}))
+        + {{ $jobTemplateAnnotations }}.filter(k,
+          {{ $isAnnotationMissingFromPods }}
+          && {{ $isKnown }} && !({{ $isAllowedOnJob }}))
+  - name: misplacedLabels
     expression: >-
       variables.kind == 'Pod' ? []
-      : object.metadata.?labels.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.labels)
-          && !(variables.kind == 'Job' && k in variables.forJobs))
-        + variables.jobs.?labels.orValue({}).filter(k, k.startsWith('sluice.dev/') && !(k in variables.labels)
-          && !(k in variables.forJobs))
+      : object.metadata.?labels.orValue({}).filter(k,
+          {{ $isLabelMissingFromPods }}
+          && !(variables.kind == 'Job' && {{ $isAllowedOnJob }}))
+        + variables.jobTemplateMetadata.?labels.orValue({}).filter(k,
+          {{ $isLabelMissingFromPods }}
+          && !({{ $isAllowedOnJob }}))
   # These fields exist only on servers with the feature gates GenericWorkload and WorkloadWithJob.
-  - name: inGang
+  - name: requestsSlotsInGang
     expression: >-
-      [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
-      && (dyn(variables.template).spec.?schedulingGroup.hasValue()
-        || variables.kind in ['Job', 'CronJob']
-          && dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).?scheduling.?schedulingPolicy.?gang.hasValue())
+      [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.podAnnotations)
+      && (dyn(variables.podTemplate).spec.?schedulingGroup.hasValue()
+        || {{ $hasJobSpec }} && dyn({{ $jobSpec }}).?scheduling.?schedulingPolicy.?gang.hasValue())
   validations:
-  - expression: variables.unknown.size() == 0
+  - expression: variables.unknownAnnotations.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
-  - expression: variables.chosenNames.size() == 0
+      'annotation ' + variables.unknownAnnotations[0]
+      + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
+  - expression: variables.slotNameAnnotations.size() == 0
     messageExpression: >-
-      'annotation ' + variables.chosenNames[0] + ' was removed: a pod gets any free name and cannot choose one. Remove it'
+      'annotation ' + variables.slotNameAnnotations[0]
+      + ' was removed: a pod gets any free name and cannot choose one. Remove it'
       + ' from the manifest; to select a particular resource, give that resource a separate limit or lock'
-  - expression: variables.oneSlot.size() == 0
+  - expression: variables.limitsWithoutCount.size() == 0
     messageExpression: >-
-      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of ' + variables.oneSlot[0]
-      + ': for one slot per pod, move the annotation to ' + variables.place + 'annotations, or write '
-      + variables.oneSlot[0] + '=' + string(variables.parallelPods) + ' to start the pods together. If they do share one'
-      + ' slot, write ' + variables.oneSlot[0] + '=1'
-  - expression: "!variables.inGang"
+      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of '
+      + variables.limitsWithoutCount[0]
+      + ': for one slot per pod, move the annotation to ' + variables.podMetadataPath + 'annotations, or write '
+      + variables.limitsWithoutCount[0] + '=' + string(variables.parallelPods)
+      + ' to start the pods together. If they do share one'
+      + ' slot, write ' + variables.limitsWithoutCount[0] + '=1'
+  - expression: "!variables.requestsSlotsInGang"
     message: >-
       Sluice grants slots to each pod separately, but the scheduler starts the pods of a gang only together, so gangs
       that each hold some of the slots can wait forever. If this scheduling group is a gang, request all of its slots in
       the annotations of a Job, and none in the pod template
-  - expression: variables.labelled.size() == 0
+  - expression: variables.reservedLabels.size() == 0
     messageExpression: >-
-      'label ' + variables.labelled[0] + (variables.labelled[0] in [{{ include "sluice.keys.request" . }}]
+      'label ' + variables.reservedLabels[0]
+      + (variables.reservedLabels[0] in [{{ include "sluice.keys.request" . }}]
         ? ' has no effect: use annotations to request slots and locks'
         : ' has a prefix that is reserved for Sluice: use annotations to request slots and locks, and sluice.dev/worker or your own prefix for perWorker.podLabel')
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
-      || variables.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+      || variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
     messageExpression: >-
       'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
       + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
-  - expression: variables.outside.size() == 0
+  - expression: variables.misplacedAnnotations.size() == 0
     messageExpression: >-
-      'annotation ' + variables.outside[0] + ' has no effect outside the pod template: move it to '
-      + variables.place + 'annotations of this ' + variables.kind
-  - expression: variables.outsideLabels.size() == 0
+      'annotation ' + variables.misplacedAnnotations[0] + ' has no effect outside the pod template: move it to '
+      + variables.podMetadataPath + 'annotations of this ' + variables.kind
+  - expression: variables.misplacedLabels.size() == 0
     messageExpression: >-
-      'label ' + variables.outsideLabels[0] + ' has no effect outside the pod template: move it to ' + variables.place
-      + (variables.outsideLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations') + ' of this ' + variables.kind
+      'label ' + variables.misplacedLabels[0] + ' has no effect outside the pod template: move it to '
+      + variables.podMetadataPath + (variables.misplacedLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations')
+      + ' of this ' + variables.kind
 ---
 {{ include "sluice.binding" (list . "hint" "Warn") }}
 {{- end }}
