@@ -13,24 +13,13 @@ use clap::{ArgMatches, Command, Error};
 use crate::cli::acquisition::export;
 use crate::cli::args::{argv, kind};
 use crate::cli::commands::completion::candidates;
+use crate::cli::help::{self, suggestions};
 use crate::cli::query::request;
 
 /// The binary name of the kubectl plugin.
 const PLUGIN: &str = "kubectl-sluice";
 /// The command that plugin users type.
 const AS_PLUGIN: &str = "kubectl sluice";
-
-/// Unsupported kubectl flags, each with a suggested alternative.
-const UNSUPPORTED_KUBECTL_FLAGS: [(&[&str], &str); 2] = [
-    (
-        &["-w", "--watch"],
-        "use `sluice top` or `sluice ui` to watch for changes",
-    ),
-    (
-        &["--as", "--as-group", "--as-uid"],
-        "to impersonate, set `as: NAME` on a kubeconfig user and select its context with --context",
-    ),
-];
 
 /// Parses the process arguments against `root`. Also returns the clap definition, adjusted to the
 /// name the binary was invoked under. Exits on `--help`, `--version` or invalid arguments.
@@ -42,9 +31,23 @@ pub(super) fn matches(root: Command) -> (Command, ArgMatches) {
         if error.use_stderr() {
             export::on_usage_error();
         }
-        with_hint(error).exit()
+        for_display(error, &command, &argv0, &words).exit()
     });
     (command, matches)
+}
+
+/// Lays out the help that `error` carries, or corrects its suggestions.
+fn for_display(error: Error, command: &Command, argv0: &OsStr, words: &[OsString]) -> Error {
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            let command = help::lay_out(command.clone(), help::width());
+            parse(&command, argv0, words).err().unwrap_or(error)
+        }
+        _ => {
+            let words = argv::flags_after_subcommand(command, words);
+            suggestions::revise(error, command, &words)
+        }
+    }
 }
 
 /// Parses `words`, accepting kubectl's forms as well.
@@ -83,22 +86,6 @@ pub(super) fn try_complete(root: impl Fn() -> Command) -> bool {
     // If stdout is closed, there is no command line to complete.
     let _ = candidates::run(root(), &words);
     true
-}
-
-/// Adds a hint to an error about an unsupported kubectl flag, replacing clap's suggestion of a
-/// similarly spelled flag.
-fn with_hint(mut error: Error) -> Error {
-    let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else {
-        return error;
-    };
-    let mut hints = UNSUPPORTED_KUBECTL_FLAGS.iter();
-    let hint = hints.find(|(flags, _)| flags.contains(&flag.as_str()));
-    if let Some((_, hint)) = hint {
-        error.remove(ContextKind::SuggestedArg);
-        let hint = vec![StyledStr::from(*hint)];
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(hint));
-    }
-    error
 }
 
 /// Adjusts the clap definition to the name the binary was invoked under.
@@ -164,22 +151,6 @@ mod tests {
         let text = help("./sluice", &["set", "slots"]);
         assert!(text.contains("Usage: sluice set slots"), "{text}");
         assert!(text.contains("\n  sluice set slots matlab 8"), "{text}");
-    }
-
-    #[test]
-    fn unsupported_kubectl_flags_suggest_alternatives() {
-        for (line, hint) in [
-            ("sluice limits -w", "`sluice top`"),
-            ("sluice get gpu --as bob", "`as: NAME`"),
-        ] {
-            let command = command(OsStr::new("sluice"), Cli::command());
-            let error = command.try_get_matches_from(line.split(' ')).unwrap_err();
-            let message = with_hint(error).to_string();
-            assert!(
-                message.contains(hint) && !message.contains("similar"),
-                "{message}"
-            );
-        }
     }
 
     #[test]

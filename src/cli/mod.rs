@@ -6,6 +6,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `kubectl_plugin` | Running as `kubectl sluice` |
+//! | `help` | Command groups, line wrapping and suggestions |
 //! | `commands` | One module per subcommand |
 //! | `acquisition` | Request arguments, the SDK adapter and progress output for commands that acquire slots |
 //! | `process` | Helper processes, signals and IPC |
@@ -30,6 +31,7 @@ mod error;
 mod exit;
 #[cfg(test)]
 mod fixtures;
+mod help;
 mod kubectl_plugin;
 mod live;
 mod objects;
@@ -51,7 +53,14 @@ pub use error::CliError;
 
 /// Concurrency limits and locks for Kubernetes.
 #[derive(Debug, Parser)]
-#[command(name = "sluice", version, about, max_term_width = 100)]
+#[command(name = "sluice", version, about)]
+#[command(after_help = "\
+Examples:
+  sluice create matlab --slots 5         # create a limit
+  sluice run --slots matlab -- ./job.sh  # run a command with a slot
+  sluice limits                          # list limits and their usage
+  sluice why job/render                  # explain why a Job is waiting
+  sluice help run                        # show the help of a command")]
 struct Cli {
     #[command(subcommand)]
     command: Subcommands,

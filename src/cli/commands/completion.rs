@@ -28,14 +28,20 @@ pub(in crate::cli) struct Arguments {
 }
 
 /// Prints the completion script. `command` is the top-level clap definition.
-pub(in crate::cli) fn run(arguments: &Arguments, mut command: Command) -> Result<(), CliError> {
+pub(in crate::cli) fn run(arguments: &Arguments, command: Command) -> Result<(), CliError> {
     match arguments.shell {
         Shell::Bash => output::print(BASH),
         Shell::Fish => output::print(FISH),
         Shell::Zsh => output::print(ZSH),
         other => {
+            // clap_complete would also offer the hidden subcommands.
+            let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let mut root = Command::new("sluice")
+                .version(env!("CARGO_PKG_VERSION"))
+                .subcommands(visible.cloned());
+
             let mut script = Vec::new();
-            clap_complete::generate(other, &mut command, "sluice", &mut script);
+            clap_complete::generate(other, &mut root, "sluice", &mut script);
             output::print(&String::from_utf8_lossy(&script))
         }
     }

@@ -8,6 +8,7 @@ mod change;
 pub(crate) mod check;
 mod claims;
 mod getting_started;
+mod help;
 mod history;
 mod hold;
 mod hold_expiry;

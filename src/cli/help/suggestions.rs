@@ -1,0 +1,164 @@
+//! The suggestions in usage errors.
+//!
+//! clap suggests any similar name, including hidden commands, aliases and flags. Users are only
+//! referred to names that `--help` lists.
+
+use std::ffi::OsString;
+
+use clap::builder::StyledStr;
+use clap::error::{ContextKind, ContextValue};
+use clap::{Command, Error};
+
+/// Commands and flags of kubectl that Sluice does not have, each with an alternative.
+const KUBECTL_ALTERNATIVES: [(&[&str], &str); 4] = [
+    (
+        &["scale"],
+        "use `sluice set slots KEY N` to change the size of a limit",
+    ),
+    (
+        &["describe"],
+        "use `sluice get KEY` for a limit or lock, or `sluice why NAME` for a pod or claim",
+    ),
+    (
+        &["-w", "--watch"],
+        "use `sluice top` or `sluice ui` to watch for changes",
+    ),
+    (
+        &["--as", "--as-group", "--as-uid"],
+        "to impersonate, set `as: NAME` on a kubeconfig user and select its context with --context",
+    ),
+];
+
+/// Corrects the suggestions of an error from parsing `words`, which start with the subcommands.
+pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString]) -> Error {
+    let mut command = root;
+    for word in words {
+        let Some(subcommand) = command.find_subcommand(word) else {
+            break;
+        };
+        command = subcommand;
+    }
+
+    remove_hidden_commands(&mut error, command);
+    remove_hidden_flag(&mut error, command);
+    add_kubectl_alternative(&mut error);
+    error
+}
+
+/// Replaces aliases with the names of their commands, and removes hidden commands.
+fn remove_hidden_commands(error: &mut Error, parent: &Command) {
+    let Some(ContextValue::Strings(similar)) = error.remove(ContextKind::SuggestedSubcommand)
+    else {
+        return;
+    };
+
+    // The best match is last. Matches that are worse than a hidden command would do something
+    // else than the user intends: `lock` for a misspelt `unlock`.
+    let mut names: Vec<String> = Vec::new();
+    for name in similar.iter().rev() {
+        // clap adds `help` only while parsing.
+        let command = parent.find_subcommand(name);
+        if command.is_some_and(Command::is_hide_set) {
+            break;
+        }
+        let name = command.map_or(name.as_str(), Command::get_name).to_owned();
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+
+    if !names.is_empty() {
+        let names = ContextValue::Strings(names);
+        error.insert(ContextKind::SuggestedSubcommand, names);
+    }
+}
+
+fn remove_hidden_flag(error: &mut Error, command: &Command) {
+    let Some(ContextValue::String(flag)) = error.get(ContextKind::SuggestedArg) else {
+        return;
+    };
+    let mut hidden = command.get_arguments().filter(|it| it.is_hide_set());
+    if hidden.any(|it| it.get_long() == Some(flag.trim_start_matches('-'))) {
+        error.remove(ContextKind::SuggestedArg);
+    }
+}
+
+/// Replaces similar names with the alternative to a command or flag of kubectl.
+fn add_kubectl_alternative(error: &mut Error) {
+    let unknown = error.get(ContextKind::InvalidSubcommand);
+    let Some(ContextValue::String(unknown)) = unknown.or(error.get(ContextKind::InvalidArg)) else {
+        return;
+    };
+    let mut alternatives = KUBECTL_ALTERNATIVES.iter();
+    let Some((_, alternative)) = alternatives.find(|it| it.0.contains(&unknown.as_str())) else {
+        return;
+    };
+
+    error.remove(ContextKind::SuggestedArg);
+    error.remove(ContextKind::SuggestedSubcommand);
+    let alternative = vec![StyledStr::from(*alternative)];
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(alternative),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    /// Returns the tips in the error for a command line.
+    fn tips(line: &str) -> String {
+        let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+        let error = Cli::command().try_get_matches_from(&words).unwrap_err();
+        let message = revise(error, &Cli::command(), &words[1..]).to_string();
+        message.lines().filter(|it| it.contains("tip:")).collect()
+    }
+
+    #[test]
+    fn unsupported_kubectl_commands_and_flags_suggest_alternatives() {
+        for (line, hint) in [
+            ("sluice scale gpu", "`sluice set slots KEY N`"),
+            ("sluice describe gpu", "`sluice get KEY`"),
+            ("sluice limits -w", "`sluice top`"),
+            ("sluice get gpu --as bob", "`as: NAME`"),
+        ] {
+            let tips = tips(line);
+            assert!(tips.contains(hint) && !tips.contains("similar"), "{tips}");
+        }
+    }
+
+    #[test]
+    fn misspelt_names_suggest_listed_ones() {
+        for (line, name) in [
+            ("sluice qeueu", "'queue'"),
+            ("sluice statsu", "'limits'"),
+            ("sluice set slot", "'slots'"),
+            ("sluice hlep", "'help'"),
+            ("sluice run --timeot", "'--timeout'"),
+        ] {
+            assert!(tips(line).contains(name), "{line}: {}", tips(line));
+        }
+    }
+
+    #[test]
+    fn hidden_names_are_never_suggested() {
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            let hidden_name = command.is_hide_set().then_some(name);
+            for hidden in command.get_all_aliases().chain(hidden_name) {
+                let tips = tips(&format!("sluice {hidden}x"));
+                assert!(!tips.contains(&format!("'{hidden}'")), "{tips}");
+            }
+
+            let flags = command.get_arguments().filter(|it| it.is_hide_set());
+            for hidden in flags.filter_map(|it| it.get_long()) {
+                let tips = tips(&format!("sluice {name} --{hidden}x"));
+                assert!(!tips.contains(&format!("'--{hidden}'")), "{tips}");
+            }
+        }
+    }
+}
