@@ -101,10 +101,12 @@ Timestamps are in Unix time.
 
 ";
 
-/// Commands whose options are documented on another page. The manual only lists their names.
+/// Commands whose options are documented elsewhere. The manual only lists their names.
 const DOCUMENTED_ELSEWHERE: [(&str, &str); 1] = [(
     "sluice controller",
-    "These options are set through the [chart values](../charts/sluice/values.yaml)",
+    "The chart sets most options, some from its [values](../charts/sluice/values.yaml). Use the \
+     value `extraArgs` for the rest, such as `--events` and the election timings, or to override \
+     `--log-format`. `sluice controller --help` describes each option",
 )];
 
 /// The help content of one command.
