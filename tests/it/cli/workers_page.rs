@@ -28,7 +28,7 @@ async fn page_behaves_as_documented() {
         scale,
         drain,
         applied,
-        fenced,
+        ready,
         drained,
         restore,
         advertise,
@@ -80,7 +80,7 @@ async fn page_behaves_as_documented() {
         assert!(shell.run(&command).await.contains("big_co"), "{command}");
     }
 
-    for command in [scale, drain, applied, fenced] {
+    for command in [scale, drain, applied, ready] {
         shell.run(&command).await;
     }
     fixture
