@@ -184,8 +184,11 @@ fn narrow_screen_truncates_bars_and_messages_before_names() {
     let snapshot = fixtures::live_snapshot(&[paused], &[waiting]);
     let mut screen = Screen::new(None);
     press(&mut screen, &snapshot, KeyCode::Null);
+    let lines = render_at(&screen, 80);
+    let pause = format!("limit team/{name} is paused, and blocks 1 request");
+    assert!(lines[1].starts_with(&pause), "{lines:#?}");
     assert_eq!(
-        words(&render_at(&screen, 80)[2]),
+        words(&lines[3]),
         ["team", name, "0", "3", "1", "9m", "Paused"]
     );
     press(&mut screen, &snapshot, KeyCode::Enter);
