@@ -594,7 +594,8 @@ spec:
               conditions:
                 default: []
                 description: 'Current conditions: `Ready` (true even if all slots
-                  are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
+                  are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded`
+                  and `Inactive`.'
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -880,8 +881,9 @@ spec:
                 type: integer
               waiting:
                 default: 0
-                description: Number of waiting requests. Can be up to five seconds
-                  out of date. For a family, the total over its workers.
+                description: Number of waiting requests. Can lag by five seconds,
+                  or longer when many limits change. For a family, the total over
+                  its workers.
                 format: int32
                 minimum: 0
                 type: integer
@@ -1250,7 +1252,8 @@ spec:
               conditions:
                 default: []
                 description: 'Current conditions: `Ready` (true even if all slots
-                  are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
+                  are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded`
+                  and `Inactive`.'
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1448,8 +1451,9 @@ spec:
                 type: integer
               waiting:
                 default: 0
-                description: Number of waiting requests. Can be up to five seconds
-                  out of date. For a family, the total over its workers.
+                description: Number of waiting requests. Can lag by five seconds,
+                  or longer when many limits change. For a family, the total over
+                  its workers.
                 format: int32
                 minimum: 0
                 type: integer
