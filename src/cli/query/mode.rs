@@ -2,6 +2,8 @@
 //!
 //! A worker's mode follows its family, so the time and the command are those of the family.
 
+use kube::api::DynamicObject;
+
 use super::snapshot::Snapshot;
 use super::{limits, loaded};
 use crate::cli::args::Server;
@@ -33,6 +35,12 @@ impl Inactive {
             mode,
             since: limit.mode_since(),
         })
+    }
+
+    /// Like [`Self::of`], for the object of `key`, and only if it is `Disabled`.
+    pub(in crate::cli) fn disabled(key: &LimitKey, object: &DynamicObject) -> Option<Self> {
+        let limit = translate::limit(key.kind, object.clone());
+        Self::of(&limit).filter(|it| it.mode == Mode::Disabled)
     }
 
     /// Like [`Self::of`], with the time of a worker's family.

@@ -6,15 +6,16 @@ use kube::api::{Api, DynamicObject};
 
 use crate::apiserver;
 use crate::cli::args::Server;
-use crate::cli::args::target::qualified_args;
 use crate::cli::objects::list_all;
 use crate::cli::query::limits;
+use crate::cli::query::mode::Inactive;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Returns a note if the limit or lock that has this name is `Disabled`.
 pub(super) async fn existing(api: &Api<DynamicObject>, target: &LimitKey) -> Option<String> {
     let object = apiserver::get_opt(api, target.name.as_str()).await.ok()??;
-    is_disabled(&object).then(|| format!("The {}", note(target)))
+    let disabled = Inactive::disabled(target, &object)?;
+    Some(disabled.message(&format!("The {}", target.kind.word())))
 }
 
 /// Returns a warning for a new object that is `Disabled`, and for each `Disabled` limit that has the
@@ -24,14 +25,15 @@ pub(super) async fn warnings(
     target: &LimitKey,
     created: &DynamicObject,
 ) -> Vec<String> {
-    if is_disabled(created) {
-        return vec![note(target)];
+    if let Some(disabled) = Inactive::disabled(target, created) {
+        return vec![disabled.message(&target.to_string())];
     }
     if !limits::is_family(created) {
         return Vec::new();
     }
 
     let api = limits::api(&server.client, target);
+    let is_disabled = |object: &DynamicObject| Inactive::disabled(target, object).is_some();
     let disabled = list_all(&api, "concurrencylimits", is_disabled).await;
     let mut warnings = Vec::new();
     for object in disabled.unwrap_or_default() {
@@ -46,15 +48,4 @@ pub(super) async fn warnings(
         }
     }
     warnings
-}
-
-fn note(target: &LimitKey) -> String {
-    format!(
-        "{target} is Disabled, so it admits every request; to enforce it, run `sluice resume {}`",
-        qualified_args(target)
-    )
-}
-
-fn is_disabled(object: &DynamicObject) -> bool {
-    object.data["spec"]["mode"] == "Disabled"
 }

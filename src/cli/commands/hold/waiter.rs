@@ -19,12 +19,12 @@ use crate::cli::acquisition::backend::{Backend, Detail, limit_key};
 use crate::cli::acquisition::held::RELEASE_TIMEOUT;
 use crate::cli::acquisition::request_args::ValidatedRequest;
 use crate::cli::acquisition::warnings;
-use crate::cli::args::target::qualified_args;
 use crate::cli::args::{ObjectName, Scope};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
+use crate::cli::query::mode::Inactive;
 use crate::client::store::{
     ClaimVersion, DECISION_TIMEOUT, NewClaim, RESPONSE_TIMEOUT_MIN, Retry, StoreError,
 };
@@ -513,13 +513,13 @@ async fn check_limits(
             .run(|| limits::find(&claims.server, &target))
             .await;
         let object = object.ok().flatten();
-        if object
+        if let Some(disabled) = object
             .as_ref()
-            .is_some_and(|it| it.data["spec"]["mode"] == "Disabled")
+            .and_then(|it| Inactive::disabled(&target, it))
         {
             warnings::print(&format!(
-                "{target} is Disabled, so this hold excludes no other request; to enforce it, run `sluice resume {}`",
-                qualified_args(&target)
+                "{target} is Disabled, so this hold excludes no other request; to enforce it, run `{}`",
+                disabled.command()
             ));
         }
         let lease = object.and_then(|it| it.data["spec"]["leaseDurationSeconds"].as_u64());
