@@ -85,9 +85,18 @@ async fn run_dedicated(
     reply: Reply,
 ) {
     let engine = Arc::clone(task_guard.engine());
+    // After a short timeout, an earlier claim may have been blocked only by this request's own pool.
+    let queued_for = match attempt.mode {
+        WaitMode::AfterLong => attempt.spent,
+        _ => Duration::ZERO,
+    };
     let mut caller = Caller::new(&engine, &hold, attempt, reply);
     let plan = Arc::clone(caller.plan());
+
     let permit = enqueue(&engine, &plan);
+    if let Some(permit) = &permit {
+        permit.backdate(queued_for);
+    }
     let admitted = match &permit {
         Some(permit) => caller.wait_for(permit.admitted()).await,
         // An acquisition of this client holds the claim with this id.

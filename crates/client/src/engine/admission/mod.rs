@@ -8,6 +8,7 @@ mod queue;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -90,6 +91,11 @@ impl Permit {
                 Some(Status::Admitted | Status::Preempted) | None => return Admitted::Yes,
             }
         }
+    }
+
+    /// Records that the request had already waited, so that it can share the result of a claim from that time.
+    pub(crate) fn backdate(&self, waited: Duration) {
+        locked(&self.state).queue.backdate(self.rank, waited);
     }
 
     /// Reports that the controller timed the claim out.

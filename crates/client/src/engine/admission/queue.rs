@@ -12,7 +12,7 @@
 //! 4. In a full window, an eligible request is promoted and preempts the last pending claim: immediately if that claim
 //!    has a lower priority and is covered itself, and otherwise after [`ROTATE_AFTER`] if the request is not covered.
 //!    Such requests take turns, while the older claims keep their queue positions.
-//! 5. If a try-once claim times out, so do the identical requests that were queued before it was admitted.
+//! 5. If a try-once claim times out, so do the identical requests that were waiting before it was admitted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +55,8 @@ pub(super) enum Status {
 struct Request {
     demand: Arc<Demand>,
     status: Status,
+    /// A reading of the monotonic clock. It precedes the ticket if an earlier attempt has waited.
+    waiting_since: Duration,
     admitted_at: Stamp,
     /// The last ticket that had been issued at that time.
     admitted_after: u64,
@@ -104,6 +106,7 @@ impl AdmissionQueue {
         let request = Request {
             demand: Arc::clone(&demand),
             status: Status::Queued,
+            waiting_since: now.monotonic,
             admitted_at: now,
             admitted_after: 0,
             preemptions: 0,
@@ -116,6 +119,13 @@ impl AdmissionQueue {
         }
         self.reconsider(rank, now);
         rank
+    }
+
+    /// Records that a request had already waited when it was added.
+    pub(super) fn backdate(&mut self, rank: Rank, waited: Duration) {
+        if let Some(request) = self.requests.get_mut(&rank) {
+            request.waiting_since = request.waiting_since.saturating_sub(waited);
+        }
     }
 
     /// Removes a request whose claim is no longer pending, or that gave up.
@@ -138,9 +148,15 @@ impl AdmissionQueue {
         let Some(request) = request.filter(|it| it.demand.terms.tries_once) else {
             return;
         };
-        let (demand, last) = (Arc::clone(&request.demand), request.admitted_after);
+        let was_waiting = |other: &Rank| {
+            let since = self.requests.get(other).map(|it| it.waiting_since);
+            other.ticket <= request.admitted_after
+                || since.is_some_and(|it| it < request.admitted_at.monotonic)
+        };
+
+        let demand = Arc::clone(&request.demand);
         let queued = self.queued.get(&demand).into_iter().flatten().copied();
-        let failed = queued.filter(|it| it.priority >= rank.priority && it.ticket <= last);
+        let failed = queued.filter(|it| it.priority >= rank.priority && was_waiting(it));
         for rank in failed.collect::<Vec<_>>() {
             self.set_queued(&demand, rank, false);
             self.set_status(rank, Status::Full);

@@ -162,3 +162,16 @@ fn timed_out_try_once_claim_fails_only_earlier_requests() {
     assert_eq!(failed, ranks[admitted + 1..]);
     assert_eq!(queue.status(later), Some(Status::Queued));
 }
+
+#[test]
+fn timed_out_try_once_claim_fails_requests_whose_earlier_attempt_was_waiting() {
+    let mut queue = AdmissionQueue::default();
+    let mut once = demand(&[("db", 1)]);
+    once.terms.tries_once = true;
+    let enqueue = |queue: &mut AdmissionQueue| queue.enqueue(once.clone(), 0, at(20_000));
+    let ranks: Vec<_> = (0..100).map(|_| enqueue(&mut queue)).collect();
+
+    queue.backdate(ranks[99], Duration::from_secs(20));
+    queue.report_full(ranks[0]);
+    assert_eq!(with_status(&queue, &ranks, Status::Full), [ranks[99]]);
+}
