@@ -45,7 +45,8 @@ def kubeconfig(setup: str, folder: Path) -> Path:
     elif setup == "failing plugin":
         user["user"] = {"exec": {**plugin, "command": "false"}}
     elif setup == "hanging plugin":
-        user["user"] = {"exec": {**plugin, "command": "sleep", "args": ["300"]}}
+        # The plugin outlives the test, so it must not keep the test's output open.
+        user["user"] = {"exec": {**plugin, "command": "sh", "args": ["-c", "exec sleep 300 2>/dev/null"]}}
     elif setup == "stranger":
         user["user"]["as"] = "stranger"
     if setup != "no kubeconfig":

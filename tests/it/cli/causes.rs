@@ -53,15 +53,16 @@ impl Row {
 fn kubeconfig(fixture: &Fixture, setup: &str, folder: &Path) -> PathBuf {
     let file = std::fs::read_to_string(fixture.plane().kubeconfig()).unwrap();
     let mut config: Value = serde_yaml::from_str(&file).unwrap();
+    // A hanging plugin outlives the command, so it must not keep the command's output open.
     let plugin = |command: &str| {
         json!({"exec": {"apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": "Never",
-            "command": command, "args": ["300"]}})
+            "command": command, "args": ["-c", "exec sleep 300 2>/dev/null"]}})
     };
     match setup {
         "closed port" => config["clusters"][0]["cluster"]["server"] = "https://127.0.0.1:1".into(),
         "expired token" => config["users"][0]["user"] = json!({"token": "expired"}),
         "failing plugin" => config["users"][0]["user"] = plugin("false"),
-        "hanging plugin" => config["users"][0]["user"] = plugin("sleep"),
+        "hanging plugin" => config["users"][0]["user"] = plugin("sh"),
         "stranger" => config["users"][0]["user"]["as"] = "stranger".into(),
         _ => {}
     }
@@ -215,12 +216,15 @@ async fn check_rows(fixture: &Fixture, rows: &[&Row], unserved: &str) -> Vec<Str
     join_all(rows.iter().map(check)).await.concat()
 }
 
-#[tokio::test]
-#[ignore = "timing"]
-async fn one_cause_gives_one_error() {
-    let table: Vec<Row> = serde_json::from_str(include_str!("../../cases/causes.json")).unwrap();
-    let builder = Fixture::builder("cli-causes").on_api_server().await;
-    let fixture = builder.start().await;
+/// The setups in which a call waits. A slow API server would be another cause for them.
+const WAITING: [&str; 3] = ["no controller", "closed port", "hanging plugin"];
+
+fn table() -> Vec<Row> {
+    serde_json::from_str(include_str!("../../cases/causes.json")).unwrap()
+}
+
+/// Creates the table's limits in the fixture's namespace, and in one without a controller, which it returns.
+async fn create_limits(fixture: &Fixture) -> String {
     let unserved = fixture.plane().namespace("unserved").await.unwrap();
     for namespace in [fixture.namespace(), &unserved] {
         for options in [
@@ -232,33 +236,43 @@ async fn one_cause_gives_one_error() {
             fixture.sluice(&format!("create {options} -n {namespace}"));
         }
     }
+    unserved
+}
 
-    let select = |setups: &[&str]| -> Vec<&Row> {
-        let rows = table.iter();
-        rows.filter(|row| setups.contains(&row.setup.as_str()))
-            .collect()
-    };
-    let quick = select(&[
-        "healthy",
-        "stranger",
-        "expired token",
-        "failing plugin",
-        "no kubeconfig",
-    ]);
-    // These run separately, because a slow API server is another cause than a missing controller.
-    let waiting = select(&["no controller", "closed port", "hanging plugin"]);
-    let without_crds = select(&["no CRDs"]);
-    assert_eq!(
-        quick.len() + waiting.len() + without_crds.len(),
-        table.len()
-    );
+#[tokio::test]
+#[ignore = "full"]
+async fn one_cause_gives_one_error() {
+    let builder = Fixture::builder("cli-causes").on_api_server().await;
+    let fixture = builder.start().await;
+    let unserved = create_limits(&fixture).await;
+    let table = table();
+    let (without_crds, with_crds): (Vec<&Row>, Vec<&Row>) = table
+        .iter()
+        .filter(|row| !WAITING.contains(&row.setup.as_str()))
+        .partition(|row| row.setup == "no CRDs");
 
-    let mut mismatches = check_rows(&fixture, &quick, &unserved).await;
-    mismatches.extend(check_rows(&fixture, &waiting, &unserved).await);
+    let mut mismatches = check_rows(&fixture, &with_crds, &unserved).await;
     fixture.kill_controllers();
     fixture
         .kubectl("delete crd slotclaims.sluice.dev concurrencylimits.sluice.dev locks.sluice.dev");
     mismatches.extend(check_rows(&fixture, &without_crds, &unserved).await);
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+}
+
+#[tokio::test]
+#[ignore = "timing"]
+async fn one_cause_of_waiting_gives_one_error() {
+    let fixture = Fixture::new("cli-causes-waiting").await;
+    let unserved = create_limits(&fixture).await;
+    let mut rows = table();
+    rows.retain(|row| WAITING.contains(&row.setup.as_str()));
+    assert!(rows.len() >= WAITING.len());
+
+    // One row at a time, so that the commands do not slow down the other tests of this tier.
+    let mut mismatches = Vec::new();
+    for row in &rows {
+        mismatches.extend(check_rows(&fixture, &[row], &unserved).await);
+    }
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
