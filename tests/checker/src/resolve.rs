@@ -116,8 +116,11 @@ fn serving(
     match cluster.limit(&child) {
         Some(foreign) if !foreign.has_lost_owner && !foreign.owners.iter().any(is_ours) => {
             match cluster.limit(&named) {
-                Some(_) => Err(format!("{child} does not belong to family {named}")),
-                None => Ok((named, None)),
+                Some(family) if family.mode != Mode::Disabled => {
+                    Err(format!("{child} does not belong to family {named}"))
+                }
+                // A Disabled family starts every pod, even if its worker's name is taken.
+                Some(_) | None => Ok((named, None)),
             }
         }
         _ => Ok((child, Some(named))),
