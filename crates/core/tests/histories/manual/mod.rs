@@ -7,7 +7,7 @@ mod cluster;
 mod objects;
 mod summed_leases;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Cluster;
 use sluice_core::LedgerBug;
@@ -17,6 +17,8 @@ use sluice_manual::{Action, Generator, Model, ROUND_SECONDS, Rule, Scope, Violat
 const ROUNDS: usize = 40;
 /// The interval between observations.
 const TICK_SECONDS: u64 = 2;
+/// How long a family's total may lag behind a grant, rounded up to whole ticks.
+const TOTAL_LAG_SECONDS: u64 = 6;
 
 /// The first violations in a history, and the actions that led to them.
 struct Failure {
@@ -40,7 +42,7 @@ impl History {
         }
     }
 
-    fn round(&mut self) -> Vec<Violation> {
+    fn round(&mut self) -> Result<(), Vec<Violation>> {
         let change = self.generator.change(&self.model);
         self.apply(change);
         let traffic = self.generator.traffic(&self.model);
@@ -50,17 +52,44 @@ impl History {
             self.cluster.restart();
         }
 
-        for elapsed in (0..=ROUND_SECONDS).step_by(TICK_SECONDS as usize) {
-            if elapsed > 0 {
-                self.model.advance(TICK_SECONDS);
-                self.cluster.advance(TICK_SECONDS);
-            }
-            let violations = self.model.observe(&self.cluster.settle());
-            if !violations.is_empty() {
-                return violations;
-            }
+        self.observe()?;
+        let decided = self.advance(ROUND_SECONDS - TICK_SECONDS)?;
+        // A reservation that lasts exactly one round ends in the last tick.
+        let has_late_grant = !self.advance(TICK_SECONDS)?.is_subset(&decided);
+
+        let mut violations = self.model.check_at_rest(&self.cluster.statuses());
+        if has_late_grant && violations.iter().any(|it| it.rule == Rule::WrongTotal) {
+            violations.retain(|it| it.rule != Rule::WrongTotal);
+            self.advance(TOTAL_LAG_SECONDS)?;
+            violations.extend(self.model.check_at_rest(&self.cluster.statuses()));
         }
-        self.model.check_at_rest(&self.cluster.statuses())
+        require_none(violations)
+    }
+
+    /// Checks the cluster after each tick, and returns the requests that are decided at the end.
+    fn advance(&mut self, seconds: u64) -> Result<BTreeSet<String>, Vec<Violation>> {
+        let mut decided = BTreeSet::new();
+        for _ in 0..seconds / TICK_SECONDS {
+            self.model.advance(TICK_SECONDS);
+            self.cluster.advance(TICK_SECONDS);
+            decided = self.observe()?;
+        }
+        Ok(decided)
+    }
+
+    /// Checks the decided requests, and returns their names.
+    fn observe(&mut self) -> Result<BTreeSet<String>, Vec<Violation>> {
+        let decided = self.cluster.settle();
+        require_none(self.model.observe(&decided))?;
+        Ok(decided.into_keys().collect())
+    }
+}
+
+fn require_none(violations: Vec<Violation>) -> Result<(), Vec<Violation>> {
+    if violations.is_empty() {
+        Ok(())
+    } else {
+        Err(violations)
     }
 }
 
@@ -76,10 +105,10 @@ fn run(seed: u64, bug: Option<LedgerBug>) -> Result<(), Failure> {
     history.cluster.settle();
 
     for _ in 0..ROUNDS {
-        let violations = history.round();
+        let result = history.round();
         let statuses = history.cluster.describe();
         history.log.push(format!("=> {statuses}"));
-        if !violations.is_empty() {
+        if let Err(violations) = result {
             let mut log = history.log;
             log.extend(history.cluster.latest_writes());
             return Err(Failure { violations, log });
