@@ -11,7 +11,7 @@ use crate::data::AcquireError;
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
 use crate::store::{AtOnce, Direct, Holder, NewClaim};
-use sluice_api::claim::{ClaimIfMissing, ClaimKind};
+use sluice_api::claim::ClaimIfMissing;
 
 /// The user recorded on all claims in an in-process store.
 const IN_PROCESS_USER: &str = "embedded";
@@ -27,7 +27,7 @@ pub(crate) fn begin_in_process(
     let since = engine.now();
     let hold = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
     let task = engine.track_task(&hold)?;
-    let is_take = attempt.plan.spec.kind == ClaimKind::RateLimit;
+    let is_take = attempt.plan.is_take();
     let is_tolerant = attempt.plan.spec.if_missing == ClaimIfMissing::Ignore;
     let ignores_missing = is_tolerant.then(|| attempt.plan.clone());
     let mut spec = attempt.plan.spec;
@@ -55,7 +55,8 @@ pub(crate) fn begin_in_process(
                 let granted = direct.tokens(&id);
                 hold.grant(|it| it.tokens = granted);
             }
-            let (uid, description) = (Some(id.as_str()), attempt.plan.summary);
+            let uid = Some(id.as_str());
+            let description = attempt.plan.summary;
             let event = engine.events().emit(hold.name(), uid, &description, || {
                 let waited = engine.now().at_most_since(since);
                 EventKind::Acquired { waited }

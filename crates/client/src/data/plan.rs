@@ -375,7 +375,7 @@ impl Plan {
     pub(crate) fn takes(&self) -> Option<Vec<(String, u32)>> {
         let slots = self.spec.slots.iter().map(|it| it.slots.unsigned_abs());
         let limits = || self.wanted().into_iter().map(|it| it.key);
-        let is_take = self.may_share && self.spec.kind == ClaimKind::RateLimit;
+        let is_take = self.may_share && self.is_take();
         is_take.then(|| limits().zip(slots).collect())
     }
 

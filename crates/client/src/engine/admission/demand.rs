@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sluice_api::claim::{ClaimIfMissing, ClaimKind};
+use sluice_api::claim::ClaimIfMissing;
 use sluice_api::status::LockMode;
 
 use crate::data::Plan;
@@ -29,7 +29,8 @@ impl Demand {
     /// Returns the demand of `plan`.
     pub(super) fn of(plan: &Plan) -> Self {
         let spec = &plan.spec;
-        let (is_take, tries_once) = (spec.kind == ClaimKind::RateLimit, !plan.may_wait());
+        let is_take = plan.is_take();
+        let tries_once = !plan.may_wait();
         // On a rate limit, a small take never overtakes a large one that is waiting, so the size makes no difference.
         let slots = spec.slots.iter();
         let slots = slots.map(|it| if is_take && !tries_once { 1 } else { it.slots });
