@@ -85,17 +85,17 @@ async fn run_dedicated(
     reply: Reply,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    // After a short timeout, an earlier claim may have been blocked only by this request's own pool.
-    let queued_for = match attempt.mode {
-        WaitMode::AfterLong => attempt.spent,
-        _ => Duration::ZERO,
-    };
+    let mode = attempt.mode;
+    let spent = attempt.spent;
     let mut caller = Caller::new(&engine, &hold, attempt, reply);
     let plan = Arc::clone(caller.plan());
 
     let permit = enqueue(&engine, &plan);
-    if let Some(permit) = &permit {
-        permit.backdate(queued_for);
+    // After a short timeout, an earlier claim may have been blocked only by this request's own pool.
+    if mode == WaitMode::AfterLong
+        && let Some(permit) = &permit
+    {
+        permit.backdate(spent);
     }
     let admitted = match &permit {
         Some(permit) => caller.wait_for(permit.admitted()).await,
