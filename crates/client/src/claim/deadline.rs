@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
-use crate::store::{DECISION_TIMEOUT, RESPONSE_TIMEOUT_MIN};
+use crate::store::{DECISION_TIMEOUT, DECISION_WRITES, RESPONSE_TIMEOUT_MIN};
 
 /// A claim with a shorter timeout waits until the controller grants it or reports it as blocked.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
 /// How long a longer timeout waits for a missing report. The controller's own timeout is rounded up
 /// to a second, and starts slightly later.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most writes that the controller needs for a decision.
-const DECISION_WRITES: u32 = 5;
 /// Timeout for resuming a detached claim.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 /// A response that takes this long indicates a slow API server.

@@ -53,6 +53,10 @@ pub(crate) use retry::{RETRY_BACKOFF, RETRY_WINDOW, with_timeout};
 /// The age from which the transport may send a copy of a request. Either copy may be delivered late.
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_secs(1);
 
+/// The most writes that a controller needs to decide a claim, which is when its limit is new.
+#[doc(hidden)]
+pub const DECISION_WRITES: u32 = 5;
+
 /// How long a controller may take to grant a new claim or to report it as blocked. That takes up to
 /// five writes if its limit is new, and a slow API server needs three seconds for each.
 pub const DECISION_TIMEOUT: Duration = Duration::from_secs(15);

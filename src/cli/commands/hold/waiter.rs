@@ -26,13 +26,12 @@ use crate::cli::process::signals::Signals;
 use crate::cli::query::limits;
 use crate::cli::query::mode::Inactive;
 use crate::client::store::{
-    ClaimVersion, DECISION_TIMEOUT, NewClaim, RESPONSE_TIMEOUT_MIN, Retry, StoreError,
+    ClaimVersion, DECISION_TIMEOUT, DECISION_WRITES, NewClaim, RESPONSE_TIMEOUT_MIN, Retry,
+    StoreError,
 };
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::{Micros, Reason};
 
-/// The most writes that the controller needs to grant a free limit, if that is new.
-const DECISION_WRITES: u32 = 5;
 /// Delay before reading a claim again that another client or the controller is changing.
 const CONFLICT_DELAY: Duration = Duration::from_millis(300);
 /// How often a lock that is created on demand may be deleted as idle before the claim finds it.
