@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::ledger::{Amount, Micros, Mode};
+use crate::ledger::{Amount, Micros};
 
 /// Formats an age as kubectl does: at most two units, omitting a second unit of zero.
 pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
@@ -67,14 +67,6 @@ pub(in crate::cli) fn slot_names(names: &[String]) -> String {
     match names {
         [] => "-".to_owned(),
         names => names.join(","),
-    }
-}
-
-pub(in crate::cli) fn mode(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Active => "Active",
-        Mode::Paused => "Paused",
-        Mode::Disabled => "Disabled",
     }
 }
 

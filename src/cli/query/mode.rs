@@ -73,7 +73,7 @@ impl Inactive {
     pub(in crate::cli) fn state(&self) -> String {
         let mode = match self.mode {
             Mode::Paused => "paused",
-            Mode::Disabled | Mode::Active => format::mode(self.mode),
+            Mode::Disabled | Mode::Active => self.mode.as_str(),
         };
         match self.since {
             Some(since) => format!("is {mode} (since {})", format::display_time(since)),

@@ -163,7 +163,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         in_use: family_total(limit).unwrap_or_else(|| used(limit)),
         outside: limit.counted_outside().map(|outside| outside.units),
         waiting: status.map_or(0, |it| it.waiting),
-        mode: spec.map(|spec| format::mode(spec.mode)),
+        mode: spec.map(|spec| spec.mode.as_str()),
         ready: ready.map(|it| it.holds),
         reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
         message: ready.map_or(broken, |it| it.message.to_string()),
