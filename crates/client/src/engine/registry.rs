@@ -33,14 +33,19 @@ pub(super) struct EndedBlock {
 }
 
 impl RegistryEntry {
+    /// Returns whether the claim was granted, and has not been given up.
+    fn is_held(&self) -> bool {
+        // In this order, because a concurrent release also ends the wait.
+        !self.hold.is_waiting() && self.hold.intent() == Intent::Keep
+    }
+
     /// Returns whether this claim proves that a request for `plan` cannot be granted now.
     fn blocks(&self, plan: &Plan, has_same_name: bool) -> bool {
         let own = self.plan.as_ref();
         if self.is_blocked {
             return has_same_name || own.is_some_and(|it| it.needs_no_more_than(plan));
         }
-        let is_held = self.hold.intent() == Intent::Keep && !self.hold.is_waiting();
-        is_held && (has_same_name || own.is_some_and(|it| it.excludes(plan)))
+        self.is_held() && (has_same_name || own.is_some_and(|it| it.excludes(plan)))
     }
 }
 
@@ -160,9 +165,7 @@ impl Engine {
         let inner = self.inner();
         inner.names.get(name).is_some_and(|entry| {
             let other = entry.plan.as_ref();
-            entry.hold.intent() == Intent::Keep
-                && !entry.hold.is_waiting()
-                && other.is_none_or(|it| plan.difference(&it.spec, "", false).is_none())
+            entry.is_held() && other.is_none_or(|it| plan.difference(&it.spec, "", false).is_none())
         })
     }
 
@@ -188,7 +191,7 @@ impl Engine {
         let inner = self.inner();
         inner.names.values().any(|entry| {
             let names_limit = |plan: &Arc<Plan>| plan.wanted().iter().any(|it| it.key == key);
-            (entry.is_blocked || !entry.hold.is_waiting())
+            (entry.is_blocked || entry.is_held())
                 && entry
                     .plan
                     .as_ref()

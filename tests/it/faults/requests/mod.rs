@@ -4,6 +4,7 @@
 //! for one request or for a minute. `cli::sweep` covers the commands on a real control plane.
 
 mod controller;
+mod no_controller;
 mod proxy;
 mod scenario;
 mod sdk;

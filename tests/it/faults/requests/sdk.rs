@@ -6,11 +6,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use sluice::client::{AcquireError, Client, Clock, Cluster, Request, Slots, Stamp};
+use sluice::client::{AcquireError, Client, ClientBuilder, Clock, Cluster, Request, Slots, Stamp};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::proxy::{self, Extent, Failure, Fault};
+use super::proxy::{self, Extent, Failure, Fault, Proxy};
 use super::scenario::{LOCK, create_limit};
 use super::store::Store;
 use super::{Checked, control, faults, simulate, sweep};
@@ -43,14 +43,19 @@ impl Clock for VirtualClock {
     }
 }
 
+/// Returns a builder for a client that uses the proxy and the virtual clock.
+pub(super) fn builder(store: &Arc<Mutex<Store>>, proxy: &Arc<Mutex<Proxy>>) -> ClientBuilder {
+    Client::builder()
+        .store(Arc::new(Cluster::of(proxy::client(store, proxy), None)))
+        .clock(Arc::new(VirtualClock(Instant::now())))
+        .runtime(Handle::current())
+}
+
 fn check(operation: Operation, fault: Option<Fault>) -> Checked {
     simulate(fault.clone(), async |store, proxy| {
         create_limit(&mut store.lock().unwrap(), "db", 1);
         create_limit(&mut store.lock().unwrap(), LOCK, 1);
-        let client = Client::builder()
-            .store(Arc::new(Cluster::of(proxy::client(store, proxy), None)))
-            .clock(Arc::new(VirtualClock(Instant::now())))
-            .runtime(Handle::current())
+        let client = builder(store, proxy)
             .lease(LEASE)
             .own_claims()
             .build()
