@@ -20,6 +20,11 @@ impl Plan {
 
     /// Returns whether `other` is blocked whenever this request is.
     pub(crate) fn needs_no_more_than(&self, other: &Self) -> bool {
+        // A higher priority can pass the requests that this one is waiting behind.
+        if other.spec.priority.unwrap_or(0) > self.spec.priority.unwrap_or(0) {
+            return false;
+        }
+
         let has_lock = |own: &ClaimLock| {
             let mut locks = other.spec.locks.iter();
             locks.any(|it| it.lock == own.lock && it.mode >= own.mode)
@@ -61,6 +66,14 @@ mod tests {
             None => draft.slots = limit_entries(text.to_owned(), 1),
         }
         draft.plan().unwrap().unwrap()
+    }
+
+    #[test]
+    fn blocked_request_is_no_evidence_for_a_higher_priority() {
+        let mut urgent = plan("gpu");
+        urgent.spec.priority = Some(1);
+        assert!(!plan("gpu").needs_no_more_than(&urgent));
+        assert!(urgent.needs_no_more_than(&plan("gpu")));
     }
 
     #[test]
