@@ -98,6 +98,7 @@ def calls(row: dict[str, Any]) -> dict[str, Callable[[], object]]:
             "Lock.locked": lambda: sluice.lock("a").locked(),
             "locks.holder": lambda: sluice.client().locks.holder("a"),
             "is_locked": lambda: manager.is_locked("a"),
+            "is_lock_holder": lambda: manager.is_lock_holder("a", "run-2"),
             "wait_for_lock": lambda: manager.wait_for_lock("a", timeout),
             "release_lock": lambda: manager.release_lock("a", "run-2"),
         },

@@ -151,7 +151,7 @@ async fn check_sdk(row: &Row, path: &Path, namespace: &str) -> Vec<String> {
     let rate = client.rate_limit(row.key()).occupy(slots);
     let locks = client.lock_manager();
     let acquire = locks.acquire("a", "run-1", Some(timeout), None);
-    let calls: [(&str, LocalBoxFuture<'_, _>); 7] = [
+    let calls: [(&str, LocalBoxFuture<'_, _>); 8] = [
         (
             "slots",
             request.acquire().map(|it| it.map(drop)).boxed_local(),
@@ -165,6 +165,13 @@ async fn check_sdk(row: &Row, path: &Path, namespace: &str) -> Vec<String> {
         (
             "read",
             locks.holder("a").map(from_lock_manager).boxed_local(),
+        ),
+        (
+            "read",
+            locks
+                .is_lock_holder("a", "run-2")
+                .map(from_lock_manager)
+                .boxed_local(),
         ),
         (
             "read",

@@ -23,7 +23,7 @@ use async_trait::async_trait;
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::client::Client;
-use crate::data::{SeededBug, Stamp, lock_named, lock_of, locked, with_idle_default};
+use crate::data::{AcquireError, SeededBug, Stamp, lock_named, lock_of, locked, with_idle_default};
 use crate::store::{ClaimVersion, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
@@ -174,7 +174,7 @@ impl Locks {
     }
 
     /// Returns the name under which the lock's current holder acquired it, or `None` if the lock is
-    /// free.
+    /// free. If the holder's claim cannot be read, returns `claim NAME`.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
         let held_by = self.held_by(key, Retry::DEFAULT).await?;
         Ok(held_by.map(|it| {
@@ -237,6 +237,20 @@ impl Locks {
             .await;
         let found = found.map_err(|error| read_failed(key_holder.key, error))?;
         Ok(found.filter(ClaimVersion::is_held))
+    }
+
+    /// Fails if the CRDs are missing, which the read of a claim reports only as an absent claim.
+    async fn check_installed(&self, key: &str) -> Result<(), LockError> {
+        match self.read_lock(key, Retry::IMMEDIATE).await {
+            Err(
+                missing @ LockError::Acquire {
+                    error: AcquireError::Missing { .. },
+                    ..
+                },
+            ) => Err(missing),
+            // The caller needs no permission to read the lock.
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// Returns the handle for the incarnation of a holder's claim with this UID.
@@ -328,6 +342,7 @@ impl LockManager for Locks {
         };
         match (own, self.granted(&key_holder, retry).await) {
             (Some(false), _) => Ok(false),
+            (None, Ok(None)) => self.check_installed(key).await.map(|()| false),
             (_, Ok(claim)) => Ok(claim.is_some()),
             // The read failed, but the lease has not expired, so the lock is still held.
             (Some(true), Err(_)) => Ok(true),
