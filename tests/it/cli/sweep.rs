@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::json;
 use sluice::api::claim::{ClaimKind, ClaimPhase};
-use sluice::client::{Client, LockManager as _, configuration_of};
+use sluice::client::{AcquireError, Client, LockError, LockManager as _, configuration_of};
 
 use super::hold::outcome;
 use super::http_proxy::{Fault, Faults, HttpProxy};
@@ -63,17 +63,39 @@ struct Run<'a> {
     fixture: &'a Fixture,
     proxy: &'a HttpProxy,
     name: String,
+    /// Whether one request is denied, after which a call may fail and must be repeated.
+    is_denied_once: bool,
 }
 
 impl Run<'_> {
     /// Runs a command through the proxy, and checks its exit code.
     async fn disturbed(&self, line: &str, expected: i32) {
         let line = line.replace("NAME", &self.name);
-        let mut command = self.proxy.sluice(self.fixture, &line);
-        command.env("SLUICE_WORKER", "Worker_1");
-        let (code, stderr) = outcome(command).await;
+        let run = || {
+            let mut command = self.proxy.sluice(self.fixture, &line);
+            command.env("SLUICE_WORKER", "Worker_1");
+            outcome(command)
+        };
+
+        let (mut code, mut stderr) = run().await;
+        let denied = if line.starts_with("release") { 1 } else { 123 };
+        if self.is_denied_once && code == Some(denied) {
+            assert!(!stderr.is_empty(), "{line} failed silently");
+            (code, stderr) = run().await;
+        }
         let requests = self.proxy.faults().requests.clone();
         assert_eq!(code, Some(expected), "{line}: {stderr}{requests:#?}");
+    }
+
+    /// Returns the result of a lock manager's call, which is repeated if it was denied.
+    async fn permitted<T>(&self, call: impl AsyncFn() -> Result<T, LockError>) -> T {
+        match call().await {
+            Err(LockError::Acquire {
+                error: AcquireError::Forbidden(_),
+                ..
+            }) if self.is_denied_once => call().await.expect(&self.name),
+            result => result.expect(&self.name),
+        }
     }
 
     /// Starts a command through the proxy.
@@ -231,14 +253,14 @@ impl Run<'_> {
             .unwrap();
         let locks = client.lock_manager();
         self.fixture.lock(name).await;
-        assert!(
-            locks
-                .acquire(name, "a", Some(Duration::ZERO), None)
-                .await
-                .expect(name)
-        );
-        assert_eq!(locks.holder(name).await.expect(name).as_deref(), Some("a"));
-        locks.release(name, "a").await.expect(name);
+        let acquire = async || locks.acquire(name, "a", Some(Duration::ZERO), None).await;
+        assert!(self.permitted(acquire).await, "{name}");
+        let holder = self.permitted(async || locks.holder(name).await).await;
+        let holder = holder.expect(name);
+        let is_unreadable = self.is_denied_once && holder.starts_with("claim ");
+        assert!(holder == "a" || is_unreadable, "{name}: {holder}");
+        self.permitted(async || locks.release(name, "a").await)
+            .await;
         self.work().await;
         self.nothing_remains().await;
     }
@@ -271,6 +293,13 @@ impl Run<'_> {
 }
 
 fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Faults) -> Run<'a> {
+    let is_denied_once = matches!(
+        faults.once,
+        Some((
+            _,
+            Fault::Replaced(ProxyResponse::Unauthorized | ProxyResponse::Forbidden)
+        ))
+    );
     *proxy.faults() = faults;
     let name = label
         .to_lowercase()
@@ -280,6 +309,7 @@ fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Fa
         fixture,
         proxy,
         name,
+        is_denied_once,
     }
 }
 
@@ -289,13 +319,26 @@ async fn commands_survive_any_one_failed_request() {
     fail_each_request("cli-sweep", &FAULTS).await;
 }
 
-/// `faults::requests` covers a proxy's 401 and 403, after which an acquisition may fail.
 #[tokio::test]
 #[ignore = "long"]
 async fn commands_survive_any_one_response_of_a_proxy() {
-    use ProxyResponse::{BadGateway, LoginPage, Plain404, Redirect};
-    let responses = [Plain404, BadGateway, Redirect, LoginPage];
+    use ProxyResponse::{BadGateway, LoginPage, LoginPrompt, Named404, Plain404, Redirect};
+    let responses = [
+        Plain404,
+        Named404,
+        BadGateway,
+        Redirect,
+        LoginPage,
+        LoginPrompt,
+    ];
     fail_each_request("cli-proxy", &responses.map(Fault::Replaced)).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn commands_report_or_survive_any_one_denied_request() {
+    let responses = [ProxyResponse::Unauthorized, ProxyResponse::Forbidden];
+    fail_each_request("cli-denied", &responses.map(Fault::Replaced)).await;
 }
 
 async fn fail_each_request(test: &str, faults: &[Fault]) {
