@@ -63,14 +63,17 @@ async fn charge(mut request: Request) -> Result<(), AcquireError> {
         // Validation rejects the request.
         return request.acquire().await.map(drop);
     }
+
     request.client.engine().check_process()?;
     request.client.resolve(&mut request.draft);
     request.draft.slots = merged(std::mem::take(&mut request.draft.slots));
+
     let mut charge = RateCharge::begin(request).await;
     let mut tolerance = FRESH_FOR;
     loop {
         charge.wait_for_back_offs().await?;
         charge.pay_debts().await?;
+
         let (granted_at, is_large) = charge.take_slots().await?;
         let mut is_stale = charge.is_stale(granted_at, tolerance, is_large).await;
         if charge.revoke_expired_discounts() {
@@ -82,6 +85,7 @@ async fn charge(mut request: Request) -> Result<(), AcquireError> {
             let due = charge.charge_remainder().await?;
             is_stale = charge.is_stale(due, tolerance, true).await;
         }
+
         let is_forfeited = !is_stale && !charge.pay_debts_after_grant().await?;
         if is_forfeited || charge.revoke_expired_discounts() || !charge.back_off_left().is_zero() {
             continue;
@@ -114,6 +118,7 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
             decay,
         })
     });
+
     let mut debt = locked(client.rate_debt());
     let is_unused = !debt.read(limit, known, engine.now()) && debt.has_credit(limit);
     drop(debt);
@@ -129,7 +134,8 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
 
 impl RateCharge {
     async fn begin(request: Request) -> Self {
-        let (client, draft) = (&request.client, &request.draft);
+        let client = &request.client;
+        let draft = &request.draft;
         let takes = draft.slots.iter().map(|(name, slots)| Take {
             limit: client.key(name, draft.worker.as_deref()),
             named: *slots,
@@ -143,11 +149,13 @@ impl RateCharge {
             started: client.engine().now(),
             request,
         };
+
         if charge.needs_read() {
             Box::pin(charge.read_limits()).await;
         }
-        let (client, now) = (&charge.request.client, charge.now());
-        let mut debt = locked(client.rate_debt());
+
+        let now = charge.now();
+        let mut debt = locked(charge.request.client.rate_debt());
         for take in &mut charge.takes {
             take.slots = debt.take(&take.limit, take.named, now);
         }
@@ -178,7 +186,9 @@ impl RateCharge {
             // The read must not delay the detection of an outage.
             IfUnavailable::Proceed => Some(FRESH_FOR),
         };
-        let (within, now) = (timeout.unwrap_or(READ_TIMEOUT), self.now());
+        let within = timeout.unwrap_or(READ_TIMEOUT);
+
+        let now = self.now();
         let limits = self.takes.iter().map(|take| &take.limit);
         let unread = limits.filter(|limit| locked(self.client().rate_debt()).is_unread(limit, now));
         join_all(unread.map(|limit| read_limit(self.client(), limit, within))).await;
@@ -189,21 +199,25 @@ impl RateCharge {
     /// [`Self::charge_remainder`] charges the rest.
     async fn take_slots(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
         let mut request = self.remaining_request();
-        let (draft, mut is_large) = (&mut request.draft, false);
-        for ((_, slots), take) in draft.slots.iter_mut().zip(&self.takes) {
+        let mut is_large = false;
+        for ((_, slots), take) in request.draft.slots.iter_mut().zip(&self.takes) {
             let pace = self.client().pace(&take.limit);
             let pace = pace.filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
             *slots = pace.map_or(take.slots, |pace| pace.at_once);
             is_large |= *slots < take.slots;
         }
-        let direct = self.client().engine().store().direct().filter(|_| is_large);
-        let wait = direct.map(|direct| direct.least_wait(&self.takes));
+
+        let wait = match self.client().engine().store().direct() {
+            Some(direct) if is_large => Some(direct.least_wait(&self.takes)),
+            Some(_) | None => None,
+        };
         // A request that can meet its timeout waits in the queue instead, where later ones cannot
         // overtake it.
         if let Some(wait) = wait.filter(|wait| self.exceeds_timeout(*wait)) {
             self.sleep(wait, self.request.draft.timeout, EXCEEDS_BURST)
                 .await?;
         }
+
         // The guard holds nothing, so dropping it does not return the slots.
         let slots = request.acquire().await?;
         Ok((self.granted_at(&slots), is_large))
@@ -257,10 +271,13 @@ impl RateCharge {
 
     /// Waits until this client has no back-off on the request's limits.
     async fn wait_for_back_offs(&self) -> Result<(), AcquireError> {
-        while let Some(left) = Some(self.back_off_left()).filter(|it| !it.is_zero()) {
+        loop {
+            let left = self.back_off_left();
+            if left.is_zero() {
+                return Ok(());
+            }
             self.sleep(left, self.timeout(), BACKING_OFF).await?;
         }
-        Ok(())
     }
 
     /// Charges the rest of a large request, and waits until the one-minute window has capacity for
@@ -286,6 +303,7 @@ impl RateCharge {
         if is_large {
             return true;
         }
+
         // A delay in which no slot refills cannot add one to any window.
         Box::pin(self.read_limits()).await;
         let debt = locked(self.client().rate_debt());
@@ -295,10 +313,15 @@ impl RateCharge {
 
     /// Removes the discounts whose credit expired while the request was waiting. Returns whether there were any.
     fn revoke_expired_discounts(&mut self) -> bool {
-        let (client, mut is_revoked) = (&self.request.client, false);
-        let discounted = self.takes.iter_mut().filter(|it| it.slots < it.named);
-        for take in discounted.filter(|_| !self.is_settled) {
-            let (discount, now) = (take.named - take.slots, client.engine().now());
+        if self.is_settled {
+            return false;
+        }
+
+        let client = &self.request.client;
+        let mut is_revoked = false;
+        for take in self.takes.iter_mut().filter(|it| it.slots < it.named) {
+            let discount = take.named - take.slots;
+            let now = client.engine().now();
             if locked(client.rate_debt()).revoke_expired(&take.limit, discount, FRESH_FOR, now) {
                 take.slots = take.named;
                 is_revoked = true;
@@ -338,9 +361,11 @@ impl RateCharge {
         if wait.is_zero() {
             return Ok(());
         }
+
         let engine = self.client().engine();
         let time = timeout.map_or(wait, |it| it.saturating_sub(self.waited()).min(wait));
         let times_out = time < wait;
+
         let cancelled = async {
             match &self.request.cancel {
                 Some(cancel) => cancel.cancelled().await,
@@ -352,6 +377,7 @@ impl RateCharge {
             // The channel closes when the client is dropped.
             let _ = closing.wait_for(|closed| *closed).await;
         };
+
         tokio::select! {
             biased;
             () = cancelled => Err(AcquireError::Cancelled { request: self.describe() }),

@@ -141,6 +141,7 @@ impl Draft {
         if self.slots.is_empty() && self.locks.is_empty() {
             return Ok(None);
         }
+
         let entries = self.slots.len().max(self.locks.len());
         if entries > MAX_ENTRIES {
             return Err(invalid(format!(
@@ -154,6 +155,7 @@ impl Draft {
                 "a rate limit request cannot include locks".to_owned(),
             ));
         }
+
         if let Some(id) = &self.id {
             check_id(id)?;
         }
@@ -164,6 +166,7 @@ impl Draft {
                 "the holder is longer than {MAX_HOLDER_LENGTH} characters"
             )));
         }
+
         let timeout = seconds_within("timeout", timeout, 0..=MAX_CLAIM_SECONDS)?;
         let leases = MIN_LEASE_DURATION_SECONDS..=MAX_SECONDS;
         let lease = seconds_within("lease", self.lease, leases)?;
@@ -173,6 +176,7 @@ impl Draft {
         let only_latest = self.only_latest.as_deref().map(|name| {
             parse_only_latest(name).map_err(|why| invalid(format!("only_latest: {why}")))
         });
+
         let summary = summarize(&slots, &locks);
         let template = self.template.map(|template| {
             let keys = slots.iter().map(|entry| entry.limit.clone()).collect();
@@ -183,8 +187,9 @@ impl Draft {
         } else {
             min_slots(&slots, &self.min_slots)
         };
-        let pod = self.pod.as_ref();
-        let pod = pod.filter(|_| self.kind == ClaimKind::Concurrency);
+
+        let is_held = self.kind == ClaimKind::Concurrency;
+        let pod = if is_held { self.pod.as_ref() } else { None };
         let spec = SlotClaimSpec {
             holder,
             slots,
@@ -198,9 +203,10 @@ impl Draft {
             only_latest: only_latest.transpose()?,
             // Rate limit slots are consumed rather than held, so they are never bound to a pod.
             pod_ref: pod.map(Pod::reference),
-            takeover: self.kind == ClaimKind::Concurrency && (self.id.is_some() || pod.is_some()),
+            takeover: is_held && (self.id.is_some() || pod.is_some()),
             ..SlotClaimSpec::default()
         };
+
         let needs_permit = self.id.is_none()
             && self.hold_max.is_none()
             && spec.only_latest.is_none()
@@ -225,25 +231,27 @@ impl Draft {
     /// Sums duplicate limits and sorts them by key, so that equal requests have equal specs.
     fn claim_slots(&mut self) -> Result<Vec<ClaimSlots>, AcquireError> {
         for (limit, slots) in &self.slots {
-            let read = match &self.worker {
+            let parsed = match &self.worker {
                 Some(worker) => QualifiedKey::parse(limit)
                     .and_then(|it| it.key.child(worker))
                     .map(drop),
                 None => QualifiedKey::check(limit),
             };
-            read.map_err(|why| bad_limit(limit, *slots, &why))?;
+            parsed.map_err(|why| bad_limit(limit, *slots, &why))?;
             if *slots == 0 {
                 return Err(invalid(format!(
                     "0 slots of limit {limit}: request at least one"
                 )));
             }
         }
+
         let merged = merged(std::mem::take(&mut self.slots));
         if let Some((limit, sum)) = merged.iter().find(|entry| entry.1 > MAX_WEIGHT) {
             return Err(invalid(format!(
                 "{sum} slots of limit {limit}: at most {MAX_WEIGHT} can be requested"
             )));
         }
+
         let entry = |(limit, slots)| ClaimSlots {
             limit,
             slots: i32::try_from(slots).unwrap_or(i32::MAX),
@@ -256,8 +264,8 @@ impl Draft {
     fn claim_locks(&self) -> Result<Vec<ClaimLock>, AcquireError> {
         let mut merged: BTreeMap<&str, LockMode> = BTreeMap::new();
         for (lock, mode) in &self.locks {
-            let read = QualifiedKey::parse(lock).and_then(|it| it.key.check_lock());
-            read.map_err(|why| bad_lock(lock, &why))?;
+            let parsed = QualifiedKey::parse(lock).and_then(|it| it.key.check_lock());
+            parsed.map_err(|why| bad_lock(lock, &why))?;
             let known = merged.entry(lock).or_insert(*mode);
             *known = (*known).max(*mode);
         }
@@ -322,8 +330,10 @@ impl Plan {
     /// as long as necessary, and supersedes no other request.
     pub(crate) fn requeued(&self) -> Self {
         let mut plan = self.clone();
-        (plan.spec.timeout_seconds, plan.spec.only_latest) = (None, None);
-        (plan.timeout, plan.is_requeued) = (None, true);
+        plan.spec.timeout_seconds = None;
+        plan.spec.only_latest = None;
+        plan.timeout = None;
+        plan.is_requeued = true;
         plan
     }
 
@@ -429,6 +439,7 @@ impl Plan {
             // A takeover would remove its end time.
             return Some("it was created by `sluice hold`".to_owned());
         }
+
         let differs = [
             (
                 "slots",
@@ -454,6 +465,7 @@ impl Plan {
             ("copies", spec.copies != other.copies),
             ("pod", spec.pod_ref != other.pod_ref),
         ];
+
         let differing = differs.into_iter().filter(|(_, differs)| *differs);
         let names: Vec<&str> = differing.map(|(name, _)| name).collect();
         (!names.is_empty()).then(|| format!("different {}", names.join(", ")))

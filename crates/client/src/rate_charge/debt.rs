@@ -89,10 +89,12 @@ impl RateCharge {
         if debts.is_empty() {
             return Ok(true);
         }
+
         let client = self.client().clone();
         let retain =
             |debt: &Debt| RoleGuard::acquire(&client, &self.takes[debt.index].limit, Role::Next);
         let roles: Option<Vec<RoleGuard>> = debts.iter().map(retain).collect();
+
         let pay_all = async {
             while !self.debts().is_empty() {
                 self.pay_debts().await?;
@@ -104,6 +106,7 @@ impl RateCharge {
             paid = pay_all => paid,
             () = client.engine().sleep(FRESH_FOR), if roles.is_none() => Ok(false),
         };
+
         if !matches!(is_paid, Ok(true)) {
             for take in &self.takes {
                 locked(client.rate_debt()).pay(&take.limit, take.slots);

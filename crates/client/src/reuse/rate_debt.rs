@@ -95,6 +95,7 @@ impl RateDebt {
         let Some(account) = self.open(limit, now) else {
             return Spend::TooManyLimits;
         };
+
         if slots > 0 {
             account.overuse(slots.unsigned_abs(), now)
         } else {
@@ -154,6 +155,7 @@ impl RateDebt {
         if account.debt > 0 || known.is_none() || backs_off {
             return named;
         }
+
         let discount = at_most(account.unreserved(), named.saturating_sub(1));
         account.reserved += u64::from(discount);
         named - discount
@@ -177,6 +179,7 @@ impl RateDebt {
         if uncovered <= 1 || slot_time.saturating_mul(uncovered) <= tolerance {
             return false;
         }
+
         account.reserved = account.reserved.saturating_sub(discount.into());
         account.revoked_at = Some(now);
         true
@@ -255,6 +258,7 @@ impl RateDebt {
             }
             self.0.insert(limit.to_owned(), Account::new(now));
         }
+
         let account = self.0.get_mut(limit)?;
         if let Some(decay) = account.limit.and_then(|it| it.decay) {
             account.credit.refill(decay, now);
@@ -296,7 +300,8 @@ impl Account {
     /// Lowers the debt, and returns the slots that were not needed for that.
     fn pay(&mut self, slots: u64) -> u64 {
         let paid = slots.min(self.debt);
-        (self.debt, self.paid) = (self.debt - paid, self.paid + paid);
+        self.debt -= paid;
+        self.paid += paid;
         slots - paid
     }
 
