@@ -62,14 +62,20 @@ pub(in crate::cli) fn truncate(text: &str, columns: usize) -> String {
     if text.width() <= columns {
         return text;
     }
+
+    let mut line = String::new();
     let mut remaining = columns.saturating_sub(1);
-    let fits = |it: &char| {
-        let left = remaining.checked_sub(it.width().unwrap_or(0));
-        remaining = left.unwrap_or(remaining);
-        left.is_some()
-    };
-    let mut line: String = text.chars().take_while(fits).collect();
-    line.extend((columns > 0).then_some('…'));
+    for character in text.chars() {
+        let Some(left) = remaining.checked_sub(character.width().unwrap_or(0)) else {
+            break;
+        };
+        remaining = left;
+        line.push(character);
+    }
+
+    if columns > 0 {
+        line.push('…');
+    }
     line
 }
 
@@ -115,6 +121,67 @@ fn is_invisible(character: char) -> bool {
     matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
 
+/// A table builder that declares each header together with the cells below it.
+pub(in crate::cli) struct Columns<'a, R> {
+    rows: &'a [R],
+    table: Table,
+}
+
+impl<'a, R> Columns<'a, R> {
+    pub(in crate::cli) fn new(rows: &'a [R]) -> Self {
+        let lines = vec![Vec::new(); rows.len().saturating_add(1)];
+        Self {
+            rows,
+            table: Table { lines },
+        }
+    }
+
+    /// Appends a column that displays `cell` for each row.
+    pub(in crate::cli) fn column<C: Into<Cell>>(
+        mut self,
+        header: &str,
+        cell: impl Fn(&'a R) -> C,
+    ) -> Self {
+        let body = self.rows.iter().map(|row| cell(row).into());
+        let cells = std::iter::once(Cell::from(header)).chain(body);
+        for (line, cell) in self.table.lines.iter_mut().zip(cells) {
+            line.push(cell);
+        }
+        self
+    }
+
+    /// Appends a column if `is_displayed` is set.
+    pub(in crate::cli) fn column_if<C: Into<Cell>>(
+        self,
+        is_displayed: bool,
+        header: &str,
+        cell: impl Fn(&'a R) -> C,
+    ) -> Self {
+        if is_displayed {
+            self.column(header, cell)
+        } else {
+            self
+        }
+    }
+
+    /// Appends a column if any row has a value for it. The cells of the other rows are empty.
+    pub(in crate::cli) fn optional_column<C: Into<Cell>>(
+        self,
+        header: &str,
+        cell: impl Fn(&'a R) -> Option<C>,
+    ) -> Self {
+        let has_values = self.rows.iter().any(|row| cell(row).is_some());
+        self.column_if(has_values, header, |row| {
+            cell(row).map_or_else(|| Cell::from(""), Into::into)
+        })
+    }
+
+    /// Renders the headers, then one line per row.
+    pub(in crate::cli) fn render(&self) -> String {
+        self.table.render()
+    }
+}
+
 /// A table whose first line is the header.
 pub(in crate::cli) struct Table {
     lines: Vec<Vec<Cell>>,
@@ -135,11 +202,14 @@ impl Table {
 
     /// Removes `column` unless `keep` is set.
     pub(in crate::cli) fn keep_if(&mut self, keep: bool, column: &str) {
+        if keep {
+            return;
+        }
         let mut heading = self.lines.iter().flatten();
-        let at = heading.position(|it| it.text == column);
-        let Some(at) = at.filter(|_| !keep) else {
+        let Some(at) = heading.position(|it| it.text == column) else {
             return;
         };
+
         for line in self.lines.iter_mut().filter(|it| at < it.len()) {
             line.remove(at);
         }
@@ -154,6 +224,7 @@ impl Table {
                 *width = cell.text.width().max(*width);
             }
         }
+
         let mut out = String::new();
         for line in &self.lines {
             let last = line.iter().rposition(|cell| !cell.text.is_empty());
@@ -226,6 +297,17 @@ mod tests {
         let json = printable_json(&format!("{value:#}"));
         assert_eq!(json, "[\n  \"a\\u009b2J\\u007f\\u202e\\nü\"\n]");
         assert_eq!(json.parse::<serde_json::Value>().unwrap(), value);
+    }
+
+    #[test]
+    fn hidden_columns_do_not_shift_cells() {
+        let text = Columns::new(&[("a", None), ("b", Some("ann"))])
+            .column_if(false, "HIDDEN", |row| row.0)
+            .optional_column("EMPTY", |_| None::<&str>)
+            .optional_column("USER", |row| row.1)
+            .column("NAME", |row| row.0)
+            .render();
+        assert_eq!(text, "USER   NAME\n       a\nann    b\n");
     }
 
     #[test]

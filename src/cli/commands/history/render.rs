@@ -6,11 +6,8 @@ use super::coverage::Coverage;
 use super::log::SECOND;
 use super::view::{GapView, Row, Summary, View};
 use crate::cli::output::format::{self, Time, timestamp};
-use crate::cli::output::table::{Cell, Table, printable};
+use crate::cli::output::table::{Columns, printable};
 use crate::ledger::Micros;
-
-/// A column's heading, whether it is displayed, and its cell in a row.
-type Column<'a> = (&'a str, bool, &'a dyn Fn(&Row<'_>) -> String);
 
 /// Maximum number of gaps, and of limits with unknown holders, that are listed.
 const LISTED_MAX: usize = 5;
@@ -21,6 +18,7 @@ pub(super) fn render(view: &View<'_>, zone: &TimeZone) -> String {
     statements.extend(findings(view, zone));
     statements.extend(caveats(view, zone));
     let statements: String = statements.iter().map(|it| printable(it) + "\n").collect();
+
     let leases = (!view.items.is_empty()).then(|| leases(view, zone));
     let summary = (!view.limits.is_empty()).then(|| summary(view));
     let parts = [leases, Some(statements), summary];
@@ -51,49 +49,30 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
             format!("{:.0}", local(time).time())
         }
     };
-    // Most histories need few of the optional columns, and can have many rows.
-    let columns: [Column<'_>; 11] = [
-        ("LIMIT", view.limits.len() > 1, &|row| view.label(row.limit)),
-        (
-            "NAMESPACE",
-            any(&|row| row.namespace != row.limit.0.namespace.as_str()),
-            &|row| row.namespace.to_owned(),
-        ),
-        ("HOLDER", true, &|row| format!("{}/{}", row.kind, row.name)),
-        ("SLOTS", true, &|row| {
+
+    let has_namespaces = any(&|row| row.namespace != row.limit.0.namespace.as_str());
+    let has_names = any(&|row| !row.slot_names.is_empty());
+    let has_causes = any(&|row| row.cause.is_some_and(|it| it != "confirmed"));
+
+    Columns::new(&view.items)
+        .column_if(view.limits.len() > 1, "LIMIT", |row| view.label(row.limit))
+        .column_if(has_namespaces, "NAMESPACE", |row| row.namespace)
+        .column("HOLDER", |row| format!("{}/{}", row.kind, row.name))
+        .column("SLOTS", |row| {
             row.mode
                 .map_or_else(|| row.slots.to_string(), str::to_owned)
-        }),
-        ("NAMES", any(&|row| !row.slot_names.is_empty()), &|row| {
-            row.slot_names.join(",")
-        }),
-        ("WAITED", true, &|row| duration(row.waited_seconds)),
-        ("FROM", true, &|row| time(row.from)),
-        ("UNTIL", true, &|row| {
+        })
+        .column_if(has_names, "NAMES", |row| row.slot_names.join(","))
+        .column("WAITED", |row| duration(row.waited_seconds))
+        .column("FROM", |row| time(row.from))
+        .column("UNTIL", |row| {
             let open = || format!("after {}", time(row.held_until));
             row.until.map_or_else(open, time)
-        }),
-        (
-            "CAUSE",
-            any(&|row| row.cause.is_some_and(|it| it != "confirmed")),
-            &|row| row.cause.unwrap_or_default().to_owned(),
-        ),
-        ("USER", any(&|row| row.user.is_some()), &|row| {
-            row.user.unwrap_or_default().to_owned()
-        }),
-        (
-            "DESCRIPTION",
-            any(&|row| row.description.is_some()),
-            &|row| row.description.unwrap_or_default().to_owned(),
-        ),
-    ];
-    let columns = columns.iter().filter(|it| it.1);
-    let heading: Vec<&str> = columns.clone().map(|it| it.0).collect();
-    let mut table = Table::new(&heading.join(" "));
-    for row in &view.items {
-        table.row(columns.clone().map(|(_, _, cell)| Cell::from(cell(row))));
-    }
-    table.render()
+        })
+        .column_if(has_causes, "CAUSE", |row| row.cause.unwrap_or_default())
+        .optional_column("USER", |row| row.user)
+        .optional_column("DESCRIPTION", |row| row.description)
+        .render()
 }
 
 /// Describes the period of the input and its gaps.
@@ -105,6 +84,7 @@ fn coverage(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
         period(view.coverage.from, view.coverage.until),
         if gaps.is_empty() { "." } else { ", except:" }
     )];
+
     let describe = |gap: &GapView| {
         let cause = match gap.missing_lines {
             Some(count) => format!("{} missing", format::counted(count, "line")),
@@ -112,6 +92,7 @@ fn coverage(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
         };
         format!("  {} ({cause})", period(gap.from, gap.until))
     };
+
     // Start near `--at`, so that a gap that contains it is listed.
     let first = gaps.partition_point(|gap| view.at.is_some_and(|at| gap.until < at));
     let first = first.min(gaps.len().saturating_sub(LISTED_MAX));
@@ -153,6 +134,7 @@ fn findings(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     if view.items.is_empty() && !view.limits.is_empty() {
         lines.push("No lease in the input matches.".to_owned());
     }
+
     if let Some(time) = view.at.map(|at| full_time(at, zone)) {
         let complete = limits_where(view, |it| it.in_use > Some(0) && it.unattributed == Some(0));
         lines.extend(complete.map(|it| format!("At {time}, all holders of {it} are known.")));
@@ -171,21 +153,26 @@ pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
                 .to_owned(),
         ];
     }
+
     let unattributed = limits_where(view, |it| it.unattributed > Some(0));
     let missing = "granted before the input starts or in a gap";
     let Some(at) = view.at else {
         let line = unattributed.map(|it| format!("Holders may be missing for {it}: {missing}."));
         return Vec::from_iter(line);
     };
+
     let time = full_time(at, zone);
-    let mut lines = Vec::from_iter(unattributed.map(|it| {
-        format!("At {time}, {it} had holders that the input does not identify: {missing}.")
-    }));
-    lines.extend(
-        limits_where(view, |it| it.in_use.is_none()).map(|it| {
-            format!("At {time}, the use of {it} is unknown, and holders may be missing.")
-        }),
-    );
+    let mut lines = Vec::new();
+    if let Some(limits) = unattributed {
+        lines.push(format!(
+            "At {time}, {limits} had holders that the input does not identify: {missing}."
+        ));
+    }
+    if let Some(limits) = limits_where(view, |it| it.in_use.is_none()) {
+        lines.push(format!(
+            "At {time}, the use of {limits} is unknown, and holders may be missing."
+        ));
+    }
     if view.items.iter().any(|row| row.held_until < at) {
         lines.push("A holder without a release line may have finished earlier.".to_owned());
     }
@@ -193,26 +180,20 @@ pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
 }
 
 fn summary(view: &View<'_>) -> String {
-    let mut table =
-        Table::new("LIMIT IN-USE PEAK AT-CAPACITY COVERED GRANTS MEDIAN-WAIT LONGEST-WAIT");
     let number = |it: Option<u64>| it.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
-    for limit in &view.limits {
-        let peak = match limit.peak.zip(limit.peak_capacity) {
+    Columns::new(&view.limits)
+        .column("LIMIT", |row| view.label(row.limit))
+        .column_if(view.at.is_some(), "IN-USE", |row| number(row.in_use))
+        .column("PEAK", |row| match row.peak.zip(row.peak_capacity) {
             Some((peak, capacity)) => format!("{peak} of {capacity}"),
-            None => number(limit.peak),
-        };
-        let cells = [
-            view.label(limit.limit),
-            number(limit.in_use),
-            peak,
-            duration(limit.peak.map(|_| limit.at_capacity_seconds)),
-            duration(Some(limit.covered_seconds)),
-            limit.grants.to_string(),
-            duration(limit.median_wait_seconds),
-            duration(limit.longest_wait_seconds),
-        ];
-        table.row(cells.map(Cell::from));
-    }
-    table.keep_if(view.at.is_some(), "IN-USE");
-    table.render()
+            None => number(row.peak),
+        })
+        .column("AT-CAPACITY", |row| {
+            duration(row.peak.map(|_| row.at_capacity_seconds))
+        })
+        .column("COVERED", |row| duration(Some(row.covered_seconds)))
+        .column("GRANTS", |row| row.grants.to_string())
+        .column("MEDIAN-WAIT", |row| duration(row.median_wait_seconds))
+        .column("LONGEST-WAIT", |row| duration(row.longest_wait_seconds))
+        .render()
 }
