@@ -7,14 +7,17 @@ use crate::ledger::{Amount, Micros};
 /// Formats an age as kubectl does: at most two units, omitting a second unit of zero.
 pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
     let seconds = now.since(then).0 / 1_000;
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3_600;
+    let days = seconds / 86_400;
+
     match (seconds, minutes, hours) {
         (..120, ..) => format!("{seconds}s"),
         (_, ..10, _) if !seconds.is_multiple_of(60) => format!("{minutes}m{}s", seconds % 60),
         (_, ..180, _) => format!("{minutes}m"),
-        (_, _, ..8) if minutes % 60 != 0 => format!("{hours}h{}m", minutes % 60),
+        (_, _, ..8) if !minutes.is_multiple_of(60) => format!("{hours}h{}m", minutes % 60),
         (_, _, ..48) => format!("{hours}h"),
-        (_, _, ..192) if hours % 24 != 0 => format!("{days}d{}h", hours % 24),
+        (_, _, ..192) if !hours.is_multiple_of(24) => format!("{days}d{}h", hours % 24),
         _ => format!("{days}d"),
     }
 }
@@ -32,7 +35,7 @@ pub(in crate::cli) fn timestamp(time: Micros) -> Timestamp {
 
 /// Formats a time for use in a message.
 pub(in crate::cli) fn display_time(at: Micros) -> String {
-    time(at).replace('T', " ").replace('Z', " UTC")
+    timestamp(at).strftime("%F %T UTC").to_string()
 }
 
 /// A time that serializes as RFC 3339 and is displayed as an age.

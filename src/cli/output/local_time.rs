@@ -27,6 +27,7 @@ fn format_in(zone: &TimeZone, at: Micros, now: Micros) -> String {
     } else {
         ""
     };
+
     let pattern = format!("{date}%H:%M{seconds} %Z");
     local.strftime(&pattern).to_string()
 }
