@@ -104,11 +104,16 @@ function steps(past, value, most, line) {
 
 // ---- views: each function turns the data of a view into a title and elements
 
-/** A table. A heading that begins with ">" is above a column of numbers. */
-function table(title, kind, columns, rows) {
+/** A table with one row per item. A column is a heading and a function that returns its cell. A heading that begins with ">" is above numbers. */
+function table(title, kind, items, key, columns) {
+  const headings = columns.map(([text]) => h(text[0] === ">" ? "th.number" : "th", { scope: "col" }, text.replace(">", "")));
+  const rows = items.map(item => h("tr", { "data-key": key(item) }, columns.map(([, cell]) => cell(item))));
   return h("section", {}, h("h2", {}, title), h(`table.${kind}`, { "aria-label": title }, h("colgroup", {}, columns.map(() => h("col", {}))),
-    h("thead", {}, h("tr", {}, columns.map(it => h(it[0] === ">" ? "th.number" : "th", { scope: "col" }, it.replace(">", ""))))), h("tbody", {}, rows)));
+    h("thead", {}, h("tr", {}, headings)), h("tbody", {}, rows)));
 }
+
+const amountCell = it => h("td.number", {}, it.slots ?? it.mode);
+const ageCell = it => h("td.number", {}, age(it.since));
 
 function used(it) {
   if (it.kind === "lock") return ["free", "held"][it.inUse] ?? `${it.inUse} sharing`;
@@ -123,17 +128,14 @@ function dot(it) {
   return h(`span.dot.${kind}`, { "aria-hidden": "true" });
 }
 
-function limitRow(it) {
-  return h("tr", { "data-key": it.kind + path(it) },
-    h("th", { scope: "row" }, dot(it), h("a", { href: link(it) }, named(it)), it.kind === "lock" && h("span.tag", {}, "lock")),
-    use(it),
-    h("td.number", {}, it.blocked > 0 && it.blocked, it.blocked > 0 && h("span.unit", {}, " waiting")),
-    h("td.number", {}, age(it.since)),
-    h("td", { class: it.tone }, it.state));
-}
-
 function limitTable(title, kind, items) {
-  return items.length > 0 && table(title, `limits.${kind}`, ["Limit", "In use", ">Waiting", ">Longest wait", "State"], items.map(limitRow));
+  return items.length > 0 && table(title, `limits.${kind}`, items, it => it.kind + path(it), [
+    ["Limit", it => h("th", { scope: "row" }, dot(it), h("a", { href: link(it) }, named(it)), it.kind === "lock" && h("span.tag", {}, "lock"))],
+    ["In use", use],
+    [">Waiting", it => h("td.number", {}, it.blocked > 0 && it.blocked, it.blocked > 0 && h("span.unit", {}, " waiting"))],
+    [">Longest wait", ageCell],
+    ["State", it => h("td", { class: it.tone }, it.state)],
+  ]);
 }
 
 /** The cause in bold, then the rest of the message, whom it concerns, and the command that helps. */
@@ -202,34 +204,39 @@ function past(it) {
 
 function holders(title, people) {
   const hasNames = people.some(it => it.slotNames);
-  return table(title, "people", ["Who", hasNames && "Slot name", ">Slots", ">For"].filter(Boolean),
-    people.map(it => h("tr", { "data-key": link(it) }, who(it), hasNames && h("td.slot-names", {}, it.slotNames ?? "–"),
-      h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)))));
+  return table(title, "people", people, link, [
+    ["Who", who],
+    hasNames && ["Slot name", it => h("td.slot-names", {}, it.slotNames ?? "–")],
+    [">Slots", amountCell],
+    [">For", ageCell],
+  ].filter(Boolean));
 }
 
 /** The slot names of a limit. A pause reason is a user's text, so it must not pass through `prose`. */
 function slotNames(it) {
   const label = it => it.worker ? `${it.worker}:${it.name}` : it.name;
-  const row = it => h("tr", { "data-key": label(it) }, h("th", { scope: "row" }, label(it)), h("td", {}, it.reason));
+  const columns = [["Slot name", it => h("th", { scope: "row" }, label(it))], ["Reason", it => h("td", {}, it.reason)]];
   return it.slotNames && h("div.slot-names", { "data-key": "names" }, h("p", {}, `Slot names: ${it.slotNames}`), it.nameNotes.map(note => h("p", {}, prose(note))),
-    it.pausedNames.length > 0 && table("Paused names", "paused", ["Slot name", "Reason"], it.pausedNames.map(row)));
+    it.pausedNames.length > 0 && table("Paused names", "paused", it.pausedNames, label, columns));
 }
 
 function limit(it) {
-  const waiter = it => h("tr", { "data-key": link(it) }, h("td.place", {}, it.place ?? "–"), who(it),
-    h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)));
+  const columns = [["Place", it => h("td.place", {}, it.place ?? "–")], ["Who", who], [">Slots", amountCell], [">For", ageCell]];
   return [it.lockName ?? path(it),
     h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), slotNames(it), limitTable("Workers", "quiet.workers", it.workers),
     h("div.columns", { "data-key": "columns" },
       holders("Holding", it.holders),
-      table("Waiting", "people.queue", ["Place", "Who", ">Slots", ">For"], it.queue.map(waiter))),
+      table("Waiting", "people.queue", it.queue, link, columns)),
     h("details", {}, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
 }
 
 function why(it) {
-  const share = it => h("tr", { "data-key": path(it) },
-    h("th", { scope: "row" }, h("a", { href: link(it) }, named(it)), it.slotNames && h("span.name.slot-names", {}, it.slotNames.join(", "))), h("td.number", {}, it.slots ?? it.mode),
-    use({ ...it, slots: it.of }), h("td.number", {}, it.held ? "held" : it.position ?? "–"));
+  const columns = [
+    ["Limit", it => h("th", { scope: "row" }, h("a", { href: link(it) }, named(it)), it.slotNames && h("span.name.slot-names", {}, it.slotNames.join(", ")))],
+    [">Slots", amountCell],
+    ["In use", it => use({ ...it, slots: it.of })],
+    [">Place", it => h("td.number", {}, it.held ? "held" : it.position ?? "–")],
+  ];
   const answer = `${it.kind === "SlotClaim" ? "claim" : it.kind.toLowerCase()} ${path(it)} ${it.how}: ${it.reason}\n${it.message}`;
   const sentence = text => `${text[0].toUpperCase()}${text.slice(1)}. `;
   const told = it.brief.length ? [h("p.lead", {}, it.brief.map(sentence)), it.advice && h("p", {}, prose(it.advice))] : h("p", {}, prose(it.message));
@@ -238,16 +245,16 @@ function why(it) {
     h("div.answer", {}, told, hold(it) && h("p", {}, hold(it), "."), h("p.faint", {}, it.state === "Waiting" ? ["Has been waiting for ", age(it.since)] : it.how, "."), it.command && command(it.command)),
     h("p", {}, h("button", { type: "button", "data-copy": answer }, "Copy explanation")),
     it.holders.length > 0 && holders("Current holders", it.holders),
-    it.limits.length > 0 && table("Requested limits", "shares", ["Limit", ">Slots", "In use", ">Place"], it.limits.map(share))];
+    it.limits.length > 0 && table("Requested limits", "shares", it.limits, path, columns)];
 }
 
 function found({ limits, requests, more: rest }) {
-  const row = it => h("tr", { "data-key": link(it) }, who(it), h("td", {}, it.state), h("td.number", {}, age(it.since)));
+  const columns = [["Who", who], ["State", it => h("td", {}, it.state)], [">Age", ageCell]];
   const any = limits.length + requests.length > 0;
   return ["Search", h("h1", {}, any ? "Search results" : "Nothing found"),
     !any && h("p", {}, "Search for limits and locks, and for the pods, claims, Jobs and Deployments that request them. To find any other pod, enter its full name."),
     limitTable("Limits", "quiet", limits),
-    requests.length > 0 && table("Pods and claims", "people", ["Who", "State", ">Age"], requests.map(row)), more(rest, "limits, pods or claims")];
+    requests.length > 0 && table("Pods and claims", "people", requests, link, columns), more(rest, "limits, pods or claims")];
 }
 
 const gone = it => ["Gone", h("h1", {}, it.message)];
