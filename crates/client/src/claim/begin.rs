@@ -121,6 +121,7 @@ pub(crate) fn begin_dedicated(
     } else {
         hold
     };
+
     match (&attempt.plan.id, &attempt.plan.pod) {
         (Some(id), _) => hold.set_name(id),
         (None, None) => hold.set_name(&random::name("claim-")),
@@ -131,6 +132,7 @@ pub(crate) fn begin_dedicated(
             }
         }
     }
+
     let pending = launch(engine, hold, |task_guard, hold, reply| {
         run_dedicated(task_guard, hold, attempt, reply)
     });
@@ -164,6 +166,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     watch_dispatch::start_watch(engine);
+
     let (reply, receiver) = oneshot::channel();
     engine.spawn(work(task_guard, Arc::clone(&hold), reply));
     PendingAcquire {

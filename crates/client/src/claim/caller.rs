@@ -92,6 +92,7 @@ impl Caller {
             intents: hold.intents(),
             guard_dropped: false,
         };
+
         if EventSink::is_logged() && !hold.is_pooled() {
             caller.log_long_wait();
         }
@@ -100,7 +101,8 @@ impl Caller {
 
     /// Logs the cause if the acquisition is still waiting after [`LONG_WAIT`].
     fn log_long_wait(&self) {
-        let (engine, hold) = (Arc::downgrade(&self.engine), Arc::downgrade(&self.hold));
+        let engine = Arc::downgrade(&self.engine);
+        let hold = Arc::downgrade(&self.hold);
         let plan = Arc::clone(&self.plan);
         self.engine.spawn(async move {
             tokio::time::sleep(LONG_WAIT).await;
@@ -110,6 +112,7 @@ impl Caller {
             if hold.lease_state().is_some() || hold.intent() != Intent::Keep {
                 return;
             }
+
             if let Ok((why, _)) = diagnose(&engine, &hold, &plan, LONG_WAIT, false).await {
                 info!(target: "sluice::client", request = plan.summary, why, "waiting");
             }
@@ -167,6 +170,7 @@ impl Caller {
             Ok(_) => false,
             Err(_) => return,
         };
+
         if !self.engine.has_bug(SeededBug::ReportDeadlineFixed) {
             let now = self.timer_started.elapsed();
             self.deadline.on_response(has_claim, now);
@@ -324,6 +328,7 @@ impl Caller {
         let Some(reply) = self.reply.take() else {
             return;
         };
+
         let mut respond = Box::pin(async move {
             // The caller may be gone by now.
             let _ = reply.send(Err(AttemptError::Failed(error.await)));
@@ -371,6 +376,7 @@ impl Caller {
         if !self.is_waiting() {
             return;
         }
+
         let waited = self.spent + self.waited();
         let request = self.plan.summary.clone();
         let uid = Some(self.hold.uid()).filter(|uid| !uid.is_empty());

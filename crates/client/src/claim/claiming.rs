@@ -228,7 +228,9 @@ impl Claiming {
             }
             (_, Err(error @ StoreError::Busy { .. })) => {
                 // A throttled request waits for as long as a queued one would.
-                self.failing_since.take_if(|_| self.params.plan.may_wait());
+                if self.params.plan.may_wait() {
+                    self.failing_since = None;
+                }
                 self.retry(&error, cx)
             }
             (_, Err(error @ StoreError::NoCredentials(_))) => self.retry(&error, cx),
@@ -244,6 +246,7 @@ impl Claiming {
             Some(Duration::ZERO) => TRY_ONCE_NO_RESPONSE_TIMEOUT,
             _ => RETRY_WINDOW,
         };
+
         if cx.now.at_most_since(since) > timeout {
             return Err(error.clone().for_request(&self.params.plan.summary));
         }
@@ -260,6 +263,7 @@ impl Claiming {
         if self.takeover_applied(found) {
             return Ok(self.taken_over(Arc::clone(found), cx));
         }
+
         let own = found.spec.session == params.session;
         let previous = params.previous.as_deref() == Some(found.uid.as_str());
         // A clone of this process has the same session, so a matching session is not enough.
@@ -276,25 +280,9 @@ impl Claiming {
             }
             return Ok(Some(claimed));
         }
-        let user = self.user.as_deref().unwrap_or_default();
+
         if plan.id.is_none() && plan.pod.is_some() {
-            // The claim predates a restart of this container. We hold its name lock, so no process
-            // in this network namespace is using it.
-            let unused = host_id::lock_proves_exit(&found.spec.session, &params.session);
-            if found.spec.user != user || found.spec.pod_ref != plan.spec.pod_ref {
-                let why = "its name is used by a claim of another user or pod";
-                return Err(self.conflict(why));
-            }
-            return match plan.difference(&spec, user, is_waiting) {
-                // A reusable claim cannot be taken over: its use count, and hence its next token,
-                // is unknown.
-                None if !found.spec.reusable => self.take_over(found, unused, cx),
-                _ if unused => self.send_next(StoreCall::Release(found.at(), found.spec.renew.seq)),
-                _ => Err(self.conflict(
-                    "its name belongs to a process of this pod in another network namespace, \
-                     which may still be using it",
-                )),
-            };
+            return self.found_after_restart(found, &spec, cx);
         }
         if plan.id.is_none() {
             // The name is random, so this is no coincidence: the claim belongs to another client.
@@ -303,9 +291,11 @@ impl Claiming {
         if params.is_requeued && !own {
             return Err(self.conflict("another process took it over"));
         }
+        let user = self.user.as_deref().unwrap_or_default();
         if let Some(difference) = plan.difference(&spec, user, is_waiting) {
             return Err(self.conflict(&difference));
         }
+
         // If the session is no longer ours, another process has taken over the claim and may be
         // using it.
         let predecessor_stopped = previous && own;
@@ -316,6 +306,36 @@ impl Claiming {
             return self.back_off(cx);
         }
         self.take_over(found, predecessor_stopped, cx)
+    }
+
+    /// Decides what to do with a claim that predates a restart of this container. `spec` is its
+    /// spec with resolved keys.
+    fn found_after_restart(
+        &mut self,
+        found: &ClaimVersion,
+        spec: &SlotClaimSpec,
+        cx: &EventContext,
+    ) -> Step {
+        let plan = &self.params.plan;
+        let user = self.user.as_deref().unwrap_or_default();
+        // We hold the claim's name lock, so no process in this network namespace is using it.
+        let unused = host_id::lock_proves_exit(&found.spec.session, &self.params.session);
+        if found.spec.user != user || found.spec.pod_ref != plan.spec.pod_ref {
+            let why = "its name is used by a claim of another user or pod";
+            return Err(self.conflict(why));
+        }
+
+        let is_waiting = found.status.phase == ClaimPhase::Pending;
+        match plan.difference(spec, user, is_waiting) {
+            // A reusable claim cannot be taken over: its use count, and hence its next token,
+            // is unknown.
+            None if !found.spec.reusable => self.take_over(found, unused, cx),
+            _ if unused => self.send_next(StoreCall::Release(found.at(), found.spec.renew.seq)),
+            _ => Err(self.conflict(
+                "its name belongs to a process of this pod in another network namespace, \
+                 which may still be using it",
+            )),
+        }
     }
 
     /// Returns when this client started waiting for the previous holder of `found`, if an earlier
@@ -346,6 +366,7 @@ impl Claiming {
         let Some((claim, pod)) = &params.detached else {
             return self.back_off(cx);
         };
+
         if found.uid != claim.uid {
             return Err(self.missing_claim("the claim no longer exists because its lease expired"));
         }
@@ -358,6 +379,7 @@ impl Claiming {
         if found.is_ending() || found.status.phase != ClaimPhase::Granted {
             return Err(self.missing_claim("the claim is no longer granted"));
         }
+
         match &found.spec.pod_ref {
             Some(bound_pod) if pod.as_ref() != Some(bound_pod) => {
                 Err(AcquireError::Invalid(format!(
@@ -381,6 +403,7 @@ impl Claiming {
             );
             return Err(self.unavailable(&why));
         }
+
         if found.status.phase.is_final() && !found.deleting {
             return self.send_next(StoreCall::Delete(found.uid.clone()));
         }
@@ -401,6 +424,7 @@ impl Claiming {
             session: self.params.session.clone(),
             new_seq: found.spec.renew.seq.saturating_add(1),
         };
+
         // An earlier takeover with the same sequence number may be the one that was applied, so
         // measure the lease from the first.
         let before = self.swap.as_ref().filter(|before| {
@@ -432,7 +456,8 @@ impl Claiming {
     /// Returns the result of a successful takeover.
     fn taken_over(&self, claim: Arc<ClaimVersion>, cx: &EventContext) -> Option<Claimed> {
         let swapped = self.swap.as_ref()?;
-        let (sent, predecessor_stopped) = (swapped.sent, swapped.predecessor_stopped);
+        let sent = swapped.sent;
+        let predecessor_stopped = swapped.predecessor_stopped;
         let origin = match claim.status.phase {
             ClaimPhase::Pending => Origin::AdoptedWaiting { sent },
             _ => Origin::AdoptedGranted {

@@ -135,6 +135,7 @@ impl Deadline {
             WaitMode::Resume => RESUME_TIMEOUT,
             WaitMode::Background => return None,
         };
+
         match self.deferred_until {
             Some(until) if self.awaits_report() => Some(due.max(until)),
             _ => Some(due),
@@ -218,6 +219,7 @@ impl Deadline {
         if local_wait() == LocalWait::Blocked {
             return false;
         }
+
         self.deferred_until = Some(now + CONFIRM_TIMEOUT);
         true
     }

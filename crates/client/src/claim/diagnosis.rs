@@ -26,8 +26,10 @@ pub(super) fn diagnose(
     waited: Duration,
     probe: bool,
 ) -> BoxFuture<'static, Diagnosis> {
-    let (wanted, has_id) = (plan.wanted(), plan.id.is_some());
-    let (store, name) = (Arc::clone(engine.store()), hold.name().to_owned());
+    let wanted = plan.wanted();
+    let has_id = plan.id.is_some();
+    let store = Arc::clone(engine.store());
+    let name = hold.name().to_owned();
     let has_claim = !hold.uid().is_empty();
     let claim = if has_claim {
         Some(name.clone())
@@ -36,6 +38,7 @@ pub(super) fn diagnose(
     };
     let waited = engine.waited_for_controller(waited);
     let key = (wanted.clone(), waited.as_secs(), probe);
+
     let read = async move {
         let store = store.as_ref();
         let responds = async {
@@ -56,6 +59,7 @@ pub(super) fn diagnose(
         let ((cause, obstacles), occupant, ()) = try_join3(cause, occupant, responds).await?;
         Ok((occupant.unwrap_or(cause), obstacles))
     };
+
     if has_claim || has_id {
         return read.boxed();
     }

@@ -23,24 +23,20 @@ pub async fn wait(
     on_demand: Vec<OnDemandLock>,
     report: impl Fn(Result<&ClaimVersion, &StoreError>),
 ) -> Result<Option<ClaimVersion>, StoreError> {
-    let (name, session) = (claim.name.clone(), claim.spec.session.clone());
+    let name = claim.name.clone();
+    let session = claim.spec.session.clone();
     let spec = Box::new(claim.spec.clone());
     let plan = Arc::new(Plan {
         spec,
         on_demand,
         ..Plan::default()
     });
+
     // Polling the watch also refreshes the credentials.
-    let (mut changes, started) = (store.watch(&session), Instant::now());
-    let context = || EventContext {
-        now: Stamp {
-            monotonic: started.elapsed(),
-            ..Stamp::default()
-        },
-        // The shortest poll interval leaves the caller time to confirm a grant.
-        jitter: 0.0,
-        watch_healthy: true,
-    };
+    let mut changes = store.watch(&session);
+    let started = Instant::now();
+    let context = || context_since(started);
+
     let params = AcquireParams {
         plan: Arc::clone(&plan),
         session,
@@ -51,6 +47,7 @@ pub async fn wait(
     };
     let claim = Arc::new(claim);
     let mut lifecycle = ClaimLifecycle::with_claim(params, Claimed { claim, origin }, &context());
+
     let mut event = LifecycleEvent::Timer;
     loop {
         let mut must_read = false;
@@ -67,6 +64,7 @@ pub async fn wait(
         if !lifecycle.is_pending() {
             return Ok(Some(lifecycle.claim().clone()));
         }
+
         if !must_read {
             event = tokio::select! {
                 change = changes.next() => match change {
@@ -79,20 +77,42 @@ pub async fn wait(
             };
             continue;
         }
+
         let read = with_timeout(store.request_timeout(), store.get(&name)).await;
-        event = LifecycleEvent::Response(match read {
-            Ok(None) => Ok(StoreResponse::Missing),
-            Ok(Some(claim)) => {
-                report(Ok(&claim));
-                Ok(StoreResponse::Found {
-                    claim: Arc::new(claim),
-                    settled: false,
-                })
-            }
-            Err(error) => {
-                report(Err(&error));
-                Err(error)
-            }
-        });
+        event = LifecycleEvent::Response(report_read(read, &report));
+    }
+}
+
+/// Passes the result of a read to `report`, and converts it for the state machine.
+fn report_read(
+    read: Result<Option<ClaimVersion>, StoreError>,
+    report: impl Fn(Result<&ClaimVersion, &StoreError>),
+) -> Result<StoreResponse, StoreError> {
+    match read {
+        Ok(None) => Ok(StoreResponse::Missing),
+        Ok(Some(claim)) => {
+            report(Ok(&claim));
+            Ok(StoreResponse::Found {
+                claim: Arc::new(claim),
+                settled: false,
+            })
+        }
+        Err(error) => {
+            report(Err(&error));
+            Err(error)
+        }
+    }
+}
+
+/// Returns the state machine's inputs, with time measured from `started`.
+fn context_since(started: Instant) -> EventContext {
+    EventContext {
+        now: Stamp {
+            monotonic: started.elapsed(),
+            ..Stamp::default()
+        },
+        // The shortest poll interval leaves the caller time to confirm a grant.
+        jitter: 0.0,
+        watch_healthy: true,
     }
 }

@@ -21,12 +21,14 @@ pub(super) fn due(
     if !lease.due_in(cx.now).is_zero() {
         return None;
     }
+
     let renewal = Renewal {
         seq: lease.send(cx.now),
         after: lease.sequence().observed(),
         timeout: lease.attempt_timeout(),
         copies: lease.copies(),
     };
+
     // A pod-bound claim needs no renewal; a read is enough to detect a revocation.
     let read_only = claim.spec.pod_ref.is_some() && !lease.has_pending_reduction();
     Some(if read_only {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::begin::{Attempt, PendingAcquire, begin_dedicated, spawn_task};
 use super::{Slots, WaitMode, run_in_process};
-use crate::data::AcquireError;
+use crate::data::{AcquireError, Stamp};
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
-use crate::store::{AtOnce, Direct, Holder, NewClaim};
+use crate::store::{AtOnce, Direct, DirectId, Holder, NewClaim};
 use sluice_api::claim::ClaimIfMissing;
 
 /// The user recorded on all claims in an in-process store.
@@ -27,6 +27,7 @@ pub(crate) fn begin_in_process(
     let since = engine.now();
     let hold = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
     let task = engine.track_task(&hold)?;
+
     let is_take = attempt.plan.is_take();
     let is_tolerant = attempt.plan.spec.if_missing == ClaimIfMissing::Ignore;
     let ignores_missing = is_tolerant.then(|| attempt.plan.clone());
@@ -43,6 +44,7 @@ pub(crate) fn begin_in_process(
             return Err(AcquireError::Invalid(format!("{description}: {error}")));
         }
     };
+
     match claimed {
         AtOnce::Granted(id) => {
             if let Some(wanted) = ignores_missing {
@@ -55,35 +57,9 @@ pub(crate) fn begin_in_process(
                 let granted = direct.tokens(&id);
                 hold.grant(|it| it.tokens = granted);
             }
-            let uid = Some(id.as_str());
+
             let description = attempt.plan.summary;
-            let event = engine.events().emit(hold.name(), uid, &description, || {
-                let waited = engine.now().at_most_since(since);
-                EventKind::Acquired { waited }
-            });
-            // Slots taken from a rate limit have no `Released` event.
-            hold.set_acquired_event(if is_take { 0 } else { event });
-            let inline = InlineGuard {
-                backing: BackingClaim::Store(id.clone(), Arc::clone(engine.store())),
-                description,
-                since,
-                events: Arc::clone(engine.events()),
-            };
-            let tracker = Arc::clone(engine);
-            hold.begin_inline(inline, move |intent| {
-                if let Some(store) = tracker.store().direct() {
-                    match intent {
-                        Intent::Keep => {}
-                        Intent::Release => store.give_back(&id),
-                        Intent::Detach | Intent::Yield => drop(store.let_go(&id)),
-                    }
-                }
-                tracker.untrack_task(task);
-            });
-            if is_take {
-                // Slots taken from a rate limit are not held; they refill over time.
-                hold.set_intent(Intent::Release);
-            }
+            hold_inline(engine, &hold, task, id, description, since, is_take);
             let slots = Slots::new(hold, Arc::clone(engine));
             Ok(PendingAcquire::ready(slots))
         }
@@ -97,6 +73,7 @@ pub(crate) fn begin_in_process(
                 engine.untrack_task(task);
                 return begin_dedicated(engine, attempt);
             }
+
             let task_guard = TaskCountGuard::new(engine, task);
             Ok(spawn_task(
                 engine,
@@ -107,6 +84,48 @@ pub(crate) fn begin_in_process(
                 },
             ))
         }
+    }
+}
+
+/// Emits the `Acquired` event of an immediate grant, and makes its guard release it without a task.
+fn hold_inline(
+    engine: &Arc<Engine>,
+    hold: &Arc<HolderState>,
+    task: u64,
+    id: DirectId,
+    description: String,
+    since: Stamp,
+    is_take: bool,
+) {
+    let uid = Some(id.as_str());
+    let event = engine.events().emit(hold.name(), uid, &description, || {
+        let waited = engine.now().at_most_since(since);
+        EventKind::Acquired { waited }
+    });
+    // Slots taken from a rate limit have no `Released` event.
+    hold.set_acquired_event(if is_take { 0 } else { event });
+
+    let inline = InlineGuard {
+        backing: BackingClaim::Store(id.clone(), Arc::clone(engine.store())),
+        description,
+        since,
+        events: Arc::clone(engine.events()),
+    };
+    let tracker = Arc::clone(engine);
+    hold.begin_inline(inline, move |intent| {
+        if let Some(store) = tracker.store().direct() {
+            match intent {
+                Intent::Keep => {}
+                Intent::Release => store.give_back(&id),
+                Intent::Detach | Intent::Yield => drop(store.let_go(&id)),
+            }
+        }
+        tracker.untrack_task(task);
+    });
+
+    if is_take {
+        // Slots taken from a rate limit are not held; they refill over time.
+        hold.set_intent(Intent::Release);
     }
 }
 

@@ -135,8 +135,13 @@ impl ClaimLifecycle {
     /// Returns a new state machine for the same request, for use after this one has released its
     /// claim. `create_in_doubt` is whether a create of this one may still be applied.
     pub(super) fn restart(&self, plan: Arc<Plan>, create_in_doubt: bool) -> Self {
+        let timeout = if plan.is_requeued {
+            None
+        } else {
+            self.params.timeout
+        };
         let params = AcquireParams {
-            timeout: self.params.timeout.filter(|_| !plan.is_requeued),
+            timeout,
             create_in_doubt: self.params.create_in_doubt || create_in_doubt,
             is_requeued: true,
             plan,
@@ -198,6 +203,7 @@ impl ClaimLifecycle {
                 }
             }
         }
+
         while let Some(next) = self.next(lease, cx) {
             self.state = next;
         }
@@ -237,6 +243,7 @@ impl ClaimLifecycle {
             }
             _ => return None,
         };
+
         // Add a millisecond, because a timer may fire slightly early.
         Some(left + Duration::from_millis(1))
     }
@@ -266,6 +273,7 @@ impl ClaimLifecycle {
             self.in_flight,
             None | Some(StoreCall::User | StoreCall::Read)
         );
+
         match &mut self.state {
             LifecycleState::Claiming(claiming) if may_end && !is_wanted => {
                 let outcome = no_claim(claiming, None);
@@ -320,6 +328,7 @@ impl ClaimLifecycle {
         let is_unreachable = response.as_ref().is_err_and(StoreError::is_outage);
         let was_unreachable = std::mem::replace(&mut self.is_unreachable, is_unreachable);
         let may_requeue = self.may_requeue_unused();
+
         match &mut self.state {
             LifecycleState::Claiming(claiming) => match claiming.on_response(request, response, cx)
             {
@@ -345,7 +354,8 @@ impl ClaimLifecycle {
                 Err(_) => None,
             },
             LifecycleState::Held { .. } => {
-                let (claim, session) = (&self.claim, &self.params.session);
+                let claim = &self.claim;
+                let session = &self.params.session;
                 self.stale |= holding::on_response(request, response, claim, session, lease?, cx);
                 None
             }
@@ -420,6 +430,7 @@ impl ClaimLifecycle {
             }));
             return Some(self.finish(TaskOutcome::Finished));
         }
+
         if status.phase == ClaimPhase::Pending && !status.reason.is_empty() && self.is_wanted() {
             self.mark_blocked();
             let attempt = Some(status.attempt);
@@ -429,6 +440,7 @@ impl ClaimLifecycle {
                 self.actions.push(Action::Recreate);
             }
         }
+
         match status.phase {
             ClaimPhase::Pending if claim.is_ending() => {
                 let message = "the claim was released by another process";
@@ -494,6 +506,7 @@ impl ClaimLifecycle {
         if gave_up || self.intent != Intent::Keep {
             return Some(self.abandon(lease.predecessor_may_hold(cx.now), Some(lease), cx));
         }
+
         let continues = self.params.plan.on_loss == OnLoss::Continue;
         let state = lease.state(cx.now);
         let may_requeue = if handed_over {
@@ -523,6 +536,7 @@ impl ClaimLifecycle {
             }
             _ => {}
         }
+
         if !self.may_send(cx) {
             return None;
         }
@@ -583,6 +597,7 @@ impl ClaimLifecycle {
         if is_missing(&status.reason) {
             self.actions.push(Action::LimitsMissing);
         }
+
         let request = self.params.plan.summary.clone();
         let reason = status.reason.clone();
         let detail = advice::for_claims(&status.message).to_owned();
@@ -601,6 +616,7 @@ impl ClaimLifecycle {
                  acquired: {detail}"
             ))),
         });
+
         if matches!(status.phase, ClaimPhase::TimedOut | ClaimPhase::Denied) {
             // The response to an in-flight read must not be mistaken for that of the deletion.
             self.in_flight = None;
@@ -640,7 +656,9 @@ impl ClaimLifecycle {
         if !is_ours || self.intent != Intent::Release {
             return self.finish(TaskOutcome::Finished);
         }
-        let (claim, sequence) = (self.claim.at(), self.sequence(lease));
+
+        let claim = self.claim.at();
+        let sequence = self.sequence(lease);
         let releasing = if *loss == Loss::Expired && self.is_pod_bound() {
             Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now)
         } else {
@@ -655,6 +673,7 @@ impl ClaimLifecycle {
     fn release(&mut self, lease: Option<&ClaimLease>, cx: &EventContext) -> LifecycleState {
         // Do not wait for an in-flight read or renewal.
         self.in_flight = None;
+
         let pod = self.is_pod_bound();
         let sequence = self.sequence(lease);
         let lease = lease.map(ClaimLease::duration).unwrap_or_default();

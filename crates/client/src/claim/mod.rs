@@ -6,6 +6,7 @@
 //! | `lifecycle` | the state machine |
 //! | `claiming`, `holding`, `releasing` | per-state logic |
 //! | `events` | the state machine's events, actions and requests |
+//! | `context` | samples the clock, jitter and watch health for each event |
 //! | `next_step` | whether the task finishes or queues again once its claim has ended |
 //! | `task` | executes the decisions of both |
 //! | `store_calls` | maps requests to store calls |
@@ -29,6 +30,7 @@
 mod begin;
 mod caller;
 mod claiming;
+mod context;
 mod deadline;
 mod diagnosis;
 mod events;
@@ -64,11 +66,12 @@ pub(crate) use begin::{
 };
 pub(crate) use caller::Caller;
 use claiming::{AcquireParams, Claimed};
+use context::event_context;
 pub(crate) use deadline::{REPORT_TIMEOUT, WaitMode};
 pub(crate) use in_process::begin_in_process;
 use lifecycle::ClaimLifecycle;
 pub use slots::Slots;
-use task::{Task, event_context};
+use task::Task;
 
 /// Poll interval while waiting for the command of a previous `sluice run` to exit.
 const GUARDIAN_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -108,6 +111,7 @@ async fn run_dedicated(
         caller.timed_out();
         return hold.finish(Ok(()));
     }
+
     // Boxed, so that an acquisition that is only queued needs little memory.
     Box::pin(run_admitted(task_guard, hold, caller, permit)).await;
 }
@@ -118,8 +122,11 @@ fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
     let is_exempt = !plan.needs_permit
         || store.direct().is_some()
         || engine.has_bug(SeededBug::UnboundedPendingClaims);
-    let admission = &engine.admission;
-    (!is_exempt).then(|| admission.enqueue(plan, engine.clock()))
+    if is_exempt {
+        return None;
+    }
+
+    Some(engine.admission.enqueue(plan, engine.clock()))
 }
 
 /// Checks that the client is below its claim limit. For a pod-bound claim, also locks a name that
@@ -132,9 +139,13 @@ fn reserve_name(
     if engine.claim_count() >= CLAIMS_MAX {
         return Err(format!("this client already has {CLAIMS_MAX} claims"));
     }
-    let Some(pod) = plan.pod.as_ref().filter(|_| plan.id.is_none()) else {
+    if plan.id.is_some() {
+        return Ok(None);
+    }
+    let Some(pod) = &plan.pod else {
         return Ok(None);
     };
+
     let name_lock = engine
         .claim_names
         .take_numbered(&pod.claim_name(&plan.spec));
@@ -162,6 +173,7 @@ async fn run_admitted(
             return hold.finish(Ok(()));
         }
     };
+
     let ready = async {
         let registered = task_guard.register(hold.name(), &hold, Some(&plan)).await;
         while name_lock.as_ref().is_some_and(NameLock::is_guarded) {
@@ -172,6 +184,7 @@ async fn run_admitted(
     let Some((registration, previous)) = registered(&mut caller, &hold, ready).await else {
         return;
     };
+
     if caller.on_creating() && !engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
         // The controller would report slots as held that this client has already released.
         let releases = engine.releases_for(&plan);
@@ -181,12 +194,14 @@ async fn run_admitted(
             return hold.finish(Ok(()));
         }
     }
+
     let mut acquire_params = acquire_params(&engine, &hold, &plan);
     acquire_params.previous = previous;
     if !engine.has_bug(SeededBug::TakeoverCannotFinish) {
         acquire_params.timeout = caller.timeout();
         acquire_params.unfinished = engine.unfinished_takeover(hold.name());
     }
+
     let limits = plan.template.iter().flat_map(|(keys, _)| keys);
     let limits = limits.filter(|key| !engine.knows_limit(key)).cloned();
     let lifecycle = ClaimLifecycle::new(acquire_params, limits.collect());
@@ -206,18 +221,21 @@ async fn run_in_process(
     let engine = Arc::clone(task_guard.engine());
     let mut caller = Caller::new(&engine, &hold, attempt, reply);
     let plan = Arc::clone(caller.plan());
+
     // The name is unique, and the watch reports the claim only once it is detached from its inline
     // guard below.
     let (registration, _) = match task_guard.register(hold.name(), &hold, Some(&plan)).await {
         Ok(registered) => registered,
         Err(detail) => return conflict(&mut caller, &hold, detail),
     };
+
     let store = engine.store().direct();
     let Some(claim) = store.and_then(|store| store.let_go(&id)) else {
         let gone = format!("{}: the claim was deleted while waiting", plan.summary);
         caller.fail(AcquireError::Unavailable(gone));
         return hold.finish(Ok(()));
     };
+
     let claimed = Claimed {
         claim: Arc::new(claim),
         origin: Origin::Created { first_sent },
@@ -251,11 +269,13 @@ pub(crate) async fn resume(
         hooks: Hooks::default(),
     };
     let mut caller = Caller::new(&engine, &hold, attempt, reply);
+
     // Pass no plan: a resumed claim has no request to compare with an earlier one.
     let ready = task_guard.register(hold.name(), &hold, None);
     let Some((registration, _)) = registered(&mut caller, &hold, ready).await else {
         return;
     };
+
     let mut acquire_params = acquire_params(&engine, &hold, caller.plan());
     acquire_params.detached = Some((claim, pod.as_ref().map(Pod::reference)));
     let lifecycle = ClaimLifecycle::new(acquire_params, Vec::new());

@@ -10,9 +10,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use super::context::event_context;
 use super::releasing::Releasing;
 use super::store_calls;
-use super::task::event_context;
 use crate::data::{Backoff, Plan};
 use crate::engine::Engine;
 use crate::hold::RenewalSequence;
@@ -30,7 +30,9 @@ pub(crate) fn reap(engine: &Arc<Engine>, name: &str) {
     if !engine.add_orphan(name) {
         return;
     }
-    let (task, name) = (Arc::clone(engine), name.to_owned());
+
+    let task = Arc::clone(engine);
+    let name = name.to_owned();
     engine.spawn(async move {
         // The guard unregisters the name even if this task panics or its runtime shuts down.
         let registration = OrphanRegistration { engine: task, name };
@@ -67,10 +69,12 @@ pub(super) fn release(
     at: ClaimAt,
     last: i64,
 ) -> impl Future<Output = ()> + use<> {
-    let (weak, name) = (Arc::downgrade(engine), at.name.clone());
+    let weak = Arc::downgrade(engine);
+    let name = at.name.clone();
     let sequence = RenewalSequence::new(last);
     let mut releasing =
         Releasing::until_confirmed(at, sequence, false, Duration::ZERO, engine.now());
+
     async move {
         while let Some(engine) = weak.upgrade() {
             let response =
@@ -82,6 +86,7 @@ pub(super) fn release(
                 None if !engine.is_closed() => drop(engine),
                 _ => return,
             }
+
             tokio::time::sleep(
                 releasing
                     .due_in(cx.now)
@@ -110,6 +115,7 @@ impl Drop for OrphanRegistration {
 async fn search(engine: &Arc<Engine>, name: &str) {
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+
     // A later acquisition with the same ID owns the claim.
     while engine.update_sender(name).is_none() {
         let timed_out = Instant::now() >= deadline;

@@ -76,6 +76,7 @@ async fn scan(
         {
             continue;
         }
+
         let identity = (claim.uid.clone(), claim.spec.session.clone());
         if before.contains(&identity) {
             release(engine, &claim).await?;
@@ -97,6 +98,7 @@ async fn release(engine: &Engine, claim: &ClaimVersion) -> Result<(), StoreError
         );
         return Err(StoreError::Unknown(why));
     }
+
     // The server rejects the release if the claim has been taken over since it was listed.
     match engine.store().release(&claim.at()).await {
         Ok(_) => {

@@ -27,6 +27,7 @@ pub(super) fn spawn_reaper(engine: &Arc<Engine>) {
     if engine.dead_reaper_running.swap(true, Ordering::AcqRel) {
         return;
     }
+
     let weak = Arc::downgrade(engine);
     engine.spawn(async move {
         loop {
@@ -36,12 +37,14 @@ pub(super) fn spawn_reaper(engine: &Arc<Engine>) {
             for dead in idle_claims_file::dead_sessions(&address) {
                 release(&engine, dead).await;
             }
+
             // An acquisition that starts between the two checks finds the flag cleared and spawns a
             // new task.
             engine.dead_reaper_running.store(false, Ordering::Release);
             if !engine.has_waiting() || engine.dead_reaper_running.swap(true, Ordering::AcqRel) {
                 return;
             }
+
             drop(engine);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -60,6 +63,7 @@ async fn release(engine: &Engine, dead: DeadSession) {
         if found.uid != *uid || found.spec.session != dead.session || found.is_ending() {
             continue;
         }
+
         match store.release(&found.at()).await {
             Ok(_) => {
                 debug!(target: "sluice::client", claim = name, "released an idle claim left by a dead process");
@@ -68,5 +72,6 @@ async fn release(engine: &Engine, dead: DeadSession) {
             Err(_) => return,
         }
     }
+
     dead.delete();
 }

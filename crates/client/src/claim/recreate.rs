@@ -11,7 +11,8 @@ use crate::store::{Retry, Store, StoreError};
 
 /// Creates the missing objects in the background. If that fails, the request keeps waiting.
 pub(super) fn spawn(engine: &Engine, plan: &Arc<Plan>) {
-    let (store, plan) = (Arc::clone(engine.store()), Arc::clone(plan));
+    let store = Arc::clone(engine.store());
+    let plan = Arc::clone(plan);
     engine.spawn(async move {
         if let Err(error) = create(store.as_ref(), &plan).await {
             warn!(
@@ -34,6 +35,7 @@ pub(super) async fn create(store: &dyn Store, plan: &Plan) -> Result<(), String>
             }
         }
     }
+
     for lock in &plan.on_demand {
         lock.create(store).await.map_err(|it| it.to_string())?;
     }

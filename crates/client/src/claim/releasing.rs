@@ -91,6 +91,7 @@ impl Releasing {
         if outlasts_outage && response.as_ref().is_err_and(StoreError::is_outage) {
             self.budget.0 = cx.now;
         }
+
         let message = match (self.rejection.take(), response) {
             (None, Ok(_) | Err(StoreError::NotFound(_)))
             | (Some(_), Ok(StoreResponse::Missing)) => {
@@ -117,6 +118,7 @@ impl Releasing {
                 return None;
             }
         };
+
         let (since, budget) = self.budget;
         if cx.now.at_most_since(since) >= budget {
             return Some(Err(message));

@@ -317,6 +317,7 @@ impl Slots {
                 loss,
             });
         }
+
         drop(self);
         hold.finished().await
     }
@@ -351,6 +352,7 @@ impl Slots {
             tracing::warn!(target: "sluice::client", "on_loss does not apply to a resumed \
                  claim; use a longer lease instead");
         }
+
         held.engine.mark_untouchable(&held.hold.uid());
         held.hold.set_intent(Intent::Detach);
         Ok(ClaimRef {
@@ -378,7 +380,8 @@ impl Slots {
 impl Drop for Slots {
     fn drop(&mut self) {
         if let Some(held) = &self.held {
-            let (engine, hold) = (&held.engine, &held.hold);
+            let engine = &held.engine;
+            let hold = &held.hold;
             if engine.idle_claims.is_enabled() && hold.holds_alone() {
                 // The process may exit before the release is sent.
                 engine.idle_claims.add(&hold.uid(), hold.name());

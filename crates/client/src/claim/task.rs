@@ -9,7 +9,8 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::caller::{Caller, GiveUpReason};
-use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
+use super::context::event_context;
+use super::events::{Action, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::lifecycle::{ClaimLifecycle, is_take};
 use super::next_step::{ClaimEnd, Demand, NextStep, must_retain_name, next_step};
 use super::requeue::{self, Stage};
@@ -42,15 +43,6 @@ pub(super) struct Task {
     /// Set once the work has started, if it continues after a loss.
     stage: Option<Stage>,
     _task_guard: TaskCountGuard,
-}
-
-/// Returns the current time and watch health, as input for the state machine.
-pub(super) fn event_context(engine: &Engine) -> EventContext {
-    EventContext {
-        now: engine.now(),
-        jitter: fastrand::f64(),
-        watch_healthy: engine.watch.is_healthy(),
-    }
 }
 
 impl Task {
@@ -112,6 +104,7 @@ impl Task {
         if self.caller.is_waiting() {
             return Demand::WaitingCaller;
         }
+
         let is_running = self.hold.intent() == Intent::Keep && self.hold.loss().is_none();
         if self.stage.is_some() && is_running {
             Demand::RunningWork
@@ -126,6 +119,7 @@ impl Task {
         let Some(permit) = &self.permit else {
             return true;
         };
+
         permit.requeue();
         self.caller.wait_for(permit.admitted()).await.is_some()
     }
@@ -193,6 +187,7 @@ impl Task {
             (Stage::Overdue, Some(false)) => stage.enter(Stage::Counted, self.caller.plan()),
             _ => {}
         }
+
         self.hold.check_max_hold()
     }
 
@@ -230,10 +225,15 @@ impl Task {
                     action => self.perform(action),
                 }
             }
+
             let max_hold = self.check_continuation();
             let next_wakeup = next_wakeup.into_iter().chain(max_hold).min();
             let wants_updates = self.lifecycle.wants_updates();
-            let preemptible = self.permit.as_ref().filter(|_| self.lifecycle.is_pending());
+            let preemptible = if self.lifecycle.is_pending() {
+                self.permit.as_ref()
+            } else {
+                None
+            };
             event = tokio::select! {
                 biased;
                 why = self.caller.gives_up() => match why {
@@ -323,6 +323,7 @@ impl Task {
         self.permit = None;
         self.set_blocked(false);
         warn_if_lease_is_lowered(claim);
+
         let uses = claim.status.uses.and_then(|uses| u32::try_from(uses).ok());
         let tokens = tokens(claim);
         debug!(target: "sluice::client", claim = claim.name, ?tokens, "granted");
@@ -340,11 +341,13 @@ impl Task {
             transit: self.transit_time(claim),
         };
         self.hold.grant(|it| *it = grant);
+
         let plan = Arc::clone(self.caller.plan());
         if let Some(stage) = &mut self.stage {
             self.engine.idle_claims.remove(&claim.uid);
             return stage.enter(Stage::Counted, &plan);
         }
+
         if plan.on_loss == OnLoss::Continue && !takes {
             if let Some(error) = requeue::reject_names(claim, &plan) {
                 self.caller.fail(error);
@@ -355,6 +358,7 @@ impl Task {
                 .continue_on_loss(max_hold.map(|it| Duration::from_secs(it.into())));
             self.stage = Some(Stage::Counted);
         }
+
         // A pooled claim emits an event for each use instead.
         if !self.hold.is_pooled() {
             // The claim is in use from now on.
@@ -364,6 +368,7 @@ impl Task {
             // Slots taken from a rate limit have no `Released` event.
             self.hold.set_acquired_event(if takes { 0 } else { event });
         }
+
         if !self.caller.succeed() || takes {
             // The caller is gone, or has nothing to hold.
             self.hold.set_intent(Intent::Release);
@@ -375,6 +380,7 @@ impl Task {
         if !is_take(claim) || self.engine.has_bug(SeededBug::TransitTimeIgnored) {
             return Duration::ZERO;
         }
+
         let delay = transit::delay(
             claim,
             self.engine.store().server_time(),
@@ -394,6 +400,7 @@ impl Task {
 
     fn lost(&mut self, loss: Loss) {
         self.hold.lose(loss.clone());
+
         let follows = self.hold.acquired_event();
         if follows == 0 {
             let why = format!(
@@ -404,6 +411,7 @@ impl Task {
         } else {
             self.emit_lost(loss.clone(), follows);
         }
+
         let claim = self.hold.name().to_owned();
         self.hold.finish(Err(ReleaseError::Lost { claim, loss }));
     }
@@ -411,8 +419,10 @@ impl Task {
     /// Finishes the task. No further requests are sent.
     fn finish(mut self, outcome: TaskOutcome) {
         let claim = self.hold.name().to_owned();
-        let (uid, held) = (self.hold.uid(), self.hold.held_for());
+        let uid = self.hold.uid();
+        let held = self.hold.held_for();
         let follows = self.hold.acquired_event();
+
         let result = match outcome {
             TaskOutcome::NoClaim {
                 error,
@@ -439,14 +449,7 @@ impl Task {
                 Ok(())
             }
             TaskOutcome::Detached => {
-                debug!(target: "sluice::client", claim, "leaving the claim to expire");
-                self.engine.idle_claims.remove(&uid);
-                self.engine.mark_untouchable(&uid);
-                let wait = self.hold.lease(|lease, now| lease.predecessor_wait(now));
-                if let Some((seq, since)) = wait.flatten() {
-                    let takeover = UnfinishedTakeover { uid, seq, since };
-                    self.engine.record_unfinished_takeover(&claim, takeover);
-                }
+                self.leave_to_expire(&claim, uid);
                 Ok(())
             }
             TaskOutcome::Yielded => {
@@ -481,6 +484,19 @@ impl Task {
         }
     }
 
+    /// Gives up a claim without releasing it, and records any wait for its previous holder.
+    fn leave_to_expire(&self, claim: &str, uid: String) {
+        debug!(target: "sluice::client", claim, "leaving the claim to expire");
+        self.engine.idle_claims.remove(&uid);
+        self.engine.mark_untouchable(&uid);
+
+        let wait = self.hold.lease(|lease, now| lease.predecessor_wait(now));
+        if let Some((seq, since)) = wait.flatten() {
+            let takeover = UnfinishedTakeover { uid, seq, since };
+            self.engine.record_unfinished_takeover(claim, takeover);
+        }
+    }
+
     fn emit_lost(&self, loss: Loss, follows: u64) {
         self.emit(EventKind::Lost {
             loss,
@@ -491,7 +507,8 @@ impl Task {
 
     /// Emits an event and returns its ID.
     fn emit(&self, kind: EventKind) -> u64 {
-        let (name, uid) = (self.hold.name(), self.hold.uid());
+        let name = self.hold.name();
+        let uid = self.hold.uid();
         let description = &self.caller.plan().summary;
         self.engine
             .events()
@@ -510,11 +527,14 @@ impl Task {
             };
             return std::future::ready(taken).boxed();
         }
+
         let deletes_own = request == StoreCall::Delete(self.hold.uid());
         if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
             return std::future::ready(Ok(StoreResponse::Done)).boxed();
         }
-        let (engine, plan) = (Arc::clone(&self.engine), Arc::clone(self.caller.plan()));
+
+        let engine = Arc::clone(&self.engine);
+        let plan = Arc::clone(self.caller.plan());
         let name = self.hold.name().to_owned();
         async move { store_calls::send(&engine, &name, &plan, request).await }.boxed()
     }
@@ -523,11 +543,10 @@ impl Task {
 /// Warns, once per process, that a limit allows only a shorter lease than the claim requested.
 fn warn_if_lease_is_lowered(claim: &ClaimVersion) {
     static WARNED: Once = Once::new();
-    let (requested, granted) = (
-        claim.spec.lease_duration_seconds,
-        claim.status.lease_duration_seconds,
-    );
-    if let Some((requested, granted)) = requested.zip(granted).filter(|(it, granted)| granted < it)
+
+    if let Some(requested) = claim.spec.lease_duration_seconds
+        && let Some(granted) = claim.status.lease_duration_seconds
+        && granted < requested
     {
         WARNED.call_once(|| {
             warn!(
@@ -550,6 +569,7 @@ fn tokens(claim: &ClaimVersion) -> Vec<Token> {
             .saturating_sub(1),
         _ => 0,
     };
+
     let mut tokens: Vec<Token> = claim.status.grants.iter().map(Token::from).collect();
     for token in &mut tokens {
         token.token = token.token.saturating_sub(later.max(0));

@@ -15,8 +15,11 @@ pub(super) fn start_watch(engine: &Arc<Engine>) {
     if !engine.watch.start() {
         return;
     }
-    let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
-    let (session, mut closed) = (engine.session().to_owned(), engine.closing());
+
+    let weak = Arc::downgrade(engine);
+    let store = Arc::clone(engine.store());
+    let session = engine.session().to_owned();
+    let mut closed = engine.closing();
     let status = Arc::clone(&engine.watch);
     engine.spawn(async move {
         // The thread may outlive the engine, so stop explicitly.
@@ -42,6 +45,7 @@ pub(super) fn start_watch(engine: &Arc<Engine>) {
                 }
             }
         };
+
         tokio::select! {
             biased;
             () = is_gone => {}
@@ -93,5 +97,6 @@ fn on_version(engine: &Arc<Engine>, version: ClaimVersion) {
         });
         return;
     }
+
     orphans::reap_if_stray(engine, &version);
 }

@@ -1,0 +1,13 @@
+//! Samples the inputs that the sans-I/O state machine cannot read itself.
+
+use super::events::EventContext;
+use crate::engine::Engine;
+
+/// Returns the current time and watch health, as input for the state machine.
+pub(super) fn event_context(engine: &Engine) -> EventContext {
+    EventContext {
+        now: engine.now(),
+        jitter: fastrand::f64(),
+        watch_healthy: engine.watch.is_healthy(),
+    }
+}
