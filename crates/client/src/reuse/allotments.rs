@@ -116,6 +116,7 @@ impl<U> Allotment<U> {
         if now.at_least_since(self.samples[1].0) >= QUANTUM {
             self.samples = [self.samples[1], (now, refill_time)];
         }
+
         let (since, before) = self.samples[0];
         refill_time.saturating_sub(before) * 4 < now.at_least_since(since) * 3
     }
@@ -137,7 +138,8 @@ impl<U> Allotments<U> {
         now: Stamp,
         usable: impl Fn(&U) -> bool,
     ) -> TakeOutcome {
-        let (mut needs_claim, mut has_queue) = (false, false);
+        let mut needs_claim = false;
+        let mut has_queue = false;
         for (limit, _) in &take.slots {
             let Some(pool) = self.pools.get_mut(limit) else {
                 self.add_pool(limit, now);
@@ -148,6 +150,7 @@ impl<U> Allotments<U> {
             has_queue |= pool.waiting > 0;
             pool.last_used = now;
         }
+
         match (needs_claim, has_queue) {
             (true, _) => TakeOutcome::NeedsClaim,
             (false, true) => TakeOutcome::Wait(Vec::new()),
@@ -171,7 +174,8 @@ impl<U> Allotments<U> {
         now: Stamp,
         usable: impl Fn(&U) -> bool,
     ) -> TakeOutcome {
-        let (mut debits, mut shortages) = (Vec::new(), Vec::new());
+        let mut debits = Vec::new();
+        let mut shortages = Vec::new();
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
             let Some(pool) = self.pools.get_mut(limit) else {
                 return TakeOutcome::NeedsClaim;
@@ -188,6 +192,7 @@ impl<U> Allotments<U> {
         if !shortages.is_empty() {
             return TakeOutcome::Wait(shortages);
         }
+
         for ((limit, slots), selected) in take.slots.iter().zip(debits) {
             if let Some(pool) = self.pools.get_mut(limit) {
                 pool.debit(*slots, &selected, now);
@@ -220,10 +225,13 @@ impl<U> Allotments<U> {
         let Some(pool) = self.pools.get_mut(limit) else {
             return false;
         };
+
         let orders = !pool.ordered.contains(&priority)
             && pool.ordered.len() < ORDERS_MAX
             && pool.allotments.len() < ALLOTMENTS_MAX;
-        pool.ordered.extend(orders.then_some(priority));
+        if orders {
+            pool.ordered.push(priority);
+        }
         orders
     }
 
@@ -246,7 +254,7 @@ impl<U> Allotments<U> {
     /// Records that no allotment can serve takes of this size.
     pub(super) fn mark_too_large(&mut self, limit: &str, slots: u32) {
         if let Some(pool) = self.pools.get_mut(limit) {
-            pool.too_large = pool.too_large.into_iter().chain([slots]).min();
+            pool.too_large = Some(pool.too_large.map_or(slots, |least| least.min(slots)));
         }
     }
 
@@ -275,6 +283,7 @@ impl<U> Allotments<U> {
                 }
             });
             removed.extend(unwanted.map(|allotment| allotment.claim));
+
             if pool.allotments.is_empty() && all_underused {
                 pool.suspended_at = Some(now);
             }
@@ -335,7 +344,8 @@ impl<U> AllotmentPool<U> {
         now: Stamp,
         usable: impl Fn(&U) -> bool,
     ) -> Result<Vec<usize>, Option<Duration>> {
-        let (mut selected, mut missing) = (Vec::new(), slots);
+        let mut selected = Vec::new();
+        let mut missing = slots;
         for (index, allotment) in self.allotments.iter_mut().enumerate() {
             if usable(&allotment.claim) {
                 selected.push(index);
@@ -345,6 +355,7 @@ impl<U> AllotmentPool<U> {
                 return Ok(selected);
             }
         }
+
         let allotments = selected
             .iter()
             .filter_map(|index| self.allotments.get(*index));
@@ -353,6 +364,7 @@ impl<U> AllotmentPool<U> {
         if capacity < slots {
             return Err(None);
         }
+
         // Before the missing slots are free, some allotment has refilled its proportional share of
         // them.
         let wait = buckets.filter_map(|bucket| {

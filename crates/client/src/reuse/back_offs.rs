@@ -31,6 +31,7 @@ impl BackOffs {
         if self.0.len() >= LIMITS_MAX && !self.0.contains_key(limit) {
             return Extended::TooManyLimits;
         }
+
         let time = time.max(self.left(limit, now));
         match self.0.insert(limit.to_owned(), (now, time)) {
             Some(_) => Extended::Existing,
@@ -52,11 +53,12 @@ impl BackOffs {
 
     /// Removes the back-off of a limit if it is over. Otherwise returns its remaining time.
     pub(crate) fn remove_if_over(&mut self, limit: &str, now: Stamp) -> Option<Duration> {
-        let left = Some(self.left(limit, now)).filter(|it| !it.is_zero());
-        if left.is_none() {
+        let left = self.left(limit, now);
+        if left.is_zero() {
             self.0.remove(limit);
+            return None;
         }
-        left
+        Some(left)
     }
 }
 

@@ -51,6 +51,7 @@ pub(super) fn allotment_size(limit_slots: u32, decay: Decay, take: u32) -> Optio
     if refill.checked_div(seconds)? < MIN_RATE {
         return None;
     }
+
     let slots = u64::from(limit_slots);
     let timed = u64::from(take)
         .saturating_mul(slots * seconds)
@@ -60,6 +61,7 @@ pub(super) fn allotment_size(limit_slots: u32, decay: Decay, take: u32) -> Optio
         .max(timed.min(limit_slots / MIN_TIMED_ALLOTMENTS))
         .max(take)
         .max(1);
+
     (minimum..=limit_slots / MIN_ALLOTMENTS).find(|size| {
         let exact = u64::from(*size) * refill;
         exact % slots * ROUNDING_LOSS_MAX <= exact
@@ -92,6 +94,7 @@ impl Bucket {
             self.used = used;
             self.since = now;
         }
+
         let used = u32::try_from(used.div_ceil(self.units_per_slot)).unwrap_or(u32::MAX);
         self.slots.saturating_sub(used)
     }
@@ -120,8 +123,11 @@ impl Bucket {
             .div_ceil(self.units_per_slot)
             .saturating_sub(slots.into());
         let units = used.saturating_sub(target * self.units_per_slot);
-        let refills = units > 0 && self.refill > 0;
-        let nanos = refills.then(|| units.div_ceil(self.refill.into()))?;
+        if units == 0 || self.refill == 0 {
+            return None;
+        }
+
+        let nanos = units.div_ceil(self.refill.into());
         u64::try_from(nanos).ok().map(Duration::from_nanos)
     }
 

@@ -142,6 +142,7 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
             }
             self.pools.insert(pool.to_owned(), ClaimPool::new(scope()));
         }
+
         let Some(pool) = self.pools.get_mut(pool) else {
             return Checkout::Dedicated;
         };
@@ -153,6 +154,7 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         if !is_hot || is_single_use {
             return Checkout::Dedicated;
         }
+
         while pool.waiting.is_empty()
             && let Some((claim, _)) = pool.idle.pop()
         {
@@ -209,11 +211,13 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         if missing == 0 {
             return None;
         }
+
         let contended_at = pool.contended_at;
         let is_contended =
             contended_at.is_some_and(|since| now.at_most_since(since) < CONTENDED_FOR);
         let copies = if is_contended { 1 } else { missing };
         let plan = pool.plan.clone()?;
+
         self.tickets = self.tickets.wrapping_add(1);
         let id = self.tickets;
         pool.orders.insert(id, copies);
@@ -258,6 +262,7 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
             return Vec::new();
         };
         pool.orders.remove(&order);
+
         let earlier = pool.waiting.partition_point(|it| it.ticket < order);
         let count = if is_final { earlier.max(1) } else { 1 };
         let failed = pool.waiting.drain(..count.min(pool.waiting.len()));
@@ -286,11 +291,13 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         reusable: bool,
         now: Stamp,
     ) -> Checkin<U, W> {
-        let own = self.pools.get_mut(pool).filter(|_| reusable);
-        match own.and_then(|pool| pool.waiting.pop_front()) {
-            Some(waiter) => Checkin::Next(waiter.caller, claim),
-            None => self.check_in(pool, claim, reusable, now),
+        if reusable
+            && let Some(own) = self.pools.get_mut(pool)
+            && let Some(waiter) = own.waiting.pop_front()
+        {
+            return Checkin::Next(waiter.caller, claim);
         }
+        self.check_in(pool, claim, reusable, now)
     }
 
     /// Checks in a copy after use. `reusable` means that it may be used again.
@@ -308,6 +315,7 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         if reusable && let Some(waiter) = pool.waiting.pop_front() {
             return Checkin::Next(waiter.caller, claim);
         }
+
         pool.lent = pool.lent.saturating_sub(1);
         if !reusable {
             return Checkin::Release(claim);
@@ -338,6 +346,7 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
             return Vec::new();
         };
         pool.is_stalled = true;
+
         let names = pool.scope.names.clone();
         let others = self.pools.iter_mut().filter(|(other, _)| *other != name);
         let competing = others.filter(|(_, other)| !other.scope.names.is_disjoint(&names));
@@ -411,7 +420,7 @@ impl<U, W, P> ClaimPool<U, W, P> {
     fn is_cold(&self, now: Stamp) -> bool {
         let is_recent = self
             .last_used
-            .is_some_and(|is_recent| now.at_most_since(is_recent) < HOT_WITHIN);
+            .is_some_and(|since| now.at_most_since(since) < HOT_WITHIN);
         let has_any = !self.idle.is_empty() || self.lent > 0 || !self.waiting.is_empty();
         !is_recent && !has_any && self.orders.is_empty()
     }

@@ -52,6 +52,7 @@ impl ReusedClaim {
             copies: AtomicU32::new(copies),
             ignores_recalls,
         });
+
         let indices = (0..copies).filter_map(|index| usize::try_from(index).ok());
         let copy = |index| Self {
             pool: Arc::clone(pool),

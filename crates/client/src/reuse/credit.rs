@@ -67,7 +67,9 @@ impl Credit {
         let elapsed = now.at_most_since(self.since).as_nanos();
         let units = elapsed * u128::from(decay.slots.unsigned_abs()) + self.remainder;
         let slots = u64::try_from(units / period).unwrap_or(u64::MAX);
-        (self.since, self.remainder) = (now, units % period);
+        self.since = now;
+        self.remainder = units % period;
+
         if !std::mem::replace(&mut self.has_rate, true) {
             // The times of the earlier takes and refunds are unknown, so any of them may have refilled.
             self.lower_all(slots);
@@ -76,6 +78,7 @@ impl Credit {
             self.balance = self.balance.saturating_sub(slots.saturating_sub(self.used));
             self.used = self.used.saturating_sub(slots);
         }
+
         let newest = self.groups.iter_mut().rev();
         for group in newest.take_while(|it| it.refundable > self.used) {
             group.refundable = self.used;
@@ -86,12 +89,14 @@ impl Credit {
     pub(super) fn take(&mut self, slots: u64, discount: u64, now: Stamp) {
         self.balance = self.balance.saturating_sub(discount);
         self.used = self.used.saturating_add(slots);
+
         self.groups.pop_back_if(|it| it.unreported == 0);
         self.groups.push_back(Group {
             unreported: 1,
             refundable: self.used,
             last_take: now,
         });
+
         if self.groups.len() > GROUPS_MAX
             && let Some(oldest) = self.groups.pop_front()
             && let Some(next) = self.groups.front_mut()
@@ -107,6 +112,7 @@ impl Credit {
             group.unreported == 0 || now.at_most_since(group.last_take) >= REPORTED_WITHIN
         };
         while self.groups.len() > 1 && self.groups.pop_front_if(|it| is_done(it)).is_some() {}
+
         let Some(oldest) = self.groups.front_mut() else {
             return unused;
         };

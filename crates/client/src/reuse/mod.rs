@@ -126,6 +126,7 @@ impl ReuseCache {
         let Some(pool) = plan.pool.as_deref() else {
             return Checkout::Dedicated;
         };
+
         let scope = || {
             let wanted = plan.wanted().into_iter();
             PoolScope {
@@ -151,6 +152,7 @@ impl ReuseCache {
                 return Err(error);
             }
         }
+
         let slots = Slots::new(hold, Arc::clone(&self.engine));
         Ok(PendingAcquire::ready(slots))
     }
@@ -167,12 +169,14 @@ impl ReuseCache {
         if !self.engine.has_bug(SeededBug::UseNotRecorded) {
             self.engine.idle_claims.begin_use(copy.uid());
         }
+
         let claim = Arc::clone(copy.hold());
         let events = Arc::clone(self.engine.events());
         let event = events.emit(claim.name(), Some(copy.uid()), &description, || {
             EventKind::Acquired { waited }
         });
         hold.set_acquired_event(event);
+
         let inline = InlineGuard {
             backing: BackingClaim::Claim {
                 uses_left: copy.use_once(),
@@ -214,12 +218,14 @@ impl ReuseCache {
                 let ignores_recalls = self.engine.has_bug(SeededBug::PausedNameReused)
                     && !hold.slot_names().is_empty();
                 let copies = ReusedClaim::split(pool, hold, slots, ignores_recalls);
+
                 let mut pools = self.pools();
                 pools.on_granted(pool, order, copies.len(), self.engine.now());
                 if uses == 1 {
                     pools.mark_single_use(pool, self.engine.now());
                 }
                 drop(pools);
+
                 let is_new = !self.engine.has_bug(SeededBug::GrantReleasedUnused);
                 for copy in copies {
                     self.check_in(copy, is_new);
@@ -235,6 +241,7 @@ impl ReuseCache {
                 }
             }
         }
+
         self.order(pool);
     }
 
@@ -255,6 +262,7 @@ impl ReuseCache {
             };
             let reusable = is_usable && !is_closing;
             let hold = Arc::clone(copy.hold());
+
             let check_in = if is_new {
                 ClaimPools::check_in_granted
             } else {
@@ -318,6 +326,7 @@ impl ReuseCache {
             is_surplus
         });
         drop(recalled);
+
         if hold.grant(|it| it.refill.is_some()) {
             self.release_unwanted_allotments();
         }
@@ -338,6 +347,7 @@ impl ReuseCache {
         if idle.is_empty() || is_io_thread() {
             return;
         }
+
         let (done, all_done) = std::sync::mpsc::sync_channel(1);
         self.engine.spawn(async move {
             for hold in idle {
@@ -355,6 +365,7 @@ impl ReuseCache {
         if self.reaper_running.swap(true, Ordering::AcqRel) {
             return;
         }
+
         let cache = Arc::downgrade(self);
         self.engine.spawn(async move {
             loop {
@@ -362,10 +373,12 @@ impl ReuseCache {
                 let Some(cache) = cache.upgrade() else {
                     return;
                 };
+
                 let now = cache.engine.now();
                 cache.release_unwanted_allotments();
                 let expired_allotments = cache.rate_state().allotments.expire(now);
                 drop(expired_allotments);
+
                 let mut pools = cache.pools();
                 let old = pools.expire(now);
                 let is_done = pools.has_no_idle() && cache.rate_state().allotments.is_empty();
@@ -374,6 +387,7 @@ impl ReuseCache {
                 }
                 drop(pools);
                 drop(old);
+
                 if is_done {
                     return;
                 }
@@ -396,6 +410,7 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
         Ok(pending) => pending,
         Err(error) => return cache.fetched(&pool, order.id, Err(error)),
     };
+
     let mut held = std::pin::pin!(pending.held());
     let mut was_too_many = false;
     let mut interval = EVICT_AFTER;
@@ -406,6 +421,7 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
             () = abandoned(&cache, &pool) => return cache.pools().end_order(&pool, order.id),
             () = tokio::time::sleep(interval) => {}
         }
+
         if !cache.engine.has_bug(SeededBug::NoLocalEviction) {
             let evicted = cache.pools().evict_idle(&pool);
             drop(evicted);
@@ -420,6 +436,7 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
             cache.order(&pool);
         }
         interval = ORDER_POLL_INTERVAL;
+
         let mut pools = cache.pools();
         let is_too_many = ordered == 1 && pools.is_surplus(&pool, order.id, cache.engine.now());
         if is_too_many && was_too_many {

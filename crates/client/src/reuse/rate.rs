@@ -119,11 +119,13 @@ impl ReuseCache {
         slots: Vec<(String, u32)>,
     ) -> Result<PendingAcquire, AcquireError> {
         let priority = attempt.plan.spec.priority.unwrap_or(0);
-        let (take, now) = (Take { slots, priority }, self.engine.now());
+        let take = Take { slots, priority };
+        let now = self.engine.now();
         let outcome = self
             .rate_state()
             .allotments
             .try_take(&take, now, AllotmentClaim::is_usable);
+
         match outcome {
             TakeOutcome::Done if self.engine.is_closed() => Err(AcquireError::Closed),
             TakeOutcome::Done => {
@@ -160,6 +162,7 @@ impl ReuseCache {
                     taken = cache.take_queued(&plan, take) => Some(taken),
                     _ = caller.gives_up() => None,
                 };
+
                 match taken {
                     Some(Ok(grant)) => {
                         hold.grant(|it| *it = grant);
@@ -188,10 +191,12 @@ impl ReuseCache {
             debited,
         };
         let _queued = self.enqueue(take, waiter);
+
         if served.await == Ok(true) {
             self.emit_taken(plan, self.engine.now().at_most_since(started));
             return Ok(Grant::default());
         }
+
         let own = begin_dedicated(&self.engine, Attempt::background(Plan::clone(plan), None))?;
         let slots = own.held().await?;
         let grant = slots.hold().map(|hold| hold.grant(std::mem::take));
@@ -202,6 +207,7 @@ impl ReuseCache {
         let mut state = self.rate_state();
         state.allotments.set_waiting(&take, true);
         let ticket = state.queue.push(take, waiter, self.engine.now());
+
         if std::mem::replace(&mut state.is_served, true) {
             self.rates.changed.notify_one();
         } else {
@@ -228,7 +234,9 @@ impl ReuseCache {
     fn serve_once(self: &Arc<Self>) -> Option<Duration> {
         let now = self.engine.now();
         let state = &mut *self.rate_state();
-        let (allotments, queue) = (&mut state.allotments, &mut state.queue);
+        let allotments = &mut state.allotments;
+        let queue = &mut state.queue;
+
         let pass = queue.serve(now, |take| {
             allotments.take(take, now, AllotmentClaim::is_usable)
         });
@@ -237,6 +245,7 @@ impl ReuseCache {
             // A caller that gives up leaves the queue on this thread, so it is still there.
             let _ = waiter.debited.send(is_debited);
         }
+
         let mut next_pass = POLL_INTERVAL;
         for (ticket, shortage) in pass.shortages {
             let wait = shortage.wait.unwrap_or(POLL_INTERVAL);
@@ -246,11 +255,13 @@ impl ReuseCache {
                 && let Some((limit, _)) = take.slots.get(shortage.index)
                 && allotments.order(limit, take.priority)
             {
-                let (plan, take) = (Arc::clone(&waiter.plan), take.clone());
+                let plan = Arc::clone(&waiter.plan);
+                let take = take.clone();
                 let fetch = Arc::clone(self).fetch_allotment(plan, take, shortage.index);
                 self.engine.spawn(fetch);
             }
         }
+
         state.is_served = !queue.is_empty();
         state.is_served.then_some(next_pass)
     }
@@ -260,6 +271,7 @@ impl ReuseCache {
         let Some((limit, _)) = take.slots.get(index) else {
             return;
         };
+
         let sizes = self.read_allotment_sizes(&plan, &take).await;
         let mut allotment = None;
         if let Some(size) = sizes.and_then(|sizes| sizes.get(index).copied()) {
@@ -277,10 +289,12 @@ impl ReuseCache {
                 }
             }
         }
+
         let mut state = self.rate_state();
         state.allotments.ordered(limit, take.priority, allotment);
         let is_served = state.is_served;
         drop(state);
+
         if is_served {
             self.rates.changed.notify_one()
         } else {
@@ -311,6 +325,7 @@ impl ReuseCache {
                 },
             }
         }
+
         (sizes.len() == take.slots.len()).then_some(sizes)
     }
 
@@ -343,6 +358,7 @@ impl ReuseCache {
             1 if obeys_marks => Recall::IfUnderused,
             _ => Recall::None,
         };
+
         let now = self.engine.now();
         // The claims are released outside the lock.
         let unwanted = self.rate_state().allotments.remove_unwanted(now, recall);

@@ -68,6 +68,7 @@ impl<W> TakeQueue<W> {
         self.tickets += 1;
         let ticket = Ticket(Reverse(take.priority), self.tickets);
         self.lines.entry(limits(&take)).or_default().insert(ticket);
+
         let waiter = Waiter {
             take,
             caller,
@@ -92,6 +93,7 @@ impl<W> TakeQueue<W> {
         if line.is_empty() {
             self.lines.remove(&key);
         }
+
         if self.waiters.is_empty() {
             self.starved_since.clear();
         }
@@ -109,7 +111,8 @@ impl<W> TakeQueue<W> {
         now: Stamp,
         mut attempt: impl FnMut(&Take) -> TakeOutcome,
     ) -> Pass<W> {
-        let (mut finished, mut shortages) = (Vec::new(), Vec::new());
+        let mut finished = Vec::new();
+        let mut shortages = Vec::new();
         let mut reserved = BTreeSet::new();
         let heads = self.lines.values().filter_map(BTreeSet::first);
         let mut heads: BTreeSet<Ticket> = heads.copied().collect();
@@ -120,6 +123,7 @@ impl<W> TakeQueue<W> {
             if waiter.take.slots.iter().any(|it| reserved.contains(&it.0)) {
                 continue;
             }
+
             let outcome = attempt(&waiter.take);
             let starved_for = waiter.starved_for(&outcome, &mut self.starved_since, now);
             if let TakeOutcome::Wait(short) = &outcome
@@ -135,6 +139,7 @@ impl<W> TakeQueue<W> {
                 finished.push((take, caller, outcome == TakeOutcome::Done));
             }
         }
+
         Pass {
             finished,
             shortages,
@@ -156,6 +161,7 @@ impl<W> Waiter<W> {
             TakeOutcome::Done => &[],
             TakeOutcome::NeedsClaim => return Duration::ZERO,
         };
+
         let mut longest = Duration::ZERO;
         for (index, (limit, _)) in self.take.slots.iter().enumerate() {
             if shortages.contains(&Shortage { index, wait: None }) {

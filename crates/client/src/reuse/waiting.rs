@@ -41,6 +41,7 @@ impl ReuseCache {
             let ticket = self
                 .pools()
                 .wait(&pool, sender, reusable, self.engine.now());
+
             let caller = Caller::new(&self.engine, &hold, attempt, reply);
             let waiting = Waiting {
                 cache: Arc::clone(self),
@@ -70,6 +71,7 @@ impl Waiting {
                 }
             }
         };
+
         match received {
             Some(Ok(copy)) => return self.complete(copy),
             Some(Err(error)) => self.caller.fail(error),
@@ -97,10 +99,12 @@ impl Waiting {
     }
 
     fn complete(mut self, copy: ReusedClaim) {
-        let (waited, description) = (self.caller.waited(), self.caller.plan().summary.clone());
+        let waited = self.caller.waited();
+        let description = self.caller.plan().summary.clone();
         let task = self.task_guard.disarm();
         self.cache
             .attach(&self.hold, task, copy, description, waited);
+
         if !self.caller.succeed() {
             self.hold.set_intent(Intent::Release);
         }
