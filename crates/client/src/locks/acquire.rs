@@ -34,6 +34,7 @@ impl Locks {
         self.log_in(key_holder.key, timeout).await?;
         let left = || timeout.map(|timeout| self.remaining(started, timeout));
         let retry = || Retry::within(left());
+
         let entry = self.entry(&key_holder.id);
         let Some(mut guard) = self
             .lock_entry(&entry, key_holder, started, timeout)
@@ -54,6 +55,7 @@ impl Locks {
                 return Ok(true);
             }
         }
+
         // Drop a lost guard before requesting the lock again.
         *guard = None;
         loop {
@@ -81,10 +83,10 @@ impl Locks {
                 // notified of the grant.
                 Err(error @ AcquireError::Unavailable(_)) => {
                     *guard = self.join(key_holder, Retry::IMMEDIATE).await.ok().flatten();
-                    return guard
-                        .as_ref()
-                        .map(|_| true)
-                        .ok_or_else(|| key_holder.failed(error));
+                    if guard.is_some() {
+                        return Ok(true);
+                    }
+                    return Err(key_holder.failed(error));
                 }
                 Err(error) => return Err(key_holder.failed(error)),
             }
@@ -103,6 +105,7 @@ impl Locks {
         let Some(timeout) = timeout else {
             return Ok(Some(entry.lock().await));
         };
+
         let mut delay = self.remaining(started, timeout);
         loop {
             let timer = Box::pin(self.client.engine().sleep(delay));
@@ -162,13 +165,15 @@ impl Locks {
         let mut request = self.client.request().no_pod().id(&key_holder.id);
         // The lock manager's callers cannot tell that they hold nothing.
         request = request.if_unavailable(crate::IfUnavailable::Fail);
+
         // The key is final, so `Request::lock` must not parse it again.
         let lock = (key_holder.lock.clone(), LockMode::Exclusive);
         request.draft.locks.push(lock);
         let template = self.template.clone();
         let named = template.map(|it| OnDemandLock::new(key_holder.key).template(it));
-        let is_named = |it: &OnDemandLock| it.key().is_ok_and(|key| key == key_holder.lock);
+        let is_named = |lock: &OnDemandLock| lock.key().is_ok_and(|key| key == key_holder.lock);
         request.draft.on_demand.extend(named.filter(is_named));
+
         request = request.holder(
             key_holder
                 .holder
@@ -204,7 +209,9 @@ impl Locks {
         let Some(template) = &self.template else {
             return Ok(false);
         };
-        let (lock, template) = (key_holder.lock.clone(), template.clone());
+
+        let lock = key_holder.lock.clone();
+        let template = template.clone();
         let named = OnDemandLock::new(key_holder.key).template(template.clone());
         let create = |store: Arc<dyn Store>| async move {
             // A reference has no name to record, and neither has a key that exceeds a name's bounds.
@@ -214,6 +221,7 @@ impl Locks {
                 create_lock(store.as_ref(), &lock, &template, retry).await
             }
         };
+
         let created = self.client.engine().call_store(create).await;
         let created = created.unwrap_or(Err(AcquireError::Closed));
         created.map_err(|error| key_holder.failed(error))?;
@@ -233,6 +241,7 @@ impl Locks {
         if self.client.engine().is_closed() {
             return Err(key_holder.failed(AcquireError::Closed));
         }
+
         let claim = self.shared_claim(key_holder, found.uid);
         let renewing = claim.clone();
         let renewed = self.call_store(retry, |_| async move { renewing.renew().await });

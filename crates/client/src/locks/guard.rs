@@ -94,7 +94,9 @@ impl Locks {
             tenure: Arc::new(Mutex::new(tenure)),
             _stop: stop,
         };
-        let (held, tenure) = (Arc::downgrade(&self.held), Arc::downgrade(&guard.tenure));
+
+        let held = Arc::downgrade(&self.held);
+        let tenure = Arc::downgrade(&guard.tenure);
         let mut closing = self.client.engine().closing();
         self.client.engine().spawn(async move {
             let closed = async move { drop(closing.wait_for(|it| *it).await) };
@@ -105,6 +107,7 @@ impl Locks {
                 () = maintain(&claim, &tenure, closed) => false,
                 () = &mut hold_timer => true,
             };
+
             // No notification is needed, because the caller set the hold timeout.
             if let Some(Tenure::Sole(slots)) = replace(&tenure, Tenure::Over) {
                 let _ = slots.release().await;
@@ -114,11 +117,12 @@ impl Locks {
                 // If this fails, the controller enforces the timeout.
                 let _ = Retry::SHORT.run(|| claim.release()).await;
             }
+
             let entry = held
                 .upgrade()
                 .and_then(|it| locked(&it).get(&claim.name).cloned());
             if let Some(entry) = entry {
-                let is_ours = |it: &mut Guard| Arc::as_ptr(&it.tenure) == tenure.as_ptr();
+                let is_ours = |guard: &mut Guard| Arc::as_ptr(&guard.tenure) == tenure.as_ptr();
                 entry.lock().await.take_if(is_ours);
             }
         });
@@ -130,7 +134,10 @@ impl Locks {
 fn replace(tenure: &Weak<Mutex<Tenure>>, next: Tenure) -> Option<Tenure> {
     let tenure = tenure.upgrade()?;
     let mut tenure = locked(&tenure);
-    (!matches!(*tenure, Tenure::Over)).then(|| std::mem::replace(&mut *tenure, next))
+    if matches!(*tenure, Tenure::Over) {
+        return None;
+    }
+    Some(std::mem::replace(&mut *tenure, next))
 }
 
 /// Returns when this process has lost the lock. Shared renewal also stops when `closed` completes.
@@ -142,6 +149,7 @@ async fn maintain(
     let Some((lease, delay)) = wait_until_shared(claim, tenure).await else {
         return;
     };
+
     let record = |lease| drop(replace(tenure, Tenure::Shared(lease)));
     record(lease);
     tokio::select! {
@@ -167,11 +175,13 @@ async fn wait_until_shared(
     if lost.await != Loss::Adopted {
         return None;
     }
+
     let since = claim.clock.now();
     let (validity, duration) = match &*locked(&*tenure.upgrade()?) {
         Tenure::Sole(slots) => slots.lease()?,
         Tenure::Shared(_) | Tenure::Over => return None,
     };
+
     info!(target: "sluice::client", claim = claim.name, "another process of the holder renewed the lock; both hold it");
     let lease = SharedLease {
         since,

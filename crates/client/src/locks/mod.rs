@@ -177,11 +177,11 @@ impl Locks {
     /// free. If the holder's claim cannot be read, returns `claim NAME`.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
         let held_by = self.held_by(key, Retry::DEFAULT).await?;
-        Ok(held_by.map(|it| {
-            if it.holder.is_empty() {
-                it.who
+        Ok(held_by.map(|held_by| {
+            if held_by.holder.is_empty() {
+                held_by.who
             } else {
-                it.holder
+                held_by.holder
             }
         }))
     }
@@ -278,6 +278,7 @@ impl Locks {
         if engine.has_bug(SeededBug::LockRequestNotRetried) {
             retry = Retry::NEVER;
         }
+
         let response = engine.call_store(|store| async move {
             let attempt = || request.clone()(Arc::clone(&store));
             retry.send(store.as_ref(), attempt).await
@@ -335,6 +336,7 @@ impl LockManager for Locks {
             let guard = entry.try_lock().ok()?;
             guard.as_ref().map(|guard| guard.check().is_ok())
         });
+
         let retry = if own.is_some() {
             Retry::SHORT
         } else {
@@ -355,12 +357,14 @@ impl LockManager for Locks {
         self.log_in(key, timeout).await?;
         let left = timeout.map(|it| self.remaining(started, it));
         let first = self.read_lock(key, Retry::within(left)).await?;
+
         let mut now = first.clone();
         loop {
             let same = now.tokens.iter().any(|token| first.tokens.contains(token));
             if now.held == 0 || !same {
                 return Ok(true);
             }
+
             let remaining = self.remaining(started, timeout.unwrap_or(Duration::MAX));
             if remaining.is_zero() {
                 return Ok(false);

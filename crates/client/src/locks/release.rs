@@ -25,6 +25,7 @@ impl Locks {
         if let Some(Err(loss)) = guard.as_ref().map(Guard::check) {
             return Err(self.not_holder(key_holder, &describe_loss(&loss)).await);
         }
+
         let tokens = match guard.and_then(Guard::into_slots) {
             Some(slots) => self.release_slots(key_holder, slots).await?,
             None => self.release_elsewhere(key_holder).await?,
@@ -49,6 +50,7 @@ impl Locks {
             }) => {}
             Err(error) => return Err(unknown(key_holder.key, error)),
         }
+
         // That release had no effect if another process of the holder has just renewed the claim.
         let released = self.call_store(Retry::DEFAULT, |_| async move { claim.release().await });
         released
@@ -62,6 +64,7 @@ impl Locks {
         let Some(claim) = self.granted(key_holder, Retry::DEFAULT).await? else {
             return Err(self.not_holder(key_holder, "it has no granted claim").await);
         };
+
         let at = claim.at();
         let released = self
             .call_store(
@@ -106,6 +109,7 @@ impl Locks {
         let Some(mut held_by) = found.holders.into_iter().next() else {
             return Ok(None);
         };
+
         let described = self.call_store(retry, |store| async move {
             explain::load_description(store.as_ref(), &mut held_by, Retry::SHORT).await;
             Ok(Some(held_by))
@@ -126,6 +130,7 @@ impl Locks {
                 // Without permission to read the lock, the acknowledged release has to suffice.
                 Ok(_) | Err(_) => return Ok(()),
             }
+
             if self.remaining(started, RELEASE_VISIBLE_TIMEOUT).is_zero() {
                 let key = key_holder.key.to_owned();
                 return Err(LockError::StillHeld { key });
@@ -146,6 +151,7 @@ impl Locks {
             |store| async move { store.read_limit(&wanted).await },
         );
         let (status, _) = read.await.map_err(|error| read_failed(key, error))?;
+
         if status.missing {
             return Ok(Found::default());
         }

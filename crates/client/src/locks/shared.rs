@@ -54,7 +54,10 @@ impl SharedClaim {
             let Some(claim) = self.read().await? else {
                 return Ok(None);
             };
-            let (at, last, since) = (claim.at(), claim.spec.renew.seq, self.clock.now());
+
+            let at = claim.at();
+            let last = claim.spec.renew.seq;
+            let since = self.clock.now();
             let renewal = self
                 .store
                 .renew_after(&at, last, last.saturating_add(1), None);
@@ -85,6 +88,7 @@ impl SharedClaim {
                     .await
                     .ok(),
             };
+
             match renewed {
                 // A late response must not revive an expired lease.
                 _ if remaining(&lease).is_zero() => return "no renewal was acknowledged in time",
