@@ -81,6 +81,7 @@ impl Request {
         if self.client.engine().needs_login() {
             return Acquisition(after_login(self, Self::acquire).boxed());
         }
+
         Acquisition(match self.max_retries {
             _ if self.draft.if_unavailable == IfUnavailable::Proceed => {
                 fail_open::acquire_or_proceed(self, Self::acquire).boxed()
@@ -101,6 +102,7 @@ impl Request {
         if self.client.engine().needs_login() {
             Box::pin(self.client.engine().log_in(self.draft.timeout)).await?;
         }
+
         let acquired = match self.draft.if_unavailable {
             IfUnavailable::Fail => acquire_in_queue(self).await,
             IfUnavailable::Proceed => {
@@ -135,6 +137,7 @@ impl Request {
         F: AsyncFnOnce(&Slots) -> Result<T, E>,
     {
         let slots = self.acquire().await?;
+
         let result = {
             let lost = slots.lost();
             let body = body(&slots);
@@ -144,11 +147,13 @@ impl Request {
                 result = body => result.map_err(RunError::Body),
             }
         };
+
         // A blocking body cannot be cancelled, so check for a loss again after it returns.
         let result = match slots.check() {
             Ok(()) => result,
             Err(loss) => Err(RunError::Lost(loss)),
         };
+
         // A failed release does not change the body's result; the lease expires eventually.
         if let Err(error) = slots.release().await {
             tracing::warn!(target: "sluice::client", %error, "failed to release slots after the body finished");
@@ -179,6 +184,7 @@ impl Client {
     /// ```
     pub async fn resume(&self, claim: ClaimRef) -> Result<Slots, AcquireError> {
         self.engine().log_in(self.defaults().draft.timeout).await?;
+
         let pod = self.pod().cloned();
         let hold = HolderState::new(self.engine().clock(), claim.name.as_str().into());
         let pending = claim::launch(self.engine(), hold, |task_guard, hold, reply| {
@@ -240,6 +246,7 @@ async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, A
                 retries_left -= 1;
             }
         }
+
         let waited = clock.now().at_most_since(started);
         let delay = RETRY_DELAY.mul_f64(0.5 + fastrand::f64());
         clock.sleep(delay.min(timeout.saturating_sub(waited))).await;
@@ -286,6 +293,7 @@ fn start_attempt(
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::ready(Slots::empty()));
     };
+
     let cache = request.client.reuse_cache();
     cache.engine().check_process()?;
     let cancel = request.cancel.as_ref();
@@ -310,6 +318,7 @@ fn start_attempt(
             on_recall: None,
         },
     };
+
     let pending = route(cache, attempt)?;
     if let (Some(tracker), Some(hold)) = (&request.tracker, pending.slots.hold()) {
         tracker.add(hold);
@@ -331,6 +340,7 @@ fn route(cache: &Arc<ReuseCache>, mut attempt: Attempt) -> Result<PendingAcquire
     if let Some(takes) = attempt.plan.takes() {
         return cache.begin_take(attempt, takes);
     }
+
     attempt.plan.name_pool();
     match cache.check_out(&attempt.plan) {
         Checkout::Claim(pooled) => cache.lend(pooled, attempt.plan.summary),

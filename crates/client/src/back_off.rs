@@ -52,6 +52,7 @@ impl Client {
         if let Err(error) = self.engine().check_process() {
             return warn!(target: "sluice::client", "back_off: {error}");
         }
+
         for key in keys.keys() {
             if let Err(why) = self.start_back_off(&key, time.min(BACK_OFF_MAX)) {
                 warn!(target: "sluice::client", "back_off: failed to suspend limit {}: {why}", quoted(&key));
@@ -62,6 +63,7 @@ impl Client {
     fn start_back_off(&self, key: &str, time: Duration) -> Result<(), String> {
         let key = parse_key(key).map_err(|why| why.to_string())?;
         let key = self.key(&key.to_string(), None);
+
         let extended = locked(self.back_offs()).extend(&key, time, self.engine().now());
         match extended {
             Extended::New => self.engine().spawn(self.clone().run_back_off(key)),
@@ -88,6 +90,7 @@ impl Client {
             }
             std::future::pending::<()>().await;
         };
+
         let mut closing = self.engine().closing();
         tokio::select! {
             biased;
@@ -108,6 +111,7 @@ impl Client {
             holder: Some("back-off".to_owned()),
             ..Draft::default()
         };
+
         let mut has_warned = false;
         loop {
             match Request::new(self.clone(), draft.clone()).acquire().await {
@@ -128,6 +132,7 @@ impl Client {
                 }
                 Err(error) => return Err(error.problem()),
             }
+
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }

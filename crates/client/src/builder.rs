@@ -276,6 +276,7 @@ impl ClientBuilder {
             let used = store.namespace();
             tracing::warn!(target: "sluice::client", "ignoring namespace {namespace} because the store uses {used}");
         }
+
         let thread = self.thread().map_err(ConnectError::NoThread)?;
         #[cfg(not(feature = "cluster"))]
         let store = self.store.ok_or(ConnectError::NothingGiven)?;
@@ -289,6 +290,7 @@ impl ClientBuilder {
             }
             (None, None, None) => return Err(ConnectError::NothingGiven),
         };
+
         let settings = Settings {
             store,
             clock: self.clock,
@@ -296,6 +298,7 @@ impl ClientBuilder {
             seeded_bug: self.seeded_bug,
         };
         let engine = Engine::start(thread, settings).map_err(ConnectError::NoThread)?;
+
         let holder = &mut self.defaults.draft.holder;
         holder.get_or_insert_with(default_holder);
         Ok(Client::new(engine, self.defaults))

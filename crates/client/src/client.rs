@@ -149,6 +149,7 @@ impl Client {
         if let Some(plugin) = self.engine().store().pending_login() {
             return format!("credential plugin {plugin} is still running");
         }
+
         let claim = self.engine().claim_for(&wanted);
         let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {

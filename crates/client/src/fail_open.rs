@@ -104,6 +104,7 @@ fn may_be_superseded(request: &Request) -> bool {
     if request.draft.only_latest.is_none() {
         return false;
     }
+
     WARNED.call_once(|| {
         tracing::warn!(
             target: "sluice::client", outage = "ignored",
@@ -119,6 +120,7 @@ fn queued_timeout(request: Request, error: AcquireError, waited: Duration) -> Ac
     let AcquireError::Unavailable(detail) = error else {
         return error;
     };
+
     let plan = request.draft.plan().ok().flatten();
     let request = plan.map(|it| it.summary).unwrap_or_default();
     AcquireError::Timeout {
@@ -133,6 +135,7 @@ fn bypass(mut request: Request) -> Result<Slots, AcquireError> {
     for lock in &request.on_demand {
         request.draft.locks.push((lock.key()?, lock.mode));
     }
+
     let is_cancelled = request.cancel.as_ref();
     let is_cancelled = is_cancelled.is_some_and(CancellationToken::is_cancelled);
     match request.draft.plan()? {

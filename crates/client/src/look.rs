@@ -83,6 +83,7 @@ impl Client {
             }
             Err(error) => error,
         };
+
         let failed = |key: &String| unread(kind, key, error.clone());
         keys.iter().map(failed).collect()
     }
@@ -100,6 +101,7 @@ async fn read(store: &dyn Store, kind: LookupKind, text: &str) -> Lookup {
             }
         },
     };
+
     let lock = kind != LookupKind::Limit;
     let mut lookups = explain::look_up(store, &[Wanted { lock, key }]).await;
     lookups.pop().unwrap_or_default()

@@ -87,11 +87,14 @@ impl Client {
                 warn!(target: "sluice::client", "spent: clamped {slots} slots of limit {key} to \
                      the maximum of {clamped}");
             }
-            let (limit, now) = (self.key(&key, None), self.engine().now());
+
+            let limit = self.key(&key, None);
+            let now = self.engine().now();
             let spend = locked(self.rate_debt()).spend(&limit, clamped, now);
             if slots < 0 {
                 self.debt_changed().notify_waiters();
             }
+
             match spend {
                 Spend::Recorded => {}
                 Spend::NewLimit => self.warn_unless_rate_limit(limit),
@@ -109,12 +112,14 @@ impl Client {
         if self.engine().check_process().is_err() {
             return;
         }
+
         let engine = Arc::clone(self.engine());
         self.engine().spawn(async move {
             // The next request reports a failed login.
             if engine.log_in(None).await.is_err() {
                 return;
             }
+
             let status = engine.read_limit(&limit, READ_TIMEOUT).await;
             let cause = match status.found {
                 None if status.missing => "does not exist",

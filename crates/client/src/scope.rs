@@ -93,8 +93,10 @@ impl Client {
             client: self.clone(),
             tracker: Arc::clone(&tracker),
         };
+
         let guard = ScopeCleanup(Arc::clone(&tracker));
         let result = body(scope).await;
+
         for hold in tracker.release_all() {
             if let Err(error) = hold.finished().await {
                 tracing::warn!(target: "sluice::client", %error, "failed to release slots when leaving a scope");

@@ -189,9 +189,11 @@ fn validate(origin: &str, name: &str) -> Result<String, WorkerUnknown> {
 /// Reads the worker name from a downward API file, which has one `key="value"` label per line.
 fn label(file: &Path) -> Option<String> {
     use std::io::Read as _;
+
     let mut text = String::new();
     let mut opened = std::fs::File::open(file).ok()?.take(LABELS_BYTES_MAX);
     opened.read_to_string(&mut text).ok()?;
+
     let mut lines = text.lines();
     let value = lines.find_map(|line| line.strip_prefix(names::WORKER)?.strip_prefix('='))?;
     // Label values cannot contain quotes.

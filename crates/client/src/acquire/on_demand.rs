@@ -25,11 +25,13 @@ pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots
                 .to_owned(),
         ));
     }
+
     let locks = std::mem::take(&mut request.on_demand);
     for lock in &locks {
         request.draft.locks.push((lock.key()?, lock.mode));
     }
     request.draft.on_demand.clone_from(&locks);
+
     let acquired = create_and_retry(request, &locks).await;
     acquired.map_err(|error| with_names(error, &locks))
 }
@@ -69,6 +71,8 @@ async fn create(
 }
 
 /// Replaces the hashes in a timeout's message with the names that the caller used.
+///
+/// This edits finished text, because `detail` can be the controller's message from the claim's status.
 fn with_names(mut error: AcquireError, locks: &[OnDemandLock]) -> AcquireError {
     if let AcquireError::Timeout {
         request, detail, ..
