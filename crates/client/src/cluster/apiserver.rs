@@ -60,6 +60,7 @@ pub(super) async fn send<B: Serialize + ?Sized>(
         Some(body) => serde_json::to_vec(body).map_err(kube::Error::SerdeError)?,
         None => Vec::new(),
     };
+
     let request = http::Request::builder()
         .method(method)
         .uri(path)
@@ -165,6 +166,7 @@ pub(super) fn classify(error: &kube::Error) -> (Outcome, String) {
         kube::Error::Service(cause) => return (Outcome::Unknown, cause.to_string()),
         other => return (Outcome::Unknown, other.to_string()),
     };
+
     let outcome = match status.code {
         401 | 403 => Outcome::Forbidden,
         404 if absence::named_object(status).is_some() => Outcome::NotFound,

@@ -22,7 +22,8 @@ const TABLE_BYTES_MAX: u64 = 1 << 20;
 /// `server` is the host of the API server's URL.
 pub(super) fn annotations(server: Option<&str>) -> Value {
     let routed = server.and_then(source_address).into_iter();
-    let (ipv4, ipv6) = (table("/proc/net/fib_trie"), table("/proc/net/if_inet6"));
+    let ipv4 = table("/proc/net/fib_trie");
+    let ipv6 = table("/proc/net/if_inet6");
     let addresses = join(routed.chain(local_ipv4(&ipv4)).chain(local_ipv6(&ipv6)));
     json!({(names::HOST): host_name(), (names::ADDRESSES): addresses})
 }
@@ -35,6 +36,7 @@ fn source_address(server: &str) -> Option<IpAddr> {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
     };
+
     // Connecting a UDP socket only selects a route.
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect((server, 443)).ok()?;
@@ -77,6 +79,7 @@ fn join(addresses: impl Iterator<Item = IpAddr>) -> Option<String> {
             listed.push(text);
         }
     }
+
     (!listed.is_empty()).then(|| listed.join(","))
 }
 

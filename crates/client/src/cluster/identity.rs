@@ -72,6 +72,7 @@ impl Identity {
             sessions: Mutex::default(),
             names: tokio::sync::Mutex::default(),
         });
+
         if let Some(auth) = &identity.auth {
             let listener = Arc::downgrade(&identity);
             auth.credentials().subscribe(listener);
@@ -95,6 +96,7 @@ impl Identity {
         let Some(auth) = &self.auth else {
             return std::future::pending().await;
         };
+
         loop {
             let due = auth.credentials().due_in().unwrap_or(POLL_INTERVAL_MAX);
             tokio::time::sleep(due.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
@@ -112,12 +114,14 @@ impl Identity {
             }
             None => None,
         };
+
         let mut names = self.names.lock().await;
         if let Some(current) = &names.current
             && same(current.cached.as_ref(), cached.as_ref())
         {
             return Ok(current.name.clone());
         }
+
         let name = query_user_name(&self.client_of(cached.as_ref())).await?;
         names.current = Some(AuthenticatedUser {
             cached,
@@ -138,6 +142,7 @@ impl Identity {
                 _ => return false,
             }
         };
+
         self.transfer(&previous, claim, &current).await
     }
 
@@ -151,6 +156,7 @@ impl Identity {
             self.claims,
             names::FIELD_MANAGER
         );
+
         let client = self.client_of(previous.cached.as_ref());
         let transferred: Result<SlotClaim, _> =
             call(&client, Method::PATCH, &path, JSON_PATCH, Some(&body)).await;
@@ -183,6 +189,7 @@ impl Identity {
         if sessions.is_empty() {
             return Ok(());
         }
+
         let mut names = self.names.lock().await;
         let known = names.current.take();
         let known = known.filter(|current| same(current.cached.as_ref(), Some(&before)));
@@ -193,6 +200,7 @@ impl Identity {
                 cached: Some(before),
             },
         };
+
         let name = query_user_name(&self.client_of(Some(&next))).await?;
         let current = AuthenticatedUser {
             cached: Some(next),
@@ -203,11 +211,13 @@ impl Identity {
             previous: Some(previous.clone()),
         };
         drop(names);
+
         if name == previous.name {
             return Ok(());
         }
         info!(target: "sluice::client", from = previous.name, to = name, "user name changed after a \
              credential refresh");
+
         let client = self.client_of(previous.cached.as_ref());
         let sessions = sessions.join(",");
         let path = format!(
@@ -217,6 +227,7 @@ impl Identity {
         );
         let held: ObjectList<SlotClaim> =
             call::<Value, _>(&client, Method::GET, &path, JSON, None).await?;
+
         let held = held
             .items
             .iter()
@@ -263,6 +274,7 @@ async fn query_user_name(client: &Client) -> Result<String, StoreError> {
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let response: Value = call(client, Method::POST, path, JSON, Some(&review)).await?;
+
     let name = response["status"]["userInfo"]["username"].as_str();
     let name = name.filter(|name| !name.is_empty()).map(str::to_owned);
     name.ok_or_else(|| StoreError::Unknown("the server did not report a user name".to_owned()))

@@ -30,6 +30,7 @@ pub(crate) async fn status(
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
         return Ok((status, names));
     };
+
     let namespace = key.namespace.as_ref().map_or(own_namespace, String::as_str);
     let name = key.key.object_name();
     let read = if wanted.lock {
@@ -48,8 +49,11 @@ pub(crate) async fn status(
             let limit = limit?;
             let status = limit.status.unwrap_or_default();
             let slots = Some(i64::from(limit.spec.slots));
-            let level = status.level.filter(|_| limit.spec.decay.is_some());
-            let used = level.map_or(0, |it| slots_used(&it));
+            let used = match &status.level {
+                Some(level) if limit.spec.decay.is_some() => slots_used(level),
+                _ => 0,
+            };
+
             names = name_status(&limit.spec, &status.ledger);
             let idle = match idle(limit.spec.mode, &limit.metadata) {
                 "" => names.idle(),
@@ -63,6 +67,7 @@ pub(crate) async fn status(
             })
         })
     };
+
     status.found = read.map_err(|error| store_error(&error, false))?;
     status.missing = status.found.is_none();
     Ok((status, names))
@@ -76,6 +81,7 @@ fn name_status<A>(spec: &ConcurrencyLimitSpec, status: &LedgerStatus<A>) -> Name
     let Ok(spec) = limit_spec(spec.clone()) else {
         return NameStatus::default();
     };
+
     let mut leases = status.leases.iter().chain(&status.adopted);
     let has_unnamed_holder = leases.any(|lease| lease.slot_names.is_empty());
     NameStatus::new(&spec, status.schema.into(), has_unnamed_holder)
@@ -122,6 +128,7 @@ fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own_namespace: &str) -
             holder: String::new(),
         }
     };
+
     let holders = status.leases.iter().chain(&status.adopted);
     Found {
         slots,

@@ -99,6 +99,7 @@ impl Cluster {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
         let host = host::annotations(config.cluster_url.host());
+
         let (client, clock, auth) = connect::open(config.clone(), None)?;
         let (renewals, _, _) = connect::open(config, None)?;
         let cluster = Self::new(client, renewals, namespace, Some(auth), host);
@@ -202,6 +203,7 @@ impl Cluster {
     {
         let parsed = QualifiedKey::parse(key);
         let parsed = parsed.map_err(|why| StoreError::Invalid(why.to_string()))?;
+
         let namespace = parsed.namespace.as_ref().unwrap_or(&self.namespace);
         let path = K::url_path(&(), Some(namespace));
         let path = format!("{path}?fieldManager={}{options}", names::FIELD_MANAGER);
@@ -224,6 +226,7 @@ impl Cluster {
         ];
         body.extend(last.map(|seq| json!({"op": "test", "path": "/spec/renew/seq", "value": seq})));
         body.extend(changes);
+
         self.patch(client, &at.name, JSON_PATCH, &json!(body)).await
     }
 
@@ -295,6 +298,7 @@ impl Store for Cluster {
         if let Some(pod) = &claim.spec.pod_ref {
             labels[names::POD_UID] = json!(pod.uid);
         }
+
         let annotations = self.host.as_object().into_iter().flatten();
         let annotations: BTreeMap<_, _> = annotations.filter(|it| !it.1.is_null()).collect();
         let mut body = json!({
@@ -306,6 +310,7 @@ impl Store for Cluster {
             "spec": claim.spec,
         });
         extension.write(&mut body["spec"]);
+
         let mut created = self.post(&body, claim.spec.priority).await;
         if matches!(created, Err(StoreError::Forbidden(_)))
             && let Ok(user) = self.identity.name().await
@@ -394,6 +399,7 @@ impl Store for Cluster {
         self.identity.record_session(session);
         let claims: Api<SlotClaim> = Api::namespaced(self.client.clone(), &self.namespace);
         let labels = format!("{}={session}", names::SESSION);
+
         let identity = Arc::clone(&self.identity);
         let renewing = futures::stream::once(async move { identity.keep_refreshed().await });
         futures::stream::select(watch::watch(claims, labels), renewing).boxed()
@@ -416,6 +422,7 @@ impl Store for Cluster {
                 )));
             }
         }
+
         self.create_for(key, "", limit).await.map(drop)
     }
 

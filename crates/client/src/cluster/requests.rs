@@ -37,6 +37,7 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
     if let Some(error) = authentication_failure(error) {
         return error;
     }
+
     let delay = match error {
         kube::Error::Api(status) => apiserver::retry_after(status),
         _ => None,
@@ -66,13 +67,14 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
 /// Returns the error if the request was not sent because of invalid credentials or certificates.
 fn authentication_failure(error: &kube::Error) -> Option<StoreError> {
     let first: &(dyn Error + 'static) = error;
-    let mut causes = std::iter::successors(Some(first), |it| {
+    let mut causes = std::iter::successors(Some(first), |cause| {
         // `source` skips the error that an `io::Error` wraps.
-        match it.downcast_ref().and_then(io::Error::get_ref) {
+        match cause.downcast_ref().and_then(io::Error::get_ref) {
             Some(inner) => Some(inner),
-            None => (*it).source(),
+            None => (*cause).source(),
         }
     });
+
     causes.find_map(|cause| match cause.downcast_ref() {
         Some(rustls::Error::InvalidCertificate(_)) => Some(StoreError::Forbidden(format!(
             "failed to verify the API server: {cause}; check the kubeconfig's certificate authority"

@@ -81,6 +81,7 @@ impl ClockState {
             *self = Self::accepting(merged);
             return;
         }
+
         let agreed = self.other.and_then(|(other, since)| {
             let merged = other.merged(sample)?;
             Some((merged, since))

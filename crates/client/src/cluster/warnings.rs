@@ -20,11 +20,13 @@ impl PriorityWarnings {
     pub(super) fn log(&self, priority: Option<i32>, response: &HeaderMap) {
         let raised = priority.filter(|it| *it > 0 && response.contains_key(WARNING));
         let Some(priority) = raised else { return };
+
         let mut logged = locked(&self.0);
         if logged.len() >= PRIORITIES_MAX || !logged.insert(priority) {
             return;
         }
         drop(logged);
+
         for header in response.get_all(WARNING) {
             // `to_str` accepts only visible ASCII. The format is `299 - "text"` (RFC 7234, section 5.5).
             let header = header.to_str().unwrap_or_default();

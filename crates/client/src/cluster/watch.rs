@@ -71,6 +71,7 @@ impl ClaimWatcher {
             if let Some(update) = self.ready.pop_front() {
                 return update;
             }
+
             let result = match (&self.from, self.events.as_mut()) {
                 (None, _) => self.list().await,
                 (Some(from), None) => {
@@ -82,6 +83,7 @@ impl ClaimWatcher {
                     self.on_event(event.unwrap_or(None))
                 }
             };
+
             if let Err(why) = result {
                 self.events = None;
                 self.ready.push_back(Watched::Broken(why));
@@ -96,6 +98,7 @@ impl ClaimWatcher {
         let listed = listed.map_err(|_| "the list request timed out".to_owned())?;
         let listed = listed.map_err(|error| error.to_string())?;
         self.from = listed.metadata.resource_version;
+
         let mut missing = std::mem::take(&mut self.known);
         for claim in listed.items {
             let (name, uid) = identity(&claim);
@@ -106,6 +109,7 @@ impl ClaimWatcher {
             self.ready
                 .push_back(Watched::Version(Box::new(claim.into())));
         }
+
         let gone = missing.into_iter();
         self.ready
             .extend(gone.map(|(name, uid)| Watched::Gone { name, uid }));
@@ -139,7 +143,9 @@ impl ClaimWatcher {
             }
             Some(Err(error)) => return Err(self.on_error(&error)),
             Some(Ok(WatchEvent::Error(status))) => {
-                self.from = self.from.take().filter(|_| status.code != GONE);
+                if status.code == GONE {
+                    self.from = None;
+                }
                 return Err(status.message.clone());
             }
             Some(Ok(WatchEvent::Bookmark(mark))) => {
@@ -149,10 +155,12 @@ impl ClaimWatcher {
             Some(Ok(WatchEvent::Added(claim) | WatchEvent::Modified(claim))) => (claim, false),
             Some(Ok(WatchEvent::Deleted(claim))) => (claim, true),
         };
+
         self.backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         if let Some(version) = &claim.metadata.resource_version {
             self.from = Some(version.clone());
         }
+
         let (name, uid) = identity(&claim);
         self.ready.push_back(if gone {
             self.known.remove(&name);

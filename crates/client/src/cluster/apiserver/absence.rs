@@ -83,6 +83,7 @@ async fn evidence(client: &Client, path: &str, error: &kube::Error) -> Option<Ev
     if named_object(status) == Some(target.subject) {
         return Some(Evidence::Absent);
     }
+
     // Every server serves the core group.
     if target.group.is_empty() {
         return Some(Evidence::Misrouted);
@@ -133,6 +134,7 @@ fn restate(error: kube::Error, path: &str, evidence: Option<Evidence>) -> kube::
     let kube::Error::Api(original) = &error else {
         return error;
     };
+
     let target = Target::of(path);
     // 502 is the code that the proxy should have sent, and that callers retry.
     let outage = |advice: &str| {

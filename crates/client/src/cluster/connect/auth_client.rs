@@ -26,9 +26,9 @@ use tower::layer::layer_fn;
 use tower::util::BoxService;
 use tower::{BoxError, Service as _, ServiceExt as _};
 
-use super::credentials::{AuthMaterial, CachedCredentials, Certificate, Credentials};
+use super::credentials::{CachedCredentials, Credentials};
 use super::hedge::{Hedge, Verb};
-use super::static_credentials::impersonation;
+use super::static_credentials::{AuthMaterial, Certificate, impersonation};
 use crate::cluster::apiserver::Repeatable;
 use crate::data::locked;
 
@@ -107,6 +107,7 @@ impl AuthClient {
         if config.auth_info.auth_provider.is_none() {
             config.auth_info = impersonation(config.auth_info);
         }
+
         let auth = Self {
             config,
             pool: Pool::default(),
@@ -116,6 +117,7 @@ impl AuthClient {
             response_timeout,
             credentials,
         };
+
         let material = auth.credentials.last().map(|it| it.material.clone());
         auth.connections(&auth.pool, &material.unwrap_or_default())?;
         Ok(Arc::new(auth))
@@ -133,7 +135,11 @@ impl AuthClient {
         let cached = self.credentials.current().await?;
         let retry = clone_request(&request);
         let response = self.send_with(&cached, request).await?;
-        let Some(retry) = retry.filter(|_| response.status() == StatusCode::UNAUTHORIZED) else {
+        if response.status() != StatusCode::UNAUTHORIZED {
+            return Ok(response);
+        }
+
+        let Some(retry) = retry else {
             return Ok(response);
         };
         match self.credentials.replace_rejected(&cached).await {
@@ -144,11 +150,14 @@ impl AuthClient {
 
     /// Returns a client that keeps using these credentials, even after a refresh.
     pub(crate) fn pinned_client(self: &Arc<Self>, cached: &Arc<CachedCredentials>) -> Client {
-        let (auth, cached) = (Arc::clone(self), Arc::clone(cached));
+        let auth = Arc::clone(self);
+        let cached = Arc::clone(cached);
         let service = tower::service_fn(move |request| {
-            let (auth, cached) = (Arc::clone(&auth), Arc::clone(&cached));
+            let auth = Arc::clone(&auth);
+            let cached = Arc::clone(&cached);
             async move { auth.send_with(&cached, request).await }
         });
+
         let _inside = self.runtime.enter();
         Client::new(service, self.config.default_namespace.clone())
     }
@@ -162,11 +171,13 @@ impl AuthClient {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
         }
+
         let sent = self.send_hedged(&cached.material, request);
         let sent = sent.map_err(|source| {
             let server = self.config.cluster_url.clone();
             BoxError::from(ConnectionFailed { server, source })
         });
+
         let Some(within) = self.response_timeout else {
             return sent.await;
         };
@@ -192,12 +203,14 @@ impl AuthClient {
                 .headers_mut()
                 .insert(CONNECTION, HeaderValue::from_static("close"));
         }
+
         let pooled = &self.connections(pool, material)?;
         let mut pending = Pending {
             pool,
             connections: pooled,
             since: Some(Instant::now()),
         };
+
         // A GET that upgrades its connection can execute a command.
         let is_read = request.method() == Method::GET
             && !request.headers().contains_key(http::header::UPGRADE);
@@ -207,6 +220,7 @@ impl AuthClient {
             Verb::Write
         };
         let is_repeatable = is_read || request.extensions().get::<Repeatable>().is_some();
+
         let response = if is_repeatable && request.body().try_clone().is_some() {
             let attempt = move |is_copy: bool| {
                 let request = clone_request(&request);
@@ -231,6 +245,7 @@ impl AuthClient {
             send(pooled, request).await
         };
         pending.since = None;
+
         // A new connection may reach a healthy server. A 500 is usually a webhook's, on any server.
         if response.as_ref().is_ok_and(|it| it.status().as_u16() > 500) {
             locked(pool).take_if(|(_, current)| Arc::ptr_eq(current, pooled));
@@ -246,6 +261,7 @@ impl AuthClient {
         {
             return Ok(Arc::clone(connections));
         }
+
         let connections = self.new_connections(material)?;
         *pool = Some((material.certificate.clone(), Arc::clone(&connections)));
         Ok(connections)
@@ -296,6 +312,7 @@ fn connect(config: Config) -> kube::Result<Connections> {
     let built = Cell::new(None);
     let keep = layer_fn(|connections| built.set(Some(connections)));
     ClientBuilder::try_from(config)?.with_layer(&keep);
+
     let none = || kube::Error::Service("kube did not build a connection pool".into());
     let connections = built.take().ok_or_else(none)?;
     Ok(Arc::new(tokio::sync::Mutex::new(connections)))

@@ -36,6 +36,7 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     let url = url
         .parse::<Uri>()
         .map_err(|why| format!("server {server}: {why}"))?;
+
     let mut config = Config::new(url.clone());
     config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
     config.disable_compression = cluster.disable_compression.unwrap_or(false);
@@ -51,10 +52,12 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
                 .to_owned(),
         );
     }
+
     config.proxy_url = match &cluster.proxy_url {
         Some(proxy) => Some(proxy_url(proxy)?),
         None => proxy_of_environment(&url, &|name| std::env::var(name).ok())?,
     };
+
     check(&user)?;
     config.auth_info = if url.scheme() == Some(&Scheme::HTTPS) {
         user
@@ -62,6 +65,7 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
         // Never send credentials over plain http.
         impersonation(user)
     };
+
     if let Some(exec) = &mut config.auth_info.exec
         && exec.provide_cluster_info
     {
@@ -73,10 +77,8 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
 
 /// Returns the certificates of the server's certificate authority, decoded from PEM.
 fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
-    let (data, file) = (
-        &cluster.certificate_authority_data,
-        &cluster.certificate_authority,
-    );
+    let data = &cluster.certificate_authority_data;
+    let file = &cluster.certificate_authority;
     let pem = match (data, file) {
         (Some(_), Some(_)) => {
             return Err(
@@ -95,12 +97,14 @@ fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
         }
         (None, None) => return Ok(None),
     };
+
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let certificates =
         certificates.map_err(|why| format!("invalid certificate authority: {why}"))?;
     if certificates.is_empty() {
         return Err("the certificate authority contains no certificate in PEM format".to_owned());
     }
+
     let plain = certificates.into_iter().map(|it| it.to_vec());
     Ok(Some(plain.collect()))
 }
@@ -131,17 +135,23 @@ fn proxy_of_environment(
         Some("https") => lookup("HTTPS_PROXY"),
         _ => lookup("HTTP_PROXY"),
     };
+
     let host = server.host().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     let is_local = host == "localhost" || address.is_ok_and(|it| it.is_loopback());
-    let Some(proxy) = named.filter(|_| !is_local) else {
+    if is_local {
+        return Ok(None);
+    }
+    let Some(proxy) = named else {
         return Ok(None);
     };
+
     let no_proxy = lookup("NO_PROXY").unwrap_or_default();
     // The matcher applies `*` to host names only; Go applies it to IP addresses too.
     if no_proxy.split(',').any(|it| it.trim() == "*") {
         return Ok(None);
     }
+
     let no_proxy = no_proxy
         .split(',')
         .filter_map(|it| no_proxy_entry(it.trim(), server));
@@ -150,6 +160,7 @@ fn proxy_of_environment(
     if rules.intercept(server).is_none() {
         return Ok(None);
     }
+
     if proxy.contains("://") {
         proxy_url(&proxy).map(Some)
     } else {
@@ -162,11 +173,16 @@ fn proxy_of_environment(
 fn no_proxy_entry<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
     let domain = entry.strip_prefix('*').filter(|rest| rest.starts_with('.'));
     let entry = domain.unwrap_or(entry);
+
     // Colons in an IPv6 address do not introduce a port unless the address is in brackets.
     let is_address = entry.contains('/') || entry.parse::<IpAddr>().is_ok();
-    let Some((host, port)) = entry.rsplit_once(':').filter(|_| !is_address) else {
+    if is_address {
+        return Some(entry);
+    }
+    let Some((host, port)) = entry.rsplit_once(':') else {
         return Some(entry);
     };
+
     let default_port = if server.scheme_str() == Some("http") {
         80
     } else {
@@ -179,12 +195,15 @@ fn no_proxy_entry<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
 /// Rejects a user that kubectl would reject.
 fn check(user: &AuthInfo) -> Result<(), String> {
     let reject = |why: &str| Err(why.to_owned());
-    let (certificate, key) = (&user.client_certificate, &user.client_key);
-    let (certificate_data, key_data) = (&user.client_certificate_data, &user.client_key_data);
+    let certificate = &user.client_certificate;
+    let key = &user.client_key;
+    let certificate_data = &user.client_certificate_data;
+    let key_data = &user.client_key_data;
     let has_certificate = certificate.is_some() || certificate_data.is_some();
     let groups = user.impersonate_groups.iter().flatten().count();
     let extra = user.impersonate_user_extra.iter().flatten().count();
     let has_impersonation_details = user.impersonate_uid.is_some() || groups > 0 || extra > 0;
+
     if has_certificate && key.is_none() && key_data.is_none() {
         return reject("the user has a client certificate without a key");
     }
@@ -222,6 +241,7 @@ fn check_plugin(exec: &ExecConfig) -> Result<(), String> {
             "the credential plugin (exec) must set interactiveMode, such as Never".to_owned(),
         );
     }
+
     let variables = exec.env.iter().flatten();
     for variable in variables {
         if variable.get("name").is_none_or(String::is_empty) {

@@ -13,7 +13,6 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use http::HeaderValue;
 use jiff::Timestamp;
 use kube::config::{AuthInfo, ExecConfig};
 use serde_json::json;
@@ -21,7 +20,7 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use tracing::{debug, warn};
 
 use super::exec_plugin::{self, PluginError};
-use super::static_credentials::{self, StaticCredentialsError};
+use super::static_credentials::{self, AuthMaterial, StaticCredentialsError};
 use crate::data::{CredentialsError, locked, login_timed_out, login_timeout};
 
 /// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
@@ -65,26 +64,6 @@ fn thread_exited() -> CredentialsError {
 impl From<RefreshError> for CredentialsError {
     fn from(reason: RefreshError) -> Self {
         Self::new(reason)
-    }
-}
-
-/// The credentials that are presented to the server.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct AuthMaterial {
-    pub(super) authorization: Option<HeaderValue>,
-    pub(super) certificate: Option<Certificate>,
-}
-
-/// A client certificate and its key, as base64-encoded PEM like in a kubeconfig.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Certificate {
-    pub(super) certificate: String,
-    pub(super) key: String,
-}
-
-impl std::fmt::Debug for Certificate {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Certificate")
     }
 }
 
@@ -147,12 +126,14 @@ impl Credentials {
         let Some(exec) = static_credentials::plugin(user) else {
             return Self::new(Source::Static(Box::new(user.clone())));
         };
+
         let cluster = &exec.cluster;
         let key = json!([std::process::id(), exec, cluster, exec.drop_env]).to_string();
         let mut plugins = locked(&PLUGINS);
         if let Some((_, known)) = plugins.iter().find(|(of, _)| *of == key) {
             return Arc::clone(known);
         }
+
         if plugins.len() >= PLUGINS_MAX {
             plugins.remove(0);
         }
@@ -193,6 +174,7 @@ impl Credentials {
             }
             return Ok(cached);
         }
+
         let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
         match self.valid() {
             Some(cached) => Ok(cached),
@@ -229,6 +211,7 @@ impl Credentials {
         if self.valid().is_some() {
             return Ok(());
         }
+
         let (thread, mut receiver) = self.refresh_on_thread(timeout)?;
         let _ = thread.join();
         receiver.try_recv().unwrap_or_else(|_| Err(thread_exited()))
@@ -242,6 +225,7 @@ impl Credentials {
         if self.valid().is_some() {
             return Ok(());
         }
+
         let (_, receiver) = self.refresh_on_thread(timeout)?;
         receiver.await.unwrap_or_else(|_| Err(thread_exited()))
     }
@@ -252,8 +236,9 @@ impl Credentials {
         timeout: Option<Duration>,
     ) -> Result<(JoinHandle<()>, RefreshReceiver), CredentialsError> {
         let this = Arc::clone(self);
-        let (mut subscribe, receiver) = oneshot::channel();
+        let (mut sender, receiver) = oneshot::channel();
         let thread = std::thread::Builder::new().name("sluice-login".to_owned());
+
         let spawned = thread.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -263,12 +248,12 @@ impl Credentials {
                     tokio::select! {
                         biased;
                         done = this.current_within(timeout) => done,
-                        () = subscribe.closed() => Ok(()),
+                        () = sender.closed() => Ok(()),
                     }
                 }),
                 Err(error) => Err(RefreshError::NoThread(error).into()),
             };
-            let _ = subscribe.send(done);
+            let _ = sender.send(done);
         });
         Ok((spawned.map_err(RefreshError::NoThread)?, receiver))
     }
@@ -280,6 +265,7 @@ impl Credentials {
         let (Source::Plugin(exec), Some(timeout)) = (&self.source, timeout) else {
             return self.current().await.map(drop);
         };
+
         let allowed = login_timeout(timeout);
         let Ok(result) = tokio::time::timeout(allowed, self.current()).await else {
             let plugin = exec.command.clone().unwrap_or_default();
@@ -297,6 +283,7 @@ impl Credentials {
         if matches!(&self.source, Source::Static(user) if !static_credentials::uses_files(user)) {
             return None;
         }
+
         let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
         let held = self.inner().cached.clone();
         if let Some(newer) = held.filter(|held| !Arc::ptr_eq(held, rejected)) {
@@ -305,6 +292,7 @@ impl Credentials {
         if rejected.after_rejection && rejected.obtained_at.elapsed() < REFRESH_COOLDOWN {
             return None;
         }
+
         match self.refresh(refresh_lock, true).await {
             Ok(next) => Some(next).filter(|next| next.material != rejected.material),
             Err(error) => {
@@ -349,6 +337,7 @@ impl Credentials {
         {
             return Err(error);
         }
+
         let fetched = match &self.source {
             Source::Static(user) => static_credentials::read(user)
                 .map(|material| (material, None))
@@ -369,6 +358,7 @@ impl Credentials {
                 return Err(error);
             }
         };
+
         let (refresh_at, expires_at) = match &self.source {
             Source::Static(user) if static_credentials::uses_files(user) => {
                 (None, later(FILE_REREAD_INTERVAL))
@@ -383,12 +373,15 @@ impl Credentials {
             expires_at,
             after_rejection: rejected,
         });
+
         if let Some(before) = before.filter(|before| !rejected && before.material != next.material)
         {
             self.notify_listeners(&before, &next).await;
         }
+
         let mut inner = self.inner();
-        (inner.cached, inner.failed) = (Some(Arc::clone(&next)), None);
+        inner.cached = Some(Arc::clone(&next));
+        inner.failed = None;
         drop(refresh_lock);
         Ok(next)
     }
@@ -404,6 +397,7 @@ impl Credentials {
             .iter()
             .filter_map(Weak::upgrade)
             .collect();
+
         let listeners = listeners
             .into_iter()
             .map(|listener| listener.renewed(Arc::clone(before), Arc::clone(next)));
@@ -424,6 +418,7 @@ async fn run_plugin(
         let within = tokio::time::timeout(REFRESH_TIMEOUT, running).await;
         within.map_err(|_| RefreshError::Timeout)??
     };
+
     let material = static_credentials::from_plugin(
         output.token.as_deref(),
         output.client_certificate_data,

@@ -76,6 +76,7 @@ pub(super) async fn run(
         Some(ExecInteractiveMode::Always) => true,
         Some(ExecInteractiveMode::IfAvailable) | None => is_terminal && may_prompt,
     };
+
     let hint = match exec.install_hint.as_deref() {
         None | Some("") => String::new(),
         Some(hint) => format!("; {hint}"),
@@ -85,13 +86,16 @@ pub(super) async fn run(
         source,
         hint: hint.clone(),
     };
+
     let mut command = command(exec, interactive);
     let mut child = command.spawn().map_err(start)?;
+
     let mut stdout = Vec::new();
     if let Some(output) = child.stdout.take() {
         let mut output = output.take(OUTPUT_MAX);
         output.read_to_end(&mut stdout).await.map_err(start)?;
     }
+
     // `wait` fails if another part of this process has already reaped the child. In that case only
     // the output counts.
     if let Ok(status) = child.wait().await
@@ -103,6 +107,7 @@ pub(super) async fn run(
         }
         return Err(PluginError::Failed { program, status });
     }
+
     let version = exec.api_version.as_deref().unwrap_or_default();
     parse_output(&stdout, version).map_err(|why| PluginError::InvalidOutput { program, why })
 }
@@ -116,6 +121,7 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
     if let Some(cluster) = &exec.cluster {
         info["spec"]["cluster"] = json!(cluster);
     }
+
     let mut command = Command::new(exec.command.as_deref().unwrap_or_default());
     command.args(exec.args.iter().flatten());
     for variable in exec.env.iter().flatten() {
@@ -127,6 +133,7 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
         command.env_remove(name);
     }
     command.env("KUBERNETES_EXEC_INFO", info.to_string());
+
     let input = if interactive {
         Stdio::inherit()
     } else {
@@ -149,6 +156,7 @@ fn parse_output(stdout: &[u8], version: &str) -> Result<PluginCredentials, Strin
             output.api_version
         ));
     }
+
     let mut credentials = output.status.ok_or("no status field")?;
     for text in [
         &mut credentials.token,
@@ -157,6 +165,7 @@ fn parse_output(stdout: &[u8], version: &str) -> Result<PluginCredentials, Strin
     ] {
         *text = text.take().filter(|text| !text.is_empty());
     }
+
     match (
         &credentials.client_certificate_data,
         &credentials.client_key_data,

@@ -101,6 +101,7 @@ impl<B> Attempts<B> {
                 return Decision::Wait;
             }
         };
+
         let is_throttled = status == StatusCode::TOO_MANY_REQUESTS;
         if status.is_success() || (self.verb != Verb::Write && !is_throttled) {
             return Decision::Return(result);
@@ -159,6 +160,7 @@ impl Hedge {
         let mut in_flight = FuturesUnordered::from_iter([start(false)]);
         let mut attempts = Attempts::new(verb);
         let mut permit = None;
+
         loop {
             let age = attempts.next_copy_age();
             let copy_due = async {

@@ -90,6 +90,7 @@ impl Kubeconfig {
                 Err(error) => return Err(error),
             }
         }
+
         let list = || list.to_string_lossy().into_owned();
         merged.ok_or_else(|| KubeconfigError::Missing(list()))
     }
@@ -101,6 +102,7 @@ impl Kubeconfig {
                 first.entry(name).or_insert(entry);
             }
         }
+
         add(&mut self.clusters, next.clusters);
         add(&mut self.users, next.users);
         add(&mut self.contexts, next.contexts);
@@ -113,11 +115,13 @@ impl Kubeconfig {
             path: path.to_owned(),
             source,
         };
+
         let mut text = Vec::new();
         // The file may be a pipe, whose size is not known in advance.
         let file = std::fs::File::open(path).map_err(unreadable)?;
         let read = file.take(SIZE_MAX + 1).read_to_end(&mut text);
         read.map_err(unreadable)?;
+
         let invalid = |why| KubeconfigError::Damaged {
             path: path.to_owned(),
             why,
@@ -125,6 +129,7 @@ impl Kubeconfig {
         if text.len() as u64 > SIZE_MAX {
             return Err(invalid(format!("the file is larger than {SIZE_MAX} bytes")));
         }
+
         let folder = std::path::absolute(path).map_err(unreadable)?;
         let folder = folder.parent().unwrap_or(Path::new("/"));
         let text = decoded(&text).map_err(invalid)?;
@@ -141,23 +146,26 @@ impl Kubeconfig {
             Value::Object(document) => document,
             _ => return Err("the document must be a map".to_owned()),
         };
+
         for (key, expected) in [("kind", "Config"), ("apiVersion", "v1")] {
             let value = string_value(document.get(key), key)?;
             if !value.is_empty() && value != expected {
                 return Err(format!("{key} is {value:?}, expected {expected}"));
             }
         }
+
         let current = string_value(document.get("current-context"), "current-context")?;
-        let mut read = Self {
+        let mut kubeconfig = Self {
             clusters: entries(&document, "clusters", "cluster")?,
             users: entries(&document, "users", "user")?,
             contexts: entries(&document, "contexts", "context")?,
             current: Some(current.to_owned()).filter(|name| !name.is_empty()),
         };
-        for cluster in read.clusters.values_mut() {
+
+        for cluster in kubeconfig.clusters.values_mut() {
             resolve(folder, &mut cluster.certificate_authority);
         }
-        for user in read.users.values_mut() {
+        for user in kubeconfig.users.values_mut() {
             resolve(folder, &mut user.client_certificate);
             resolve(folder, &mut user.client_key);
             resolve(folder, &mut user.token_file);
@@ -168,7 +176,7 @@ impl Kubeconfig {
                 resolve(folder, &mut exec.command);
             }
         }
-        Ok(read)
+        Ok(kubeconfig)
     }
 
     fn configuration(&self, context: Option<&str>) -> Result<Config, KubeconfigError> {
@@ -182,6 +190,7 @@ impl Kubeconfig {
                 known: known(),
             });
         };
+
         let unusable = |why| KubeconfigError::Unusable {
             context: name.to_owned(),
             why,
@@ -198,6 +207,7 @@ impl Kubeconfig {
                 )));
             }
         };
+
         let user = match &context.user {
             None => AuthInfo::default(),
             Some(user) => match self.users.get(user) {
@@ -205,6 +215,7 @@ impl Kubeconfig {
                 None => return Err(unusable(format!("user {user} is not defined"))),
             },
         };
+
         let mut config = client_config::configuration(cluster, user).map_err(unusable)?;
         if let Some(namespace) = &context.namespace {
             config.default_namespace.clone_from(namespace);
@@ -220,6 +231,7 @@ fn decoded(bytes: &[u8]) -> Result<String, String> {
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
         String::from_utf16(&units).map_err(|error| error.to_string())
     };
+
     match bytes {
         [0xff, 0xfe, text @ ..] => wide(text, u16::from_le_bytes),
         [0xfe, 0xff, text @ ..] => wide(text, u16::from_be_bytes),
@@ -249,6 +261,7 @@ fn entries<T: DeserializeOwned>(
         Some(Value::Array(entries)) => entries,
         Some(_) => return Err(format!("{list} must be a list")),
     };
+
     let mut found = BTreeMap::new();
     for entry in entries {
         let name = string_value(entry.get("name"), &format!("a name in {list}"))?;
@@ -257,9 +270,10 @@ fn entries<T: DeserializeOwned>(
             Some(Value::Object(value)) => value.clone(),
             Some(_) => return Err(format!("{field} {name} must be a map")),
         };
-        let read = serde_json::from_value(Value::Object(normalize(field, value)));
-        let read = read.map_err(|error| format!("{field} {name}: {error}"))?;
-        if found.insert(name.to_owned(), read).is_some() {
+
+        let parsed = serde_json::from_value(Value::Object(normalize(field, value)));
+        let parsed = parsed.map_err(|error| format!("{field} {name}: {error}"))?;
+        if found.insert(name.to_owned(), parsed).is_some() {
             return Err(format!("{list} has two entries named {name}"));
         }
     }
@@ -277,10 +291,12 @@ fn normalize(field: &str, mut entry: Map<String, Value>) -> Map<String, Value> {
             encoded.retain(|it| !matches!(it, '\n' | '\r'));
         }
     }
+
     entry.retain(|_, value| !is_empty(value));
     if field == "context" {
         entry.entry("cluster").or_insert_with(|| "".into());
     }
+
     if let Some(Value::Object(exec)) = entry.get_mut("exec") {
         exec.retain(|_, value| !is_empty(value));
         let variables = exec.get_mut("env").and_then(Value::as_array_mut);

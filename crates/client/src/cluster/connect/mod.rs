@@ -139,12 +139,16 @@ pub(crate) fn open(
     if plugin_of(&config).is_none() {
         credentials.ready(None)?;
     }
+
     let namespace = config.default_namespace.clone();
     let auth = AuthClient::open(config, credentials, response_timeout)?;
+
     let clock = ServerClock::default();
-    let (service_auth, listener) = (Arc::clone(&auth), clock.clone());
+    let service_auth = Arc::clone(&auth);
+    let listener = clock.clone();
     let service = tower::service_fn(move |request| {
-        let (auth, listener) = (Arc::clone(&service_auth), listener.clone());
+        let auth = Arc::clone(&service_auth);
+        let listener = listener.clone();
         async move {
             let response = auth.send(request).await?;
             listener.observe(response.headers());

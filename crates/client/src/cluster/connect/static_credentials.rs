@@ -8,7 +8,25 @@ use k8s_openapi::ByteString;
 use kube::config::{AuthInfo, ExecConfig};
 use serde::Deserialize;
 
-use super::credentials::{AuthMaterial, Certificate};
+/// The credentials that are presented to the server.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct AuthMaterial {
+    pub(super) authorization: Option<HeaderValue>,
+    pub(super) certificate: Option<Certificate>,
+}
+
+/// A client certificate and its key, as base64-encoded PEM like in a kubeconfig.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Certificate {
+    pub(super) certificate: String,
+    pub(super) key: String,
+}
+
+impl std::fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Certificate")
+    }
+}
 
 /// An error loading static credentials.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +63,7 @@ pub(super) fn plugin(user: &AuthInfo) -> Option<&ExecConfig> {
     let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
     let has_static =
         certificate || user.token.is_some() || user.token_file.is_some() || user.username.is_some();
-    user.exec.as_ref().filter(|_| !has_static)
+    if has_static { None } else { user.exec.as_ref() }
 }
 
 /// Returns whether the user references files, whose contents may change.
@@ -67,12 +85,14 @@ pub(super) fn impersonation(user: AuthInfo) -> AuthInfo {
 /// Reads the user's current credentials.
 pub(super) fn read(user: &AuthInfo) -> Result<AuthMaterial, StaticCredentialsError> {
     let user: RawAuthInfo = serde_json::from_value(serde_json::to_value(user)?)?;
+
     // The token file takes precedence, because it may be newer.
     let token = match (user.token_file.as_deref().map(token), user.token) {
         (Some(Ok(token)), _) | (Some(Err(_)) | None, Some(token)) => Some(token),
         (Some(Err(error)), None) => return Err(error),
         (None, None) => None,
     };
+
     let pem = |data: Option<String>, file: Option<String>| match (data, file) {
         (Some(data), _) => Ok(Some(data)),
         (None, Some(path)) => read_file(&path).and_then(|text| encoded(text).map(Some)),
@@ -84,13 +104,11 @@ pub(super) fn read(user: &AuthInfo) -> Result<AuthMaterial, StaticCredentialsErr
         authorization: token.as_deref().map(bearer).transpose()?,
         certificate: certificate_pair(certificate, key),
     };
+
     if material.authorization.is_none() && (user.username.is_some() || user.password.is_some()) {
-        let (name, password) = (user.username.as_deref(), user.password.as_deref());
-        let text = format!(
-            "{}:{}",
-            name.unwrap_or_default(),
-            password.unwrap_or_default()
-        );
+        let name = user.username.as_deref().unwrap_or_default();
+        let password = user.password.as_deref().unwrap_or_default();
+        let text = format!("{name}:{password}");
         let text = format!("Basic {}", encoded(text.into_bytes())?);
         material.authorization = Some(secret(&text, "password")?);
     }
@@ -111,8 +129,10 @@ pub(super) fn from_plugin(
 }
 
 fn certificate_pair(certificate: Option<String>, key: Option<String>) -> Option<Certificate> {
-    let (certificate, key) = (certificate?, key?);
-    Some(Certificate { certificate, key })
+    Some(Certificate {
+        certificate: certificate?,
+        key: key?,
+    })
 }
 
 fn token(path: &str) -> Result<String, StaticCredentialsError> {
