@@ -69,6 +69,7 @@ pub fn extend_view(view: &mut RequestView, spec: &SlotClaimSpec, extension: &Cla
     let (Some(claim), Ask::Wants(wants)) = (&mut view.claim, &mut view.ask) else {
         return;
     };
+
     if extension.is_back_off {
         claim.is_back_off = true;
         // The ledger checks on arrival that a take of one slot would be valid.
@@ -101,6 +102,7 @@ pub fn claim_grant(lease: &GrantedLease, copies: u32) -> ClaimGrant {
         Amount::Shared => (None, false, Some(LockMode::Shared)),
         Amount::Exclusive => (None, false, Some(LockMode::Exclusive)),
     };
+
     ClaimGrant {
         kind: match lease.limit.kind {
             LimitKind::Limit => GrantedKind::ConcurrencyLimit,
@@ -151,6 +153,7 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
                 entry.limit, entry.slots
             )
         })?;
+
         let key = qualified("spec.slots", &entry.limit)?;
         let name = match &entry.worker {
             Some(worker) => key
@@ -159,6 +162,7 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
                 .map_err(|why| format!("spec.slots: worker of limit {}: {why}", entry.limit))?,
             None => key.key,
         };
+
         let amount = if rate {
             Amount::Rate(slots)
         } else {
@@ -172,6 +176,7 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
             amount,
         ));
     }
+
     for entry in &spec.locks {
         let key = qualified("spec.locks", &entry.lock)?;
         let amount = match entry.mode {
@@ -186,6 +191,7 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
             amount,
         ));
     }
+
     Ok(mentions.into())
 }
 

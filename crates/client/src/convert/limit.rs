@@ -35,6 +35,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     });
     let share = spec.max_slots_per_namespace;
     let share = share.map(|slots| non_negative("spec.maxSlotsPerNamespace", slots));
+
     Ok(LimitSpec {
         capacity: non_negative("spec.slots", spec.slots)?,
         mode: mode(spec.mode),
@@ -90,6 +91,7 @@ pub fn with_terminating_timeout(
     if seconds.is_some() && spec.release == ReleasePolicy::Confirmed {
         return Err(format!("{field} requires releasePolicy: Presumed"));
     }
+
     Ok(LimitSpec {
         terminating_timeout: seconds_if_given(field, seconds)?,
         ..spec
@@ -105,6 +107,7 @@ pub fn with_startup(spec: LimitSpec, startup: Option<Startup>) -> Result<LimitSp
     if startup.is_some() && !is_plain {
         return Err(STARTUP_ALONE.message.to_owned());
     }
+
     let timeout = startup.map(|it| it.timeout_seconds);
     Ok(LimitSpec {
         startup_timeout: seconds_if_given("spec.startup.timeoutSeconds", timeout)?,
@@ -121,6 +124,7 @@ fn named_slots(spec: &ConcurrencyLimitSpec) -> Result<Option<Arc<NamedSlots>>, S
     let Some(names) = spec.checked_names().map_err(|why| why.to_string())? else {
         return Ok(None);
     };
+
     let list = names.names().iter().map(|name| name.as_str().into());
     let paused = spec.paused_names.iter();
     let paused = paused.map(|(key, reason)| {
@@ -152,6 +156,7 @@ pub fn decay(decay: ApiDecay) -> Result<Decay, String> {
     let period = seconds("spec.decay.perSeconds", decay.per_seconds)?;
     let slots_max = u32::try_from(api::MAX_SLOTS).unwrap_or(u32::MAX);
     let period_max = seconds("spec.decay.perSeconds", api::MAX_SECONDS)?;
+
     if slots == 0 || period == Span(0) || slots > slots_max || period > period_max {
         return Err(format!(
             "spec.decay: slots must be 1 to {slots_max}, perSeconds 1 to {}",
@@ -220,6 +225,7 @@ fn requirements(selector: LabelSelector) -> Result<Vec<Requirement>, String> {
             operator,
         });
     }
+
     for expression in selector.match_expressions.into_iter().flatten() {
         let values: BTreeSet<Name> = expression
             .values
@@ -243,5 +249,6 @@ fn requirements(selector: LabelSelector) -> Result<Vec<Requirement>, String> {
             operator,
         });
     }
+
     Ok(requirements)
 }
