@@ -77,6 +77,7 @@ fn list_contexts(known: &[String]) -> String {
         .take(LISTED_NAMES_MAX)
         .map(String::as_str)
         .collect();
+
     if names.is_empty() {
         "; no contexts are defined".to_owned()
     } else {

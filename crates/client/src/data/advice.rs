@@ -101,14 +101,6 @@ pub(crate) fn for_claims(message: &str) -> &str {
     parts.map_or(message, |(cause, _)| cause)
 }
 
-/// Appends the fix to the API server's message of a 401 or 403 response.
-pub(super) fn denied(message: &str) -> String {
-    match Denial::of(message).advice() {
-        Some(advice) => format!("{message}; {advice}"),
-        None => message.to_owned(),
-    }
-}
-
 /// Appends the fix to the API server's message of a 404 response to a create.
 pub(crate) fn not_found(message: &str) -> String {
     if message.starts_with("namespaces ") {
@@ -129,6 +121,7 @@ pub(crate) fn missing(plan: &Plan, detail: String) -> AcquireError {
             .contains(key)
             .then(|| format!("limit {limit} does not exist: {advice}"))
     });
+
     AcquireError::Missing {
         request: worker::with_names(&plan.summary),
         detail: advice.unwrap_or(detail),

@@ -53,6 +53,7 @@ impl Denial {
                 Self::Policy
             };
         }
+
         if has("exceeded quota: ") {
             Self::Quota
         } else if has("status unknown for quota: ") {
@@ -72,6 +73,7 @@ impl Denial {
         let (_, verb) = before.rsplit_once("cannot ")?;
         let (resource, rest) = rest.split_once("\" in API group \"")?;
         let (group, _) = rest.split_once('"')?;
+
         Some(Self::Permission {
             verb: verb.to_owned(),
             resource: resource.to_owned(),

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::{Denial, Loss, advice};
+use super::{Denial, Loss};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
 ///
@@ -89,7 +89,7 @@ pub enum AcquireError {
         detail: String,
     },
     /// The API server denied the request. [`AcquireError::denial`] returns why.
-    #[error("permission denied: {}", advice::denied(.0))]
+    #[error("permission denied: {}", with_advice(.0))]
     Forbidden(String),
     /// The server or the controller was unreachable, or did not respond in time.
     #[error("failed to acquire: {0}")]
@@ -272,6 +272,14 @@ pub enum RunError<E> {
 impl<E> From<WouldDeadlock> for RunError<E> {
     fn from(error: WouldDeadlock) -> Self {
         Self::Acquire(error.into())
+    }
+}
+
+/// Appends the fix to the API server's message of a 401 or 403 response.
+fn with_advice(message: &str) -> String {
+    match Denial::of(message).advice() {
+        Some(advice) => format!("{message}; {advice}"),
+        None => message.to_owned(),
     }
 }
 

@@ -20,6 +20,7 @@ pub fn limit_entries(text: String, slots: u32) -> Vec<(String, u32)> {
         }
         _ => Some((key_of(mention), slots)),
     };
+
     let parsed = needs_parsing(&text).then(|| parse(names::SLOTS, &with_segments(&text)).ok());
     let entries = parsed.flatten().and_then(|mentions| {
         let entries = mentions.iter().zip(text.split(',')).map(entry);
@@ -36,6 +37,7 @@ pub fn lock_entries(text: String, mode: LockMode) -> Vec<(String, LockMode)> {
         _ if written.trim_end().ends_with(":exclusive") => (key_of(mention), LockMode::Exclusive),
         _ => (key_of(mention), mode),
     };
+
     let parsed = needs_parsing(&text).then(|| parse(names::LOCKS, &text).ok());
     match parsed.flatten() {
         Some(mentions) => mentions.iter().zip(text.split(',')).map(entry).collect(),

@@ -89,6 +89,7 @@ impl std::fmt::Display for HeldBy {
         let name = self.who.strip_prefix("claim ");
         let generated = name.filter(|it| it.starts_with("claim-"));
         f.write_str(generated.unwrap_or(&self.who))?;
+
         if self.holder.is_empty() {
             return Ok(());
         }

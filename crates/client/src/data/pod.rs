@@ -120,6 +120,7 @@ impl Pod {
             hash.update(text.len().to_le_bytes());
             hash.update(text.as_bytes());
         };
+
         add(&self.uid);
         add(&self.container);
         for slots in &spec.slots {
@@ -131,6 +132,7 @@ impl Pod {
             add("lock");
             add(&lock.lock);
         }
+
         let digits = format!("{:x}", hash.finalize());
         format!("pod-{}", digits.get(..HASH_DIGITS).unwrap_or_default())
     }

@@ -118,6 +118,7 @@ impl GrantedNames {
     fn grouped(&self, select: &dyn Fn(&ClaimGrant) -> bool) -> BTreeMap<String, Vec<String>> {
         let grants = self.0.iter().filter(|it| select(it));
         let grants = grants.map(|it| (&*it.namespace, &*it.key, &*it.slot_names));
+
         let mut groups = BTreeMap::new();
         for (segment, names) in group_names(grants, |key| first_segment(key).to_owned()) {
             groups.insert(segment, names.into_iter().map(str::to_owned).collect());
@@ -149,6 +150,7 @@ impl<'a> NameQuery<'a> {
             let (namespace, key) = self.qualify(&wanted.key);
             !wanted.lock && self.covers(namespace, key)
         };
+
         if limits.clone().any(|it| self.covers(&it.namespace, &it.key)) {
             NameError::Unnamed { key }
         } else if missing.iter().any(is_skipped) {
@@ -171,7 +173,11 @@ impl<'a> NameQuery<'a> {
     /// matches in every namespace, as the pod annotation does.
     fn covers(&self, namespace: &str, key: &str) -> bool {
         let (required, prefix) = self.text.split_once('/').unwrap_or((namespace, self.text));
-        let rest = key.strip_prefix(prefix).filter(|_| required == namespace);
+        if required != namespace {
+            return false;
+        }
+
+        let rest = key.strip_prefix(prefix);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
     }
 }

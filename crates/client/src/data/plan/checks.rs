@@ -18,9 +18,11 @@ fn suggestion(text: &str) -> String {
     if Key::from_object_name(&key.replace(':', "--")).is_ok() {
         return String::new();
     }
+
     match Key::like(key) {
         Some(like) if like.as_str() != key => {
-            let (namespace, slots) = (namespace.escape_debug(), slots.escape_debug());
+            let namespace = namespace.escape_debug();
+            let slots = slots.escape_debug();
             format!("; use {namespace}{like}{slots}")
         }
         _ => String::new(),

@@ -15,6 +15,7 @@ impl Plan {
         };
         let serves = |own: &ClaimSlots| other.slots_of(own).is_some();
         let serves_takes = self.is_allotment() && other.is_take();
+
         self.spec.locks.iter().any(conflicts) || serves_takes && self.spec.slots.iter().any(serves)
     }
 
@@ -33,6 +34,7 @@ impl Plan {
             let slots = other.slots_of(own);
             slots.is_some_and(|slots| slots >= own.slots || self.is_allotment())
         };
+
         self.spec.locks.iter().all(has_lock) && self.spec.slots.iter().all(has_slots)
     }
 
