@@ -41,6 +41,7 @@ impl Direct for Embedded {
                 if stored.map(StoredClaim::phase) == Some(ClaimPhase::Granted) {
                     return Ok(AtOnce::Granted(DirectId(uid)));
                 }
+
                 let spec = stored.map(|stored| stored.spec.clone()).unwrap_or_default();
                 Ok(AtOnce::Waits(DirectId(uid), spec))
             },
@@ -85,6 +86,7 @@ impl Direct for Embedded {
         if !inner.server.has_per_minute_limits() {
             return None;
         }
+
         inner
             .server
             .pace(&ledger_key(LimitKind::Limit, limit).ok()?)

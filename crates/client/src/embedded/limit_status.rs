@@ -1,7 +1,7 @@
 //! Snapshots of embedded limits and locks, including their holders.
 
+use super::limits::NAMESPACE;
 use super::server::{EmbeddedServer, limit_key};
-use super::store::NAMESPACE;
 use crate::convert::api_decay;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 use crate::store::NameStatus;
@@ -18,10 +18,12 @@ pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> (LimitStatus, 
     } else {
         LimitKind::Limit
     };
-    let (mut status, mut names) = (LimitStatus::of(wanted), NameStatus::default());
+    let mut status = LimitStatus::of(wanted);
+    let mut names = NameStatus::default();
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
         return (status, names);
     };
+
     let namespace = key.namespace.as_deref().unwrap_or(NAMESPACE);
     match server.limit(&limit_key(kind, namespace, &key.key.object_name())) {
         None => status.missing = true,
@@ -34,7 +36,8 @@ pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> (LimitStatus, 
 }
 
 fn name_status(limit: &LimitObject) -> Option<NameStatus> {
-    let (spec, status) = (limit.spec.read()?, limit.status.read()?);
+    let spec = limit.spec.read()?;
+    let status = limit.status.read()?;
     let has_unnamed_holder = status.entries().any(|lease| lease.names().is_empty());
     Some(NameStatus::new(spec, status.schema, has_unnamed_holder))
 }
@@ -53,18 +56,23 @@ fn found(
         idle: names.idle().to_owned(),
         ..Found::default()
     };
+
     if let Some(spec) = limit.spec.read() {
         found.decay = spec.decay.map(api_decay);
         if spec.mode == Mode::Paused {
             found.idle = "is paused".to_owned();
         }
     }
+
     if let Parsed::Read(status) = &limit.status {
         found.held = status.in_use;
         found.waiting = status.waiting;
-        if let Some(level) = status.level.filter(|_| found.decay.is_some()) {
+        if let Some(level) = status.level
+            && found.decay.is_some()
+        {
             found.coming_back = i64::try_from(level.slots()).unwrap_or(i64::MAX);
         }
+
         for lease in status.entries().take(HOLDERS_MAX) {
             let holder = server
                 .stored(&lease.uid)

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::server::limit_key;
-use super::store::NAMESPACE;
 use crate::convert::limit_spec;
 use crate::data::whole_seconds;
 use sluice_api::key::{BadKey, Key};
@@ -13,6 +12,9 @@ use sluice_api::lock::LockSpec;
 use sluice_api::slot_names::{BadSlotNames, check_key};
 use sluice_api::spec::MAX_SLOTS;
 use sluice_core::{LimitKey, LimitKind, LimitSpec};
+
+/// Namespace of all embedded limits, locks and claims.
+pub(super) const NAMESPACE: &str = "embedded";
 
 /// The limits and locks of an embedded client.
 ///
@@ -157,6 +159,7 @@ pub fn by_minute(spec: ConcurrencyLimitSpec, most: u32) -> ConcurrencyLimitSpec 
         slots if saturating_i32(slots) > MAX_SLOTS => (slots / 60, 1),
         slots => (slots, 60),
     };
+
     let decay = Decay {
         slots: saturating_i32(slots),
         per_seconds,
@@ -223,6 +226,7 @@ pub(super) fn ledger_key(kind: LimitKind, key: &str) -> Result<LimitKey, Embedde
         }
         Ok(parsed.object_name())
     });
+
     match parsed {
         Ok(name) => Ok(limit_key(kind, NAMESPACE, &name)),
         Err(why) => Err(EmbeddedError::Key {

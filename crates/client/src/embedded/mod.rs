@@ -21,6 +21,7 @@
 //! | `server` | the limit and claim tables, and the ledger, whose effects are applied immediately |
 //! | `server/per_minute` | limits with a sliding-window bound per minute |
 //! | `stored_claim`, `sessions` | one claim; the changes that watches have yet to deliver |
+//! | `parse_cache` | the most recently parsed request |
 //!
 //! Only the ledger decides who gets a slot. The embedded server feeds it the same events as an API
 //! server would, applies its effects, and rejects the same requests. No state outlives the process.
@@ -32,6 +33,7 @@ mod limit_status;
 mod limits;
 #[cfg(test)]
 mod parity_tests;
+mod parse_cache;
 mod requests;
 mod server;
 mod sessions;

@@ -8,9 +8,10 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 
 use super::limit_status::status;
-use super::limits::checked_spec;
+use super::limits::{NAMESPACE, checked_spec};
+use super::parse_cache::ParseCache;
 use super::server::{EmbeddedServer, limit_key};
-use super::store::{Embedded, NAMESPACE};
+use super::store::Embedded;
 use super::stored_claim::StoredClaim;
 use super::watch;
 use crate::convert::{claim_mentions, extend_view, lock_spec, wants_of};
@@ -19,44 +20,18 @@ use crate::store::{
     ClaimAt, ClaimVersion, Direct, NameStatus, NewClaim, Store, StoreError, Swap, Watched,
 };
 use sluice_api::claim::{
-    ClaimKind, ClaimLock, ClaimSlots, ClaimSpecExtension, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS,
-    SlotClaimSpec,
+    ClaimKind, ClaimSpecExtension, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
 };
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
-use sluice_core::{LimitKind, LimitSpec, Mention, Name, Span, Uid};
+use sluice_core::{LimitKind, LimitSpec, Name, Span, Uid};
 
 /// Name of the only user.
 const USER: &str = "embedded";
 
 /// [`NAMESPACE`] as a ledger [`Name`].
 static OWN_NAMESPACE: LazyLock<Name> = LazyLock::new(|| NAMESPACE.into());
-
-/// The most recently parsed request. Consecutive claims are often identical, and then need no
-/// parsing.
-#[derive(Debug)]
-pub(super) struct ParseCache {
-    slots: Vec<ClaimSlots>,
-    locks: Vec<ClaimLock>,
-    kind: ClaimKind,
-    mentions: Arc<[Mention]>,
-}
-
-impl ParseCache {
-    fn new(spec: &SlotClaimSpec, mentions: Arc<[Mention]>) -> Self {
-        Self {
-            slots: spec.slots.clone(),
-            locks: spec.locks.clone(),
-            kind: spec.kind,
-            mentions,
-        }
-    }
-
-    fn matches(&self, spec: &SlotClaimSpec) -> bool {
-        (&self.slots, &self.locks, self.kind) == (&spec.slots, &spec.locks, spec.kind)
-    }
-}
 
 /// Validates a claim spec as an API server would.
 fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
@@ -70,6 +45,7 @@ fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
     if spec.pod_ref.is_some() {
         return invalid("an embedded client does not support pod-bound claims");
     }
+
     let lease = spec.lease_duration_seconds;
     if lease.is_some_and(|lease| lease < MIN_LEASE_DURATION_SECONDS) {
         return invalid("the lease is too short");
@@ -84,6 +60,7 @@ pub(super) fn new_stored_claim(
     extension: &ClaimSpecExtension,
 ) -> Result<Box<StoredClaim>, StoreError> {
     check(&claim.spec)?;
+
     let namespace = Name::clone(&OWN_NAMESPACE);
     let mentions = match &server.parse_cache {
         Some(cached) if cached.matches(&claim.spec) => Arc::clone(&cached.mentions),
@@ -93,11 +70,13 @@ pub(super) fn new_stored_claim(
             mentions
         }
     };
+
     let mut wants = wants_of(&claim.spec, mentions);
     // Ticks are whole milliseconds and the wait starts partway through one. Add one so that it
     // never times out early.
     let nonzero_timeout = wants.timeout.filter(|timeout| *timeout > Span(0));
     wants.timeout = nonzero_timeout.map(|it| it.plus(Span(1))).or(wants.timeout);
+
     // The UID breaks ties between claims that arrive in the same microsecond.
     let uid = uid_of(server.next_uid());
     let arrival = server.now().server;
@@ -165,6 +144,7 @@ impl Embedded {
                 return Err(StoreError::Refused(why.to_owned()));
             }
             check(stored)?;
+
             let uid = stored.view.uid.clone();
             server.write(&uid, change);
             let stored = server.stored(&uid);
@@ -181,6 +161,7 @@ impl Embedded {
         if namespace != NAMESPACE {
             return Err(StoreError::NotFound(format!("namespace {namespace}")));
         }
+
         let at = limit_key(kind, namespace, &parsed.key.object_name());
         if self.shared.with(|server| server.create_limit(at, spec)) {
             Ok(())
@@ -215,8 +196,10 @@ impl Store for Embedded {
                 if server.claim_by_name(&claim.name).is_some() {
                     return Err(StoreError::Exists(format!("claim {}", claim.name)));
                 }
+
                 let stored = new_stored_claim(server, claim.clone(), extension)?;
-                let (uid, created) = (stored.view.uid.clone(), stored.read());
+                let uid = stored.view.uid.clone();
+                let created = stored.read();
                 server.insert(stored);
                 Ok((uid, created))
             },
@@ -236,15 +219,15 @@ impl Store for Embedded {
         name: &str,
     ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
         Ok(self.shared.with(|server| {
-            let new_stored_claim = server.claim_by_name(name)?;
-            let mut claim = new_stored_claim.read();
+            let stored = server.claim_by_name(name)?;
+            let mut claim = stored.read();
             if claim.status.reason.is_empty()
-                && let Some(waiting) = server.pending_status(new_stored_claim)
+                && let Some(waiting) = server.pending_status(stored)
             {
                 claim.status.reason = waiting.reason.into_owned();
                 claim.status.message = waiting.message;
             }
-            Some((claim, server.ahead(new_stored_claim)))
+            Some((claim, server.ahead(stored)))
         }))
     }
 
@@ -281,6 +264,7 @@ impl Store for Embedded {
                 ))
             }
         };
+
         self.update(&swap.at, check, |stored| {
             stored.spec.renew.seq = swap.new_seq;
             stored.spec.session.clone_from(&swap.session);
@@ -304,6 +288,7 @@ impl Store for Embedded {
                     "the claim's uid does not match".to_owned(),
                 ));
             }
+
             let uid = stored.view.uid.clone();
             server.delete(&uid);
             Ok(())

@@ -13,8 +13,6 @@ use crate::data::locked;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_core::{LimitKind, LimitSpec, Micros, Now, Tick};
 
-/// Namespace of all embedded limits, locks and claims.
-pub(super) const NAMESPACE: &str = "embedded";
 /// Maximum time that the timer thread sleeps before checking whether it is still needed.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
@@ -73,9 +71,11 @@ impl Embedded {
             started: Instant::now(),
             started_at: started_at.unwrap_or_default(),
         };
+
         let now = shared.now();
         let mut inner = locked(&shared.inner);
         inner.server.advance(now);
+
         for (key, spec) in limits.limits {
             let at = ledger_key(LimitKind::Limit, &key)?;
             let spec = spec.map_err(|why| why.to_string());
@@ -90,6 +90,7 @@ impl Embedded {
         }
         inner.server.flush();
         drop(inner);
+
         let shared = Arc::new(shared);
         let weak = Arc::downgrade(&shared);
         std::thread::Builder::new()
@@ -143,6 +144,7 @@ impl Embedded {
                     key: key.to_owned(),
                 });
             };
+
             let mut spec = old.clone();
             change(&mut spec);
             let spec = checked(LimitKind::Limit, key, check_update(old, spec))?;
@@ -239,6 +241,7 @@ fn run_timers(shared: &Weak<EmbeddedShared>) {
         if inner.closed {
             return;
         }
+
         let now = shared.now();
         let due = inner.server.deadline();
         if due.is_some_and(|at| at <= now.tick) {
@@ -249,6 +252,7 @@ fn run_timers(shared: &Weak<EmbeddedShared>) {
             notify_losses(losses);
             continue;
         }
+
         let left = due.map(|at| Duration::from_millis(at.0.saturating_sub(now.tick.0)));
         inner.sleeps_until = due.unwrap_or(Tick(u64::MAX));
         let sleep = left.map_or(SLEEP_MAX, |left| left.min(SLEEP_MAX));

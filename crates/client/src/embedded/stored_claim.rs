@@ -49,6 +49,7 @@ impl StoredClaim {
             priority: spec.priority.unwrap_or(0),
             ..RequestView::for_claim(uid, namespace, name, Ask::Wants(wants), claim)
         };
+
         Self {
             view,
             spec,
@@ -91,9 +92,11 @@ impl StoredClaim {
             } => Some((reason.word(), Arc::clone(message))),
             _ => None,
         };
+
         if !server::patch_claim(&mut self.view, action) {
             return false;
         }
+
         if let Some((at, uses)) = granted {
             self.granted_at.get_or_insert(at);
             self.uses = uses;
@@ -134,6 +137,7 @@ impl StoredClaim {
         };
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);
         let expires_at = terms.and_then(|terms| Some(self.granted_at?.after(terms.lease)));
+
         SlotClaimStatus {
             phase,
             attempt: match self.view.attempt {

@@ -18,11 +18,13 @@ pub(super) fn of(shared: &Arc<EmbeddedShared>, session: &str) -> BoxStream<'stat
         session: session.to_owned(),
         ready: VecDeque::from([Watched::Caught]),
     };
+
     futures::stream::unfold((watch, wake), |(mut watch, wake)| async move {
         loop {
             if let Some(watched) = watch.ready.pop_front() {
                 return Some((watched, (watch, wake)));
             }
+
             let notified = wake.notified();
             watch.collect_changes();
             if watch.ready.is_empty() {
@@ -42,7 +44,8 @@ struct SessionWatch {
 
 impl SessionWatch {
     fn collect_changes(&mut self) {
-        let (session, ready) = (&self.session, &mut self.ready);
+        let session = &self.session;
+        let ready = &mut self.ready;
         self.shared.with(|server| {
             for (name, uid) in server.sessions.take(session) {
                 let stored = server.stored(&Uid::from(uid.as_str()));

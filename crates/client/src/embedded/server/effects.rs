@@ -94,21 +94,24 @@ impl EmbeddedServer {
             },
             Effect::Event(_) | Effect::DescribeLimit(_) => return,
         };
+
         self.ledger.handle(self.now, response);
     }
 
     fn write_status(&mut self, write: StatusWrite) -> Command {
         let version = self.next_version();
-        let (limit, batch) = (write.limit.clone(), write.batch.clone());
-        let old = self
-            .limits
-            .get(&limit)
-            .filter(|_| self.has_per_minute_limits());
-        let old = old.and_then(|limit| limit.status.read().cloned());
+        let limit = write.limit.clone();
+        let batch = write.batch.clone();
+        let old = match self.limits.get(&limit) {
+            Some(object) if self.has_per_minute_limits() => object.status.read().cloned(),
+            _ => None,
+        };
+
         let outcome = server::write_status(self.limits.get_mut(&limit), write, version);
         if let Some(old) = old {
             self.record_minute(&limit, &old);
         }
+
         Command::StatusWritten {
             limit,
             batch,
@@ -120,6 +123,7 @@ impl EmbeddedServer {
         let kind = patch.kind();
         let ahead = self.ledger.ahead_for(&patch);
         let version = self.next_version();
+
         let outcome = match (self.claims.get_mut(&patch.uid), patch.action) {
             (None, _) => PatchOutcome::Gone,
             (Some(stored), RequestAction::Claim(action)) => {
@@ -130,6 +134,7 @@ impl EmbeddedServer {
                     if refuses {
                         stored.ahead = ahead;
                     }
+
                     let leaves_queue = was_pending && stored.phase() != ClaimPhase::Pending;
                     self.pending = self.pending.saturating_sub(usize::from(leaves_queue));
                     stored.view.version = version;
@@ -146,6 +151,7 @@ impl EmbeddedServer {
             // Only pods have labels and finalizers to patch.
             (Some(_), _) => PatchOutcome::Refused("this patch does not apply to claims".to_owned()),
         };
+
         Command::RequestPatched {
             uid: patch.uid,
             patch: kind,

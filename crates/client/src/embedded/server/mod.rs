@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::data::Loss;
-use crate::embedded::requests::ParseCache;
+use crate::embedded::parse_cache::ParseCache;
 use crate::embedded::sessions::Sessions;
 use crate::embedded::stored_claim::StoredClaim;
 use crate::store::Holder;
@@ -70,6 +70,7 @@ impl EmbeddedServer {
             },
         });
         ledger.handle(now, Command::Lead { epoch: Epoch(1) });
+
         Self {
             ledger,
             now,
@@ -94,6 +95,7 @@ impl EmbeddedServer {
     pub(super) fn advance(&mut self, now: Now) {
         self.now.tick = self.now.tick.max(now.tick);
         self.now.server = self.now.server.max(now.server);
+
         if self.now.tick < self.renew_at {
             return;
         }
@@ -101,6 +103,7 @@ impl EmbeddedServer {
         if self.in_process_holders == 0 {
             return;
         }
+
         for stored in self.claims.values_mut() {
             if stored.holder.is_some()
                 && let Some(claim) = &mut stored.view.claim
@@ -162,6 +165,7 @@ impl EmbeddedServer {
         if self.limits.contains_key(&key) {
             return false;
         }
+
         let object = server::created(key.clone(), self.limit_uid(), self.next_version(), spec);
         self.limits.insert(key, object.clone());
         self.ledger
@@ -179,9 +183,11 @@ impl EmbeddedServer {
         let Some(object) = self.limits.get_mut(key) else {
             return false;
         };
+
         object.spec = Parsed::Read(spec);
         object.generation = object.generation.saturating_add(1);
         object.version = version;
+
         let seen = Command::LimitSeen(Box::new(object.clone()));
         self.ledger.handle(self.now, seen);
         true
@@ -196,8 +202,10 @@ impl EmbeddedServer {
     /// Returns why a claim is pending, if it is. A controller would write this to the claim's
     /// status.
     pub(super) fn pending_status(&self, stored: &StoredClaim) -> Option<RequestStatus> {
-        let pending = stored.phase() == ClaimPhase::Pending;
-        pending.then(|| self.ledger.told(&stored.view.uid, |_| true))?
+        if stored.phase() != ClaimPhase::Pending {
+            return None;
+        }
+        self.ledger.told(&stored.view.uid, |_| true)
     }
 
     /// Returns the queue position of a pending claim, or the last one of a claim that was refused.
@@ -219,6 +227,7 @@ impl EmbeddedServer {
             .in_process_holders
             .saturating_add(usize::from(stored.holder.is_some()));
         self.pending = self.pending.saturating_add(1);
+
         let view = Box::new(stored.view.clone());
         if stored.holder.is_none() {
             self.names.insert(view.name.to_string(), view.uid.clone());
@@ -233,9 +242,11 @@ impl EmbeddedServer {
         let Some(stored) = self.claims.get_mut(uid) else {
             return;
         };
+
         change(stored);
         stored.sync_view();
         stored.view.version = version;
+
         let view = stored.view.clone();
         self.sessions.record_change(stored);
         self.ledger
@@ -251,9 +262,11 @@ impl EmbeddedServer {
         if stored.holder.take().is_none() {
             return;
         }
+
         self.in_process_holders = self.in_process_holders.saturating_sub(1);
         let name = stored.view.name.to_string();
         self.names.insert(name, uid.clone());
+
         // Restart the lease.
         self.write(uid, |stored| {
             stored.spec.renew.seq = stored.spec.renew.seq.saturating_add(1)
@@ -267,11 +280,13 @@ impl EmbeddedServer {
         let Some(mut stored) = self.remove(uid) else {
             return;
         };
+
         stored.spec.release = true;
         stored.sync_view();
         stored.view.version = version;
         let seen = Command::RequestSeen(Box::new(stored.view));
         self.ledger.handle(self.now, seen);
+
         let deleted = Command::ClaimDeleted {
             uid: uid.clone(),
             outcome: PatchOutcome::Gone,
@@ -285,6 +300,7 @@ impl EmbeddedServer {
         let Some(mut stored) = self.remove(uid) else {
             return;
         };
+
         stored.view.version = version;
         self.ledger
             .handle(self.now, Command::RequestVanished(Box::new(stored.view)));
@@ -297,6 +313,7 @@ impl EmbeddedServer {
         self.in_process_holders = self
             .in_process_holders
             .saturating_sub(usize::from(stored.holder.is_some()));
+
         if self.names.get(stored.view.name.as_str()) == Some(uid) {
             self.names.remove(stored.view.name.as_str());
         }

@@ -63,7 +63,8 @@ impl Rate {
 
     /// Returns the slots that are admitted with a request. The remainder is earlier debt.
     fn admitted(self, take: &Take) -> Units {
-        let (named, slots) = (Units::from(take.named), Units::from(take.slots));
+        let named = Units::from(take.named);
+        let slots = Units::from(take.slots);
         named.max(self.slots).min(slots)
     }
 
@@ -100,12 +101,14 @@ impl PerMinuteLimits {
         let used = new
             .units()
             .saturating_add(new.level.map_or(0, Level::slots));
+
         let known = self.gaps.get(limit).copied();
         let before = if takes {
             known.map(|known| now.since(known.empty_at))
         } else {
             known.and_then(|known| known.before)
         };
+
         if used > 0 {
             let empty_at = now.after(rate.refill_time(used));
             self.gaps
@@ -163,6 +166,7 @@ impl EmbeddedServer {
             if Units::from(take.slots) <= rate.slots {
                 return None;
             }
+
             let gap = self.per_minute.gaps.get(limit);
             let empty = gap.map(|gap| now.since(gap.empty_at));
             let used = gap.map_or(Span(0), |gap| gap.empty_at.since(now));
@@ -182,8 +186,10 @@ impl EmbeddedServer {
             Some((limit, take, rate, wait))
         });
         let rates: Vec<_> = rates.collect();
+
         let wait = rates.iter().map(|(.., wait)| *wait).max();
         let wait = wait.unwrap_or(Span(0));
+
         for (limit, take, rate, _) in rates {
             let taken = Units::from(take.slots).min(rate.slots);
             let more = rate.admitted(take).saturating_sub(taken);
@@ -203,6 +209,7 @@ impl EmbeddedServer {
         let Parsed::Read(status) = &mut object.status else {
             return;
         };
+
         let status = Arc::make_mut(status);
         let level = status.level.unwrap_or(Level {
             parts: 0,
@@ -213,10 +220,12 @@ impl EmbeddedServer {
             ..level
         };
         status.level = Some(level);
+
         let used = level.slots().saturating_add(status.units());
         if let Some(gap) = self.per_minute.gaps.get_mut(limit) {
             gap.empty_at = self.now.tick.after(rate.refill_time(used));
         }
+
         object.version = version;
         let seen = Command::LimitSeen(Box::new(object.clone()));
         self.ledger.handle(self.now, seen);
