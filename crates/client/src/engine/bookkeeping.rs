@@ -78,10 +78,10 @@ impl Engine {
     /// Returns the update channels of all claim tasks.
     pub(crate) fn update_senders(&self) -> Vec<Arc<watch::Sender<Option<ClaimUpdate>>>> {
         let inner = self.inner();
-        let mut entry: Vec<&RegistryEntry> = inner.names.values().collect();
+        let mut entries: Vec<&RegistryEntry> = inner.names.values().collect();
         // Sort to keep simulations deterministic.
-        entry.sort_by_key(|it| it.task);
-        entry.iter().map(|it| Arc::clone(&it.updates)).collect()
+        entries.sort_by_key(|it| it.task);
+        entries.iter().map(|it| Arc::clone(&it.updates)).collect()
     }
 
     /// Returns the number of claims that have a task.

@@ -40,6 +40,7 @@ impl BoundedSet {
         if value.is_empty() || !self.all.insert(value.to_owned()) {
             return;
         }
+
         self.order.push_back(value.to_owned());
         if self.order.len() > self.capacity
             && let Some(oldest) = self.order.pop_front()

@@ -102,11 +102,13 @@ impl IdleClaimsFile {
         let Some((path, mut state)) = self.open() else {
             return;
         };
+
         let line = format!("{:\n<LINE_BYTES$}", format!("{uid} {name}\n"));
         let count = state.claims.len() as u64;
         if state.claims.contains_key(uid) || count >= CLAIMS_MAX || line.len() > LINE_BYTES {
             return;
         }
+
         if state.file.is_none() {
             state.file = create(path).ok();
         }
@@ -211,6 +213,7 @@ fn create(path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let file = options.open(&hidden)?;
+
     let published = file.lock().and_then(|()| fs::rename(&hidden, path));
     if published.is_err() {
         let _ = fs::remove_file(&hidden);
@@ -224,6 +227,7 @@ pub(crate) fn dead_sessions(address: &str) -> Vec<DeadSession> {
     let Ok(entries) = fs::read_dir(directory()) else {
         return Vec::new();
     };
+
     let found = entries.flatten().filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
         read(entry.path(), name.strip_prefix(&prefix)?)
@@ -237,11 +241,13 @@ fn read(path: PathBuf, session: &str) -> Option<DeadSession> {
     }
     let mut file = File::open(&path).ok()?;
     file.try_lock().ok()?;
+
     let mut text = String::new();
     io::Read::by_ref(&mut file)
         .take(BYTES_MAX)
         .read_to_string(&mut text)
         .ok()?;
+
     let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
     let idle = whole.lines().filter(|line| !line.starts_with(NOT_IDLE));
     let claims = idle.filter_map(|line| line.split_once(' '));

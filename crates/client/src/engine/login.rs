@@ -23,6 +23,7 @@ impl Engine {
         let Some(plugin) = self.store.pending_login() else {
             return Ok(());
         };
+
         self.check_process()?;
         let login = self.logins.join((), run_login(Arc::clone(self)));
         let login = login.ok_or(AcquireError::Closed)?;

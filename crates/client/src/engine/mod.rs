@@ -159,6 +159,7 @@ impl Engine {
     pub(crate) fn start(thread: Thread, settings: Settings) -> io::Result<Arc<Self>> {
         let session = host_id::new_session();
         let idle_claims = IdleClaimsFile::new(settings.store.address().as_deref(), &session);
+
         Ok(Arc::new(Self {
             store: settings.store,
             clock: settings.clock,
@@ -293,7 +294,8 @@ impl Engine {
     /// Reads a limit. Concurrent callers share one read. The result is empty if there is no response `within`.
     pub(crate) async fn read_limit(self: &Arc<Self>, key: &str, within: Duration) -> LimitStatus {
         let read = || {
-            let (engine, key) = (Arc::clone(self), key.to_owned());
+            let engine = Arc::clone(self);
+            let key = key.to_owned();
             async move {
                 let read = engine.call_store(move |store| async move {
                     let wanted = Wanted { lock: false, key };
@@ -304,6 +306,7 @@ impl Engine {
                 read.await.flatten().unwrap_or_default()
             }
         };
+
         match self.limit_reads.join(key.to_owned(), read()) {
             Some(shared) => shared.await,
             None => read().await,
@@ -338,6 +341,7 @@ impl Engine {
                 "this client already has {ACQUISITIONS_MAX} acquisitions; start fewer tasks at a time"
             )));
         }
+
         inner.tasks.insert(task, Arc::clone(hold));
         Ok(task)
     }

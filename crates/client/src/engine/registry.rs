@@ -105,6 +105,7 @@ impl TaskCountGuard {
         // waiting.
         let mut _successor = None;
         let mut changed = self.engine.changed.subscribe();
+
         loop {
             let other = {
                 let mut inner = self.engine.inner();
@@ -141,9 +142,11 @@ impl TaskCountGuard {
                     }
                 }
             };
+
             let successor = Successor::new(&other);
             successor.wait_for_predecessor().await;
             _successor = Some(successor);
+
             // If the other acquisition itself took over the claim, an even earlier holder may still
             // be using it.
             let predecessor_may_hold = other.lease(|lease, now| lease.predecessor_may_hold(now));
@@ -151,6 +154,7 @@ impl TaskCountGuard {
             if !uid.is_empty() && predecessor_may_hold != Some(true) {
                 previous = Some(uid);
             }
+
             if changed.changed().await.is_err() {
                 // Unreachable: the engine owns the sender, and `self` keeps the engine alive.
                 std::future::pending::<()>().await;
@@ -203,6 +207,7 @@ impl Engine {
     pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<HolderState>> {
         let wanted = plan.wanted();
         let competes = |other: &Arc<Plan>| other.wanted().iter().any(|it| wanted.contains(it));
+
         let inner = self.inner();
         let releasing = inner.names.values();
         let releasing = releasing.filter(|entry| entry.hold.intent() == Intent::Release);
@@ -242,6 +247,7 @@ impl Drop for Registration {
             blocks.push(EndedBlock { plan, at });
         }
         drop(inner);
+
         self.engine.notify_change();
     }
 }
@@ -251,6 +257,7 @@ impl Drop for TaskCountGuard {
         if self.disarmed {
             return;
         }
+
         let hold = self.engine.inner().tasks.remove(&self.task);
         // Wake anyone waiting on the task, in case it panicked.
         if let Some(hold) = hold {

@@ -74,6 +74,7 @@ impl Engine {
         self.handle.spawn(async move {
             let _ = report.send(drained.await);
         });
+
         let timeout = within.saturating_add(Duration::from_secs(1));
         receiver.recv_timeout(timeout).unwrap_or_default()
     }
@@ -100,12 +101,14 @@ async fn drained(
         let acquisitions = tasks.values().filter(|hold| !hold.is_pooled());
         acquisitions.count()
     };
+
     let before = {
         let inner = engine.inner();
         engine.closed.send_replace(true);
         count(&inner.tasks)
     };
     release_idle();
+
     loop {
         {
             let inner = engine.inner();
@@ -118,6 +121,7 @@ async fn drained(
             break;
         }
     }
+
     let (tasks, left, orphans) = {
         let inner = engine.inner();
         let orphans = inner.orphans.iter().cloned().collect();
@@ -128,6 +132,34 @@ async fn drained(
         unreleased: orphans,
         ..DrainReport::default()
     };
+    let left = detach_remaining(&engine, tasks, &mut report);
+
+    // These tasks send no more requests. Wait for them so that their claim names are free on
+    // return.
+    let ended = async {
+        for (task, name) in &left {
+            while engine.inner().tasks.contains_key(task) {
+                if changed.changed().await.is_err() {
+                    return;
+                }
+            }
+            name_lock::wait_until_free(name).await;
+        }
+    };
+    let _ = tokio::time::timeout(DETACH_TIMEOUT, ended).await;
+
+    report.held.sort_unstable();
+    report.unreleased.sort_unstable();
+    report
+}
+
+/// Detaches the guards that outlived the deadline, and adds held and unreleased claims to `report`.
+/// Returns the ID and claim name of each task that will exit without another request.
+fn detach_remaining(
+    engine: &Engine,
+    tasks: BTreeMap<u64, Arc<HolderState>>,
+    report: &mut DrainReport,
+) -> Vec<(u64, String)> {
     let mut left = Vec::new();
     let mut leave = |task, hold: &HolderState| left.push((task, hold.name().to_owned()));
     for (task, hold) in tasks {
@@ -136,6 +168,7 @@ async fn drained(
             leave(task, &hold);
             continue;
         }
+
         let state = hold.lease_state();
         if state == Some(LeaseState::Lost) {
             hold.set_intent(Intent::Detach);
@@ -150,20 +183,6 @@ async fn drained(
             report.unreleased.push(hold.name().to_owned());
         }
     }
-    // These tasks send no more requests. Wait for them so that their claim names are free on
-    // return.
-    let ended = async {
-        for (task, name) in &left {
-            while engine.inner().tasks.contains_key(task) {
-                if changed.changed().await.is_err() {
-                    return;
-                }
-            }
-            name_lock::wait_until_free(name).await;
-        }
-    };
-    let _ = tokio::time::timeout(DETACH_TIMEOUT, ended).await;
-    report.held.sort_unstable();
-    report.unreleased.sort_unstable();
-    report
+
+    left
 }

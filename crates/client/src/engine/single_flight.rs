@@ -31,10 +31,12 @@ impl<K: PartialEq, V: Clone> SingleFlight<K, V> {
     ) -> Option<Shared<BoxFuture<'static, V>>> {
         let mut flights = locked(&self.0);
         flights.retain(|(_, flight)| flight.upgrade().is_some_and(|it| it.peek().is_none()));
+
         let known = flights.iter().find(|(known, _)| *known == key);
         if let Some(flight) = known.and_then(|(_, flight)| flight.upgrade()) {
             return Some(flight);
         }
+
         if flights.len() >= IN_FLIGHT_MAX {
             return None;
         }

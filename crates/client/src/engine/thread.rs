@@ -56,6 +56,7 @@ impl Thread {
                 handle
             }
         };
+
         let (stop, _) = oneshot::channel();
         Ok(Self { handle, stop })
     }
@@ -75,6 +76,7 @@ impl Thread {
             .build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
+
         std::thread::Builder::new()
             .name("sluice-client".to_owned())
             .spawn(move || {

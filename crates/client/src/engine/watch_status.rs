@@ -76,6 +76,7 @@ impl WatchStatus {
                 EVENT_TIMEOUT
             };
             tokio::time::sleep(timeout).await;
+
             if self.events.load(Relaxed) < expected && self.is_healthy.swap(false, Relaxed) {
                 return;
             }

@@ -31,17 +31,20 @@ impl Demand {
         let spec = &plan.spec;
         let is_take = plan.is_take();
         let tries_once = !plan.may_wait();
+
         // On a rate limit, a small take never overtakes a large one that is waiting, so the size makes no difference.
         let slots = spec.slots.iter();
         let slots = slots.map(|it| if is_take && !tries_once { 1 } else { it.slots });
         let locks = spec.locks.iter();
         let locks = locks.map(|it| i32::from(it.mode == LockMode::Exclusive));
+
         // Try-once claims have separate windows, so that they never wait behind claims that may be pending for hours.
         let window = if tries_once { "try " } else { "" };
         let keys = plan.wanted().into_iter().map(|wanted| {
             let kind = if wanted.lock { "lock" } else { "limit" };
             format!("{window}{kind} {}", wanted.key)
         });
+
         Self {
             amounts: keys.zip(slots.chain(locks)).collect(),
             terms: Terms {

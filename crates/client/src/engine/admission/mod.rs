@@ -57,11 +57,13 @@ impl Admission {
     pub(crate) fn enqueue(&self, plan: &Plan, clock: Arc<dyn Clock>) -> Permit {
         let demand = Demand::of(plan);
         let changed = Arc::new(Notify::new());
+
         let mut state = locked(&self.0);
         let priority = plan.spec.priority.unwrap_or(0);
         let rank = state.queue.enqueue(demand, priority, clock.now());
         state.wakers.insert(rank, Arc::clone(&changed));
         state.wake();
+
         Permit {
             state: Arc::clone(&self.0),
             clock,

@@ -101,6 +101,7 @@ impl AdmissionQueue {
             priority: Reverse(priority),
             ticket: self.tickets,
         };
+
         let shared = self.queued.get_key_value(&demand);
         let demand = shared.map_or_else(|| Arc::new(demand), |(it, _)| Arc::clone(it));
         let request = Request {
@@ -113,6 +114,7 @@ impl AdmissionQueue {
         };
         self.requests.insert(rank, request);
         self.set_queued(&demand, rank, true);
+
         let is_head = self.windows_of(rank).all(|it| it.heads.contains(&rank));
         if is_head && self.is_eligible(rank) && self.has_positions(rank) {
             self.promote(rank, now);
@@ -133,6 +135,7 @@ impl AdmissionQueue {
         let Some(request) = self.requests.remove(&rank) else {
             return;
         };
+
         match request.status {
             Status::Queued => self.set_queued(&request.demand, rank, false),
             Status::Promoted | Status::Admitted | Status::Preempted => {
@@ -148,6 +151,7 @@ impl AdmissionQueue {
         let Some(request) = request.filter(|it| it.demand.terms.tries_once) else {
             return;
         };
+
         let was_waiting = |other: &Rank| {
             let since = self.requests.get(other).map(|it| it.waiting_since);
             other.ticket <= request.admitted_after
@@ -168,6 +172,7 @@ impl AdmissionQueue {
         let Some(request) = self.requests.get_mut(&rank) else {
             return;
         };
+
         request.status = Status::Queued;
         request.preemptions = request.preemptions.saturating_add(1);
         let demand = Arc::clone(&request.demand);
@@ -199,8 +204,9 @@ impl AdmissionQueue {
         if let Some(request) = self.requests.get_mut(&rank) {
             request.status = status;
             // A promoted request continues to wait.
-            self.changed
-                .extend((status != Status::Promoted).then_some(rank));
+            if status != Status::Promoted {
+                self.changed.push(rank);
+            }
         }
     }
 
@@ -209,11 +215,13 @@ impl AdmissionQueue {
             window.promoted.retain(|it| *it != rank);
             window.pending.remove(&rank)
         });
+
         for key in demand.amounts.keys() {
             let promoted = self.windows.get(key).map(|it| it.promoted.clone());
             for rank in promoted.unwrap_or_default() {
                 self.admit_if_due(rank, now);
             }
+
             while let Some(next) = self.next_for(key) {
                 self.promote(next, now);
             }
@@ -235,10 +243,12 @@ impl AdmissionQueue {
         let Some(demand) = self.requests.get(&rank).map(|it| Arc::clone(&it.demand)) else {
             return;
         };
+
         self.update_windows(&demand, |window| {
             window.promoted.push(rank);
             window.pending.insert(rank)
         });
+
         self.set_queued(&demand, rank, false);
         self.set_status(rank, Status::Promoted);
         self.admit_if_due(rank, now);
@@ -250,11 +260,15 @@ impl AdmissionQueue {
             let later = window.promoted.iter().rev().take_while(|it| **it != rank);
             window.pending.len() - later.count() <= PENDING_MAX
         };
-        let is_due = self.windows_of(rank).all(fits);
-        let Some(request) = self.requests.get_mut(&rank).filter(|_| is_due) else {
+        if !self.windows_of(rank).all(fits) {
+            return;
+        }
+        let Some(request) = self.requests.get_mut(&rank) else {
             return;
         };
-        (request.admitted_at, request.admitted_after) = (now, self.tickets);
+
+        request.admitted_at = now;
+        request.admitted_after = self.tickets;
         let demand = Arc::clone(&request.demand);
         self.update_windows(&demand, |window| window.promoted.retain(|it| *it != rank));
         self.set_status(rank, Status::Admitted);
@@ -265,6 +279,7 @@ impl AdmissionQueue {
         let Some((victim, successor)) = self.choose_preemption(key, now) else {
             return;
         };
+
         self.set_status(victim, Status::Preempted);
         if let Some(successor) = successor {
             self.promote(successor, now);
@@ -281,14 +296,17 @@ impl AdmissionQueue {
         if window.pending.len() < PENDING_MAX || window.pending.iter().any(leaves_soon) {
             return None;
         }
+
         let mut pending = window.pending.iter().copied();
         let victim = pending.rfind(|it| self.status(*it) == Some(Status::Admitted))?;
         let is_outranked_by = |other: &Rank| other.priority < victim.priority;
         let is_due = now.at_most_since(self.requests.get(&victim)?.admitted_at) >= ROTATE_AFTER;
+
         if window.pending.len() > PENDING_MAX {
             let yields = window.promoted.iter().any(is_outranked_by) && self.is_covered(victim);
             return (is_due || yields).then_some((victim, None));
         }
+
         let heads = window.heads.iter().copied();
         let mut higher = heads.clone().take_while(is_outranked_by);
         if self.is_covered(victim)
@@ -296,6 +314,7 @@ impl AdmissionQueue {
         {
             return Some((victim, Some(head)));
         }
+
         let uncovered = heads.filter(|head| is_due && !self.is_covered(*head));
         let turns = |head: &Rank| self.requests.get(head).map(|it| it.preemptions);
         Some((victim, Some(uncovered.min_by_key(turns)?)))
@@ -310,14 +329,15 @@ impl AdmissionQueue {
     fn is_eligible(&self, rank: Rank) -> bool {
         let is_shallow = |window: &Window| {
             let last = window.pending.iter().nth(PIPELINE_DEPTH - 1);
-            last.is_none_or(|it| {
+            last.is_none_or(|last| {
                 if self.counts_later_claims {
-                    it.priority > rank.priority
+                    last.priority > rank.priority
                 } else {
-                    *it > rank
+                    *last > rank
                 }
             })
         };
+
         self.windows_of(rank).all(is_shallow) || !self.is_covered(rank)
     }
 
@@ -328,6 +348,7 @@ impl AdmissionQueue {
                 && other.priority <= rank.priority
                 && requests.is_some_and(|(other, own)| other.demand.is_within(&own.demand))
         };
+
         let mut pending = self.windows_of(rank).flat_map(|window| &window.pending);
         pending.any(covers)
     }
@@ -347,6 +368,7 @@ impl AdmissionQueue {
         } else {
             queue.remove(&rank)
         };
+
         let new = queue.first().copied();
         if new.is_none() {
             self.queued.remove(demand);

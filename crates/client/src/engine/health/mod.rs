@@ -95,6 +95,7 @@ impl HealthWatch {
         let mut state = engine.health.state();
         let started = engine.now().monotonic;
         state.add_waiter(started);
+
         if !engine.health.is_running.swap(true, Ordering::Relaxed) {
             engine.spawn(monitor(Arc::downgrade(engine), Arc::clone(engine.store())));
         }
@@ -119,10 +120,12 @@ impl HealthWatch {
         let health = &self.engine.health;
         let mut probes = health.probes.subscribe();
         let before = probes.borrow().count;
+
         while !health.state().may_proceed(self.started) {
             if self.engine.is_closed() || probes.changed().await.is_err() {
                 return Err(AcquireError::Closed);
             }
+
             let probes = probes.borrow();
             if probes.count != before {
                 return probes
@@ -171,6 +174,7 @@ async fn monitor(weak: Weak<Engine>, store: Arc<dyn Store>) {
     loop {
         sleep(TICK).await;
         let Some(engine) = open(&weak) else { return };
+
         let is_due = {
             let state = engine.health.state();
             if state.is_idle() {
@@ -179,6 +183,7 @@ async fn monitor(weak: Weak<Engine>, store: Arc<dyn Store>) {
             state.is_probe_due(engine.now().monotonic)
         };
         drop(engine);
+
         if is_due {
             let mut probe = ControllerProbe::new();
             let retry_after = run_probe(&weak, store.as_ref(), &mut probe).await;
@@ -214,6 +219,7 @@ async fn run_probe(
         if let Ok(result) = timeout(TICK, &mut responds).await {
             break result;
         }
+
         let engine = open(weak)?;
         let observation = std::mem::replace(&mut *locked(&observed), Observation::Nothing);
         let begins = (engine.health.state()).observe(observation, engine.now().monotonic);
@@ -226,6 +232,7 @@ async fn run_probe(
         }
         (engine.health.probes).send_if_modified(|_| health != Health::Healthy);
     };
+
     let engine = open(weak)?;
     let now = engine.now().monotonic;
     if result.is_ok() {
@@ -234,6 +241,7 @@ async fn run_probe(
     if engine.health.state().on_no_outage(now) {
         tracing::info!(target: "sluice::client", outage = "ended", "the outage has ended; limits apply again");
     }
+
     let (denial, retry_after) = match result {
         Err(StoreError::Forbidden(message)) => (Some(message), Duration::ZERO),
         result => (None, result.err().map(|it| it.pause()).unwrap_or_default()),
@@ -259,6 +267,7 @@ async fn poll_until_response(
             response = with_timeout(store.request_timeout(), probe.poll(store)) => response,
             never = observe_reads(store, observed) => match never {},
         };
+
         match response {
             Ok(true) => return Ok(()),
             Ok(false) => *locked(observed) = Observation::Pending,
@@ -271,6 +280,7 @@ async fn poll_until_response(
                 *locked(observed) = Observation::Rejected;
             }
         }
+
         let is_new = started.elapsed() < SLOW_POLL_AFTER && rejections == 0;
         sleep(if is_new { TICK } else { SLOW_POLL_INTERVAL }).await;
     }
