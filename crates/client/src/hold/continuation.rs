@@ -57,6 +57,7 @@ impl HolderState {
             self.notify_lost(Loss::Revoked(format!("{reason}: it reached max_hold")));
             return LeaseState::Lost;
         }
+
         match lease_state {
             Some(LeaseState::Held) => LeaseState::Held,
             Some(LeaseState::Suspect | LeaseState::Lost) | None => LeaseState::Suspect,

@@ -110,6 +110,7 @@ impl EventSink {
             }
             None => None,
         };
+
         Ok(Self {
             last: AtomicU64::new(0),
             missed: AtomicU64::new(0),
@@ -151,6 +152,7 @@ impl EventSink {
     ) -> u64 {
         let id = self.next();
         trace(id, claim, request, &kind);
+
         if let Some(sender) = &self.sender {
             let event = Event {
                 id,

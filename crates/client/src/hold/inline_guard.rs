@@ -109,6 +109,7 @@ impl HolderState {
             self.set_name(hold.name());
             hold.set_user(*index, Arc::downgrade(self));
         }
+
         let intent = {
             let mut state = self.state();
             state.inline = Some(Arc::new(inline));
@@ -119,6 +120,7 @@ impl HolderState {
             // The client was closed in the meantime.
             self.end_inline(intent);
         }
+
         // The claim may have been lost before this guard was registered as a user.
         if let Some(loss) = claim.and_then(|claim| claim.loss()) {
             self.lost(loss);
@@ -157,19 +159,24 @@ impl HolderState {
         let (Some(inline), Some(on_release)) = (inline, on_release) else {
             return;
         };
+
         if let BackingClaim::Claim { hold, index, .. } = &inline.backing {
             hold.set_user(*index, Weak::new());
         }
         (on_release.0)(intent);
+
         let follows = self.acquired_event();
         if intent == Intent::Release && follows != 0 && !is_lost {
             let kind = || {
                 let held = self.now().at_most_since(inline.since);
                 EventKind::Released { held, follows }
             };
-            let (events, uid) = (&inline.events, inline.uid());
-            events.emit(self.name(), Some(&uid), &inline.description, kind);
+            let uid = inline.uid();
+            inline
+                .events
+                .emit(self.name(), Some(&uid), &inline.description, kind);
         }
+
         self.finish(Ok(()));
     }
 }
@@ -186,19 +193,23 @@ impl Holder for HolderState {
         if !self.notify_lost(loss.clone()) {
             return;
         }
+
         let claim = self.name().to_owned();
         let reported = loss.clone();
         self.finish(Err(ReleaseError::Lost {
             claim,
             loss: reported,
         }));
+
         let Some(inline) = inline else { return };
         let kind = EventKind::Lost {
             loss,
             held: self.now().at_most_since(inline.since),
             follows: self.acquired_event(),
         };
-        let (events, uid) = (&inline.events, inline.uid());
-        events.publish(self.name(), Some(&uid), &inline.description, kind);
+        let uid = inline.uid();
+        inline
+            .events
+            .publish(self.name(), Some(&uid), &inline.description, kind);
     }
 }

@@ -140,6 +140,7 @@ impl ClaimLease {
                 predecessor_stopped,
             } => (sent, false, (!predecessor_stopped).then_some(acknowledged)),
         };
+
         let mut lease = Self {
             duration,
             since,
@@ -160,6 +161,7 @@ impl ClaimLease {
             copies_observed: i32::MAX,
             is_urgent: false,
         };
+
         if !unconfirmed {
             lease.next = (since, lease.interval(jitter));
         }
@@ -177,12 +179,14 @@ impl ClaimLease {
         if expired && !self.outlives_expiry {
             self.lose_by_expiry(Loss::Expired, true);
         }
+
         if self.lost.is_some() {
             return Some(LeaseState::Lost);
         }
         if self.unconfirmed || self.predecessor_may_hold(now) {
             return None;
         }
+
         self.valid_since.get_or_insert(now);
         // A starved thread has no failed renewals, but its renewals are still late.
         let late = self.elapsed(now) >= self.duration.mul_f64(0.75);
@@ -217,12 +221,11 @@ impl ClaimLease {
     /// Returns the last observed sequence number and the start of the wait for the predecessor, if
     /// that wait is in progress.
     pub(crate) fn predecessor_wait(&self, now: Stamp) -> Option<(i64, Stamp)> {
-        let since = self
-            .predecessor_since
-            .filter(|_| self.predecessor_may_hold(now))?;
-        self.lost
-            .is_none()
-            .then(|| (self.sequence.observed(), since))
+        let since = self.predecessor_since?;
+        if !self.predecessor_may_hold(now) || self.lost.is_some() {
+            return None;
+        }
+        Some((self.sequence.observed(), since))
     }
 
     /// Returns the lease duration.
@@ -306,6 +309,7 @@ impl ClaimLease {
         } else {
             self.validity().saturating_sub(self.elapsed(now))
         };
+
         let predecessor_may_hold = self
             .predecessor_since
             .map(|since| self.duration.saturating_sub(now.at_least_since(since)))
@@ -382,6 +386,7 @@ impl ClaimLease {
     pub(crate) fn observe(&mut self, claim: &ClaimVersion, session: &str, now: Stamp, jitter: f64) {
         self.record_recall(claim);
         self.copies_observed = self.copies_observed.min(claim.spec.copies.unwrap_or(1));
+
         // A clone of this process, in a cloned machine, has the same session.
         if claim.spec.session != session || !self.sequence.observe(claim.spec.renew.seq) {
             self.lose(Loss::Adopted);
@@ -410,6 +415,7 @@ impl ClaimLease {
         let Some(sent) = self.sequence.sent_at(seq) else {
             return;
         };
+
         self.acknowledged = seq;
         self.since = sent;
         self.misses = 0;

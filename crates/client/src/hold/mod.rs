@@ -222,23 +222,31 @@ impl HolderState {
         if state.lost.value.is_some() {
             return Some(LeaseState::Lost);
         }
+
         if let Some(inline) = &state.inline {
             let claim = inline.claim().cloned();
             drop(state);
             // If the pooled claim has been lost, this call also notifies this guard.
             return claim.map_or(Some(LeaseState::Held), |claim| claim.lease_state());
         }
+
         let now = self.now();
         if let Some(continuation) = state.continuation {
             let lease_state = state.lease.as_mut().and_then(|lease| lease.state(now));
             drop(state);
             return Some(self.continued_state(continuation, lease_state, now));
         }
+
         let lease = state.lease.as_mut()?;
         let lease_state = lease.state(now);
         // Before that, the task may still queue the request again.
-        let loss = lease.loss().filter(|_| lease.was_valid()).cloned();
+        let loss = if lease.was_valid() {
+            lease.loss().cloned()
+        } else {
+            None
+        };
         drop(state);
+
         if let Some(loss) = loss {
             self.notify_lost(loss);
         }
@@ -276,6 +284,7 @@ impl HolderState {
             Vec::new()
         };
         drop(state);
+
         for user in users.iter().filter_map(Weak::upgrade) {
             user.lost(loss.clone());
         }
@@ -384,6 +393,7 @@ impl HolderState {
             let mut state = self.state();
             state.stopped = true;
             state.given_up.set(true);
+
             let intent = match intent {
                 Intent::Release if state.successors > 0 => Intent::Yield,
                 intent => intent,
@@ -394,6 +404,7 @@ impl HolderState {
             }
             (first, state.inline.is_some())
         };
+
         if first && is_inline {
             self.end_inline(intent);
         }
@@ -431,6 +442,7 @@ impl HolderState {
             }
             notified.await;
         };
+
         let claim = self
             .backing_claim()
             .filter(|it| it.intent() != Intent::Keep);

@@ -23,6 +23,7 @@ impl Successor {
             let successors = &mut previous.state().successors;
             *successors = successors.saturating_add(1);
         }
+
         previous.notify_lost(Loss::Adopted);
         Self {
             previous: Arc::clone(previous),

@@ -67,6 +67,7 @@ impl RenewalSequence {
         if number > self.evicted && !self.sent.contains_key(&number) {
             return false;
         }
+
         self.observed = number;
         self.sent = self.sent.split_off(&number);
         true
