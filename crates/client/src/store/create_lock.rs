@@ -31,6 +31,7 @@ pub(crate) async fn create_on_demand(
         Ok(status) if status.found.is_none() => {}
         result => return outcome(&quoted(&lock.name), result.map(drop)),
     }
+
     if key == lock.name {
         return create_lock(store, &key, &lock.template, retry).await;
     }
@@ -67,8 +68,10 @@ impl OnDemandLock {
     /// Fails if the name also refers to an existing lock, as in `namespace/key` or a list. The
     /// caller probably meant that lock, whose holders the new one would not exclude.
     async fn check_references(&self, store: &dyn Store, retry: Retry) -> Result<(), AcquireError> {
-        let (name, references) = (quoted(&self.name), self.references());
+        let name = quoted(&self.name);
+        let references = self.references();
         let found = join_all(references.iter().map(|it| exists(store, it, retry))).await;
+
         for (reference, found) in references.iter().zip(found) {
             match found {
                 Ok(false) => {}

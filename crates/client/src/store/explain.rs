@@ -80,6 +80,7 @@ pub(crate) async fn explain(
         Some(outage) => outage,
         None => detail(waited, &state.displayed(), &state.names, reported.as_ref()),
     };
+
     // The reason can be seconds old. A limit that has holders has finished its recount since.
     let has_no_holders =
         |limit: &LimitStatus| limit.found.as_ref().is_none_or(|it| it.holders.is_empty());
@@ -88,6 +89,7 @@ pub(crate) async fn explain(
         .is_some_and(|it| it.reason == Reason::LimitNotCounted)
         && state.limits.iter().any(has_no_holders);
     let has_paused_names = state.names.iter().any(|it| it.paused().is_some());
+
     let obstacles = Obstacles {
         is_reported: reported.is_some(),
         is_controller_absent: reported.is_none()
@@ -111,6 +113,7 @@ pub(crate) async fn brief(
     if let Some(outage) = outage(store, &state, status.as_ref()).await {
         return outage;
     }
+
     let mut limits = state.displayed();
     abbreviate(&mut limits);
     detail(waited, &limits, &state.names, status.as_ref())
@@ -178,7 +181,9 @@ async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<Status
         // The claim was granted to another acquisition of this client.
         return None;
     }
-    let (reason, message) = (claim.status.reason, claim.status.message);
+
+    let reason = claim.status.reason;
+    let message = claim.status.message;
     (!reason.is_empty()).then(|| StatusMessage {
         reason: Reason::parse(&reason),
         message: without_timeout_prefix(&message).to_owned(),
@@ -209,6 +214,7 @@ pub(crate) async fn check_responds(
         FIRST_READ_TIMEOUT
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
+
     let read = || Retry::IMMEDIATE.run(|| store.get(claim));
     let response = async {
         match read().await {
@@ -218,6 +224,7 @@ pub(crate) async fn check_responds(
         }
         read().await
     };
+
     match tokio::time::timeout(timeout, response).await {
         Ok(Err(StoreError::Unknown(why) | StoreError::Unavailable { why, .. })) => Err(why),
         Ok(_) => Ok(()),
@@ -250,6 +257,7 @@ async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> Stat
         .iter()
         .map(|wanted| retry.send(store, move || store.read_limit(wanted)));
     let reads = futures::future::join_all(reads).await;
+
     let errors = reads.iter().map(|it| it.as_ref().err().cloned()).collect();
     let unread = |wanted| (LimitStatus::of(wanted), NameStatus::default());
     let (mut statuses, names): (Vec<LimitStatus>, _) = reads
@@ -264,6 +272,7 @@ async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> Stat
     let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
     let lookups = lookups.map(|held_by| load_description(store, held_by, retry));
     let hold_ends = futures::future::join_all(lookups).await;
+
     State {
         limits: statuses,
         names,
@@ -279,14 +288,16 @@ pub(crate) async fn load_description(
     held_by: &mut HeldBy,
     retry: Retry,
 ) -> Option<(String, Timestamp)> {
-    let name = held_by
-        .claim
-        .clone()
-        .filter(|_| held_by.holder.is_empty())?;
+    let name = held_by.claim.clone()?;
+    if !held_by.holder.is_empty() {
+        return None;
+    }
+
     // If the claim is unreadable, the message still includes its name.
     let claim = retry.send(store, || store.get(&name)).await.ok()??;
     // A claim without a grant has only taken the name of a deleted holder.
     claim.status.grants.first()?;
+
     let end = claim.spec.hold_until();
     held_by.holder = claim.spec.holder;
     Some((name, end?))
@@ -304,6 +315,7 @@ fn detail(
     {
         return reported.message.clone();
     }
+
     let paused = |index| names.get(index).and_then(NameStatus::paused);
     let parts = statuses.iter().enumerate();
     let parts = parts.filter_map(|(index, limit)| match reported {
@@ -313,10 +325,12 @@ fn detail(
         _ => status(limit, paused(index)),
     });
     let mut parts: Vec<String> = parts.collect();
+
     let has_paused_names = names.iter().any(|it| it.paused().is_some());
     if is_controller_absent(waited, statuses, has_paused_names) {
         parts.push(NO_CONTROLLER.to_owned());
     }
+
     if parts.is_empty() {
         "failed to read what is blocking the request".to_owned()
     } else {
@@ -338,6 +352,7 @@ fn is_controller_absent(
         |it: &Found| it.held == 0 && it.coming_back == 0 && it.waiting == 0 && it.idle.is_empty();
     let free =
         !statuses.is_empty() && found.clone().count() == statuses.len() && found.all(is_free);
+
     waited >= COUNTED_WITHIN && uncounted || waited >= GRANTED_WITHIN && free && !has_paused_names
 }
 
@@ -353,6 +368,7 @@ fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
     };
     let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
     let for_capacity = reason.is_capacity() || reason == Reason::SlotTimeout;
+
     statuses.iter().all(is_read)
         && (reason == Reason::LimitNotFound || !statuses.iter().any(may_be_pending_worker))
         && (statuses.iter().any(stops) || for_capacity && statuses.iter().any(is_full))
@@ -375,6 +391,7 @@ fn status(status: &LimitStatus, paused_names: Option<&str>) -> Option<String> {
     if !found.idle.is_empty() {
         return Some(format!("{what} {}", found.idle));
     }
+
     let held = match found.slots {
         Some(slots) if found.coming_back > 0 => {
             let used = found.held.saturating_add(found.coming_back);
@@ -384,6 +401,7 @@ fn status(status: &LimitStatus, paused_names: Option<&str>) -> Option<String> {
         None if found.held == 0 => "not held".to_owned(),
         None => "held".to_owned(),
     };
+
     let paused = paused_names.map(|names| format!(", paused: {names}"));
     Some(format!(
         "{what}: {held}{}{}{}",
@@ -400,6 +418,7 @@ fn holders(found: &Found) -> String {
     if found.holders.is_empty() {
         return String::new();
     }
+
     let named = found.holders.iter().take(HOLDERS_LISTED_MAX);
     let named: Vec<String> = named.map(ToString::to_string).collect();
     let by = if found.coming_back > 0 {
@@ -408,6 +427,7 @@ fn holders(found: &Found) -> String {
         " by"
     };
     let mut text = format!("{by} {}", named.join(", "));
+
     let more = found.holders.len().saturating_sub(HOLDERS_LISTED_MAX);
     if more > 0 {
         text.push_str(&format!(" and {more} more"));

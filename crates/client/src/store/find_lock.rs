@@ -33,6 +33,7 @@ pub(crate) async fn find_lock(store: &dyn Store, text: &str) -> Lookup {
     if !is_named {
         return by_key;
     }
+
     by_name.status.what = by_key.status.what;
     by_name
 }

@@ -21,6 +21,7 @@ impl NameStatus {
                 idle: (schema == NAMES_SCHEMA).then(|| lost.to_owned()),
             };
         };
+
         let paused = list_paused(spec);
         let is_all_paused = spec.paused_names().count() == names.in_service(spec.capacity).len();
         let idle = match &paused {
@@ -54,6 +55,7 @@ fn list_paused(spec: &LimitSpec) -> Option<String> {
             format!("{name} ({})", quoted(reason))
         }
     });
+
     let listed = listed.reduce(|all, next| all + ", " + &next)?;
     Some(match paused.count() {
         0 => listed,

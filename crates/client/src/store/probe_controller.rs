@@ -50,6 +50,7 @@ impl ControllerProbe {
                 created => Some(created?),
             },
         };
+
         self.uid = claim.as_ref().map(|it| it.uid.clone());
         Ok(claim.is_some_and(|it| it.status.phase != ClaimPhase::Pending))
     }
@@ -67,6 +68,7 @@ impl ControllerProbe {
             slots: 1,
             worker: None,
         };
+
         NewClaim {
             name: self.name().into(),
             spec: Box::new(SlotClaimSpec {

@@ -28,6 +28,7 @@ pub(super) async fn is_available(
         Err(StoreError::Exists(_)) => read(store, &new.name, retry).await?,
         created => created?,
     };
+
     let decided = tokio::time::timeout(
         DECISION_TIMEOUT,
         wait_for_decision(store, &mut claim, retry),

@@ -88,6 +88,7 @@ impl Retry {
         let started = Instant::now();
         let mut backoff = RETRY_BACKOFF;
         let mut is_first_attempt = true;
+
         loop {
             let error = match request().await {
                 Ok(response) => return Ok(response),
@@ -106,6 +107,7 @@ impl Retry {
             if elapsed + delay > self.window {
                 return Err(error);
             }
+
             is_first_attempt = false;
             tokio::time::sleep(delay).await;
         }
