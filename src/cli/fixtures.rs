@@ -9,9 +9,9 @@ use crate::api::names;
 use crate::cli::args::kind;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
-use crate::cli::query::request::RequestInfo;
-use crate::cli::query::snapshot::Snapshot;
-use crate::cli::query::{claims, pods};
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::{claims, pods};
 use crate::controller::translate;
 use crate::ledger::{LimitObject, Micros};
 

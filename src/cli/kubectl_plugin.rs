@@ -14,7 +14,7 @@ use crate::cli::acquisition::export;
 use crate::cli::args::{argv, kind};
 use crate::cli::commands::completion::candidates;
 use crate::cli::help::{self, suggestions};
-use crate::cli::query::request;
+use crate::cli::query::model::request;
 
 /// The binary name of the kubectl plugin.
 const PLUGIN: &str = "kubectl-sluice";

@@ -11,7 +11,7 @@ use crate::api::worker;
 use crate::cli::args::{Server, kind};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::cli::query::{family, limits};
+use crate::cli::query::read::{family, limits};
 use crate::client::{AcquireError, Advice, ConnectError, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 

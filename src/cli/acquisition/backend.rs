@@ -26,7 +26,7 @@ use crate::cli::exit;
 use crate::cli::output;
 use crate::cli::output::table::printable;
 use crate::cli::poll;
-use crate::cli::query::limits;
+use crate::cli::query::read::limits;
 use crate::client::store::Retryable as _;
 use crate::client::store::Wanted;
 use crate::client::{self, Client, Health, Pod, Request, TryAcquireError};

@@ -13,7 +13,8 @@ use crate::api::request::Amount as Requested;
 use crate::cli::args::Server;
 use crate::cli::output::table::printable;
 use crate::cli::process::processes;
-use crate::cli::query::{limits, request, rows};
+use crate::cli::query::model::{leases, request};
+use crate::cli::query::read::{limits, lookup};
 use crate::controller::translate;
 use crate::ledger::{Amount, HolderKind, Lease};
 
@@ -52,11 +53,11 @@ pub(super) async fn warning(server: &Server, request: &ValidatedRequest) -> Opti
         };
         let capacity = object.data["spec"]["slots"].as_u64().unwrap_or(0);
         let limit = translate::limit(target.kind, object);
-        let mut leases: Vec<&Lease> = rows::entries(&limit).map(|(lease, _)| lease).collect();
+        let mut leases: Vec<&Lease> = leases::entries(&limit).map(|(lease, _)| lease).collect();
         leases.retain(|it| it.kind == HolderKind::Claim && claims.contains(it.name.as_str()));
         // A lease outlives the release of its claim for a moment.
         let keys = request::keys(leases.iter().copied());
-        let holders = request::lookup(&server.client, HolderKind::Claim, &keys).await;
+        let holders = lookup::by_uid(&server.client, HolderKind::Claim, &keys).await;
         leases.retain(|it| {
             let holder = holders.get(&it.uid).and_then(Option::as_ref);
             holder.is_some_and(|it| it.phase == "Granted")

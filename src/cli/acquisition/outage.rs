@@ -7,7 +7,8 @@ use std::time::Duration;
 use crate::cli::args::{Server, seconds, target};
 use crate::cli::error::CliError;
 use crate::cli::process::deadlines::Deadlines;
-use crate::cli::query::{limits, rows};
+use crate::cli::query::model::leases;
+use crate::cli::query::read::limits;
 use crate::client::store::Retry;
 use crate::client::{self, Slots};
 use crate::controller::translate;
@@ -110,7 +111,7 @@ async fn shortest_lock_delay(server: &Server, slots: &Slots, lease: Duration) ->
     let read = async |key: LimitKey| {
         let object = Retry::SHORT.run(|| limits::find(server, &key)).await;
         let limit = translate::limit(key.kind, object.ok()??);
-        let mut leases = rows::entries(&limit).map(|it| it.0);
+        let mut leases = leases::entries(&limit).map(|it| it.0);
         let linger = leases.find(|it| it.uid.as_str() == uid)?.linger?;
         // The recorded time covers the lease's expiry too, and is rounded up to whole seconds.
         let expiry = lease.as_secs() + lease.as_secs().div_ceil(EXPIRY_MARGIN);

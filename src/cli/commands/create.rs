@@ -22,8 +22,9 @@ use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::{CliError, failed, render_error};
 use crate::cli::output::format;
 use crate::cli::output::{Format, Output};
-use crate::cli::query::suggest::set_slots;
-use crate::cli::query::{family, limits, named_slots};
+use crate::cli::query::model::command_line::set_slots;
+use crate::cli::query::read::{family, limits};
+use crate::cli::query::report::named_slots;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Arguments of `sluice create`.

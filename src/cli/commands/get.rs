@@ -11,11 +11,11 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Table, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::mode::Inactive;
-use crate::cli::query::named_slots;
-use crate::cli::query::rows::{self, LimitRow};
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::named_slots;
+use crate::cli::query::report::rows::{self, LimitRow};
 use crate::ledger::bounds::STATUS_SCHEMA;
 use crate::ledger::{LimitObject, later_format};
 
@@ -213,7 +213,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cli::query::limits;
+    use crate::cli::query::read::limits;
     use crate::ledger::{LimitKind, Micros};
 
     fn limit(status: Value) -> DynamicObject {

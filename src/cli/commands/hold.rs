@@ -36,7 +36,7 @@ use crate::cli::exit;
 use crate::cli::output::Output;
 use crate::cli::output::format::timestamp;
 use crate::cli::process::signals::Signals;
-use crate::cli::query::request;
+use crate::cli::query::model::request;
 use crate::ledger::HolderKind;
 use claims::Claims;
 use end_time::EndTime;

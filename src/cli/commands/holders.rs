@@ -7,10 +7,13 @@ use crate::api::worker;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::named_slots::{self, PausedName};
-use crate::cli::query::request::{self, HolderInfo, ReadFailure};
-use crate::cli::query::{released, rows, unhealthy};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::{self, HolderInfo};
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::read::lookup::{self, ReadFailure};
+use crate::cli::query::read::{released, unhealthy};
+use crate::cli::query::report::named_slots::{self, PausedName};
+use crate::cli::query::report::rows;
 use crate::ledger::{HolderKind, LimitObject, Micros};
 
 /// Arguments of `sluice holders`.
@@ -54,7 +57,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let LoadedLimit { limit, workers, .. } = &loaded;
     let all = loaded.all();
     let holders = |kind| {
-        let entries = all.iter().flat_map(|it| rows::entries(it));
+        let entries = all.iter().flat_map(|it| leases::entries(it));
         let entries = entries.map(|(lease, _)| lease);
         request::keys(entries.filter(|it| it.kind == kind))
     };
@@ -62,7 +65,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let mut notes = server.warnings([target.namespace.as_str()]).await;
     for kind in [HolderKind::Pod, HolderKind::Claim, HolderKind::Job] {
         let keys = holders(kind);
-        let (known, failure) = request::lookup_with_failure(&server.client, kind, &keys).await;
+        let (known, failure) = lookup::by_uid_with_failure(&server.client, kind, &keys).await;
         let word = kind.word();
         notes.extend(failure.map(|failure| match failure {
             ReadFailure::Forbidden => format!(

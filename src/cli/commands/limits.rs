@@ -4,9 +4,10 @@ use crate::cli::args::Scope;
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::Output;
-use crate::cli::query::controller_health::Controllers;
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::{limits, named_slots, rows};
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::controller_health::Controllers;
+use crate::cli::query::read::limits;
+use crate::cli::query::report::{named_slots, rows};
 
 /// Arguments of `sluice limits`.
 #[derive(Debug, clap::Args)]

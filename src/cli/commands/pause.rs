@@ -9,9 +9,11 @@ use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::{family, limits, named_slots, suggest};
+use crate::cli::query::model::command_line;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::read::{family, limits};
+use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 
 /// Arguments of `sluice pause`.
@@ -80,7 +82,7 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
                 family.object.data["spec"]["slots"].as_u64().unwrap_or(1),
             ),
         };
-        let one = suggest::set_slots(&target, slots);
+        let one = command_line::set_slots(&target, slots);
         let family = qualified_args(&family.target);
         return Err(CliError::Conflict(format!(
             "{target} is managed by its family, which would revert the change; use `{one}` for \

@@ -25,7 +25,7 @@ use crate::cli::objects::list_all;
 use crate::cli::output;
 use crate::cli::output::format::counted;
 use crate::cli::poll;
-use crate::cli::query::limits;
+use crate::cli::query::read::limits;
 use crate::ledger::LimitKey;
 
 /// Maximum number of objects on the command line.

@@ -11,11 +11,13 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Cell, Table, Tone};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::mode::Inactive;
-use crate::cli::query::overtaking::Overtakable;
-use crate::cli::query::request_status::request_status;
-use crate::cli::query::snapshot::Snapshot;
-use crate::cli::query::{holds, limits, named_slots, request, rows};
+use crate::cli::query::model::request;
+use crate::cli::query::read::limits;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::overtaking::Overtakable;
+use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::{holds, named_slots, rows};
 use crate::ledger::{
     HolderKind, LimitKey, Micros, Mode, Reason, RequestPhase, RequestStatus, Span, Waiter,
 };

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cli::args::target;
 use crate::cli::fixtures::{self, limit, lock, snapshot, waiting};
-use crate::cli::query::claims;
+use crate::cli::query::read::claims;
 
 fn slots(text: &str) -> Value {
     json!({"sluice.dev/slots": text})
@@ -225,7 +225,11 @@ fn client_with_pooled_slots_queues_behind_later_pod() {
         pooled("wants-more", 2, "Pending"),
         fixtures::pod(&waiting("pod", 3, slots("gpu"))).view,
     ];
-    assert!(views.iter().all(crate::cli::query::request::affects_order));
+    assert!(
+        views
+            .iter()
+            .all(crate::cli::query::model::request::affects_order)
+    );
     let found = Snapshot::of(vec![gpu], views, Vec::new(), fixtures::NOW);
     let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);
     assert_eq!(names.collect::<Vec<_>>(), ["pod", "wants-more"]);

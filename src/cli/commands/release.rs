@@ -29,8 +29,10 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
 use crate::cli::poll;
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::{limits, named_slots, released, request, rows};
+use crate::cli::query::model::{leases, request};
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::read::{limits, lookup, released, requests};
+use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::{Amount, End, HolderKind, Lease, LimitKey, LimitObject, Name, Uid};
 use annotation::annotate;
@@ -238,7 +240,7 @@ fn find(limit: &LimitObject, target: &LimitKey, input: &str) -> Result<ReleaseTa
         Some((Some(kind), name)) => (Some(kind), name),
         _ => (None, input),
     };
-    let found: Vec<ReleaseTarget> = rows::entries(limit)
+    let found: Vec<ReleaseTarget> = leases::entries(limit)
         .map(|(lease, _)| lease)
         .filter(|lease| {
             let (uid, lease_name) = (lease.uid.as_str(), lease.name.as_str());
@@ -292,7 +294,7 @@ async fn warn_if_it_can_run(server: &Server, holder: &ReleaseTarget) {
         (holder.namespace.clone(), holder.name.clone()),
     )]
     .into();
-    let found = request::lookup(&server.client, holder.kind, &keys).await;
+    let found = lookup::by_uid(&server.client, holder.kind, &keys).await;
     if let Some(command) = found
         .values()
         .flatten()
@@ -315,7 +317,7 @@ async fn missing_force_message(
 ) -> String {
     let key = (holder.namespace.clone(), holder.name.clone());
     let keys = [(holder.uid.clone(), key)].into();
-    let holders = request::lookup(&server.client, holder.kind, &keys).await;
+    let holders = lookup::by_uid(&server.client, holder.kind, &keys).await;
     let phase = match holders.get(&holder.uid) {
         Some(Some(read)) => read.phase.as_str(),
         Some(None) => "Gone",
@@ -351,7 +353,7 @@ async fn wait(
         let object = poll::retry(deadline, async || limits::get(server, target).await).await?;
         ensure_same_limit(target, limit_uid, &object)?;
         let limit = translate::limit(target.kind, object);
-        let holds = rows::entries(&limit).any(|(lease, _)| lease.uid == holder.uid);
+        let holds = leases::entries(&limit).any(|(lease, _)| lease.uid == holder.uid);
         Ok::<_, CliError>((!holds).then_some(()))
     });
     free.await?.ok_or_else(|| {
@@ -377,7 +379,7 @@ async fn clean_up_annotation(
     let reason = match holder.name.as_str() {
         "" => None,
         name => {
-            let api = request::api(&server.client, holder.kind, Some(holder.namespace.as_str()));
+            let api = requests::api(&server.client, holder.kind, Some(holder.namespace.as_str()));
             match apiserver::get_opt(&api, name).await {
                 Err(_) => Some("could not be read"),
                 Ok(found) => found
@@ -403,7 +405,7 @@ async fn clean_up_annotation(
 /// Returns `true` if a controller could recount `object`: it has this uid, and its termination is
 /// unconfirmed by the controller's rules. An unparsable object is assumed to be recountable.
 fn may_be_recounted(kind: HolderKind, object: &DynamicObject, uid: &Uid) -> bool {
-    request::read(kind, object).map_or(true, |read| {
+    lookup::read(kind, object).map_or(true, |read| {
         read.view.uid == *uid && read.view.end() != End::Confirmed
     })
 }

@@ -16,7 +16,7 @@ use crate::api::names;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::limits;
+use crate::cli::query::read::limits;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, Units};
 

@@ -12,10 +12,12 @@ use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
-use crate::cli::query::family::{self, Family};
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::mode::Inactive;
-use crate::cli::query::{limits, named_slots, rows, suggest};
+use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::read::family::{self, Family};
+use crate::cli::query::read::limits;
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, LimitObject};
 
@@ -98,7 +100,7 @@ fn ensure_enough_names(
         counted(slots),
         format::counted(names.len(), "name"),
         named_slots::summary(&names),
-        suggest::set_names(target)
+        command_line::set_names(target)
     )))
 }
 
@@ -147,7 +149,7 @@ async fn worker_slots(
         limits::merge(server, target, own, patch).await?;
     }
 
-    let held = own.map_or(0, |it| rows::held(&translate::limit(target.kind, it)));
+    let held = own.map_or(0, |it| leases::held(&translate::limit(target.kind, it)));
     output::print_line(&format!(
         "worker {worker} of {} now has {} (spec.perWorker.overrides){}",
         family.target,
@@ -208,7 +210,7 @@ fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> Str
             .owner
             .as_ref()
             .is_some_and(|it| it.manual_units.is_some());
-        let held = rows::held(worker);
+        let held = leases::held(worker);
         if !is_overridden && !is_scaled && exceeds(held, slots) {
             exceeding.push(format!(
                 "{held} in {}",

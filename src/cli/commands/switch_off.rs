@@ -12,7 +12,7 @@ use crate::cli::args::{Connection, ObjectName};
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, format};
-use crate::cli::query::claims;
+use crate::cli::query::read::claims;
 
 /// Arguments of `sluice switch-off`.
 #[derive(Debug, clap::Args)]

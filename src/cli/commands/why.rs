@@ -13,12 +13,12 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Table, printable, styled};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::controller_health::is_controller_absent;
-pub(in crate::cli) use crate::cli::query::explain::Explanation;
-use crate::cli::query::explain::advice::Advice;
-use crate::cli::query::explain::{State, describe_state, explain, holders, template};
-use crate::cli::query::request::RequestInfo;
-use crate::cli::query::snapshot::Snapshot;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::controller_health::is_controller_absent;
+use crate::cli::query::read::snapshot::Snapshot;
+pub(in crate::cli) use crate::cli::query::report::explain::Explanation;
+use crate::cli::query::report::explain::advice::Advice;
+use crate::cli::query::report::explain::{State, describe_state, explain, holders, template};
 use crate::ledger::{Ask, HolderKind};
 use lookup::Found;
 

@@ -9,9 +9,9 @@ use super::detail_loader::DetailCache;
 use super::history::History;
 use super::rates::ObservedLimit;
 use crate::cli::api_error;
-use crate::cli::query::controller_health::Controllers;
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::request::RequestInfo;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::controller_health::Controllers;
 use crate::controller::lists::Listable;
 use crate::ledger::{LimitObject, Micros, Name};
 

@@ -19,12 +19,12 @@ use super::views::Route;
 use super::watches::Live;
 use crate::apiserver;
 use crate::cli::args::Server;
-use crate::cli::query::events::{self, EventSummary};
-use crate::cli::query::explain::advice::Advice;
-use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::unhealthy::{self, Unhealthy};
-use crate::cli::query::waiting::HiddenRequests;
-use crate::cli::query::{pods, rows};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::{self, EventSummary, RequestInfo};
+use crate::cli::query::model::visibility::HiddenRequests;
+use crate::cli::query::read::unhealthy::{self, Unhealthy};
+use crate::cli::query::read::{events, pods, requests};
+use crate::cli::query::report::explain::advice::Advice;
 use crate::ledger::{HolderKind, Lease, LimitObject, Name, Uid};
 
 /// The interval at which the details of an open view are reloaded.
@@ -196,7 +196,7 @@ impl Live {
         limits.retain(|it| snapshot.waits.contains_key(&it.key) || unhealthy::requires_proof(it));
 
         let strict = limits.iter().filter(|it| unhealthy::requires_proof(it));
-        let strict = strict.flat_map(|it| rows::entries(it));
+        let strict = strict.flat_map(|it| leases::entries(it));
         let needing_proof: BTreeSet<&Uid> = strict.map(|(lease, _)| &lease.uid).collect();
         let is_complete = cluster.visibility.hidden == HiddenRequests::Nothing;
         let needs_reads = |lease: &Lease| {
@@ -217,7 +217,7 @@ impl Live {
 
     /// Reads a pod that the watches do not cover.
     async fn read_unmanaged(&self, key: &ObjectKey) {
-        let api = request::api(&self.client, HolderKind::Pod, Some(key.0.as_str()));
+        let api = requests::api(&self.client, HolderKind::Pod, Some(key.0.as_str()));
         // A pod that cannot be read is treated as deleted. The view's message mentions both cases.
         let found = apiserver::get_opt(&api, key.1.as_str())
             .await
@@ -240,7 +240,7 @@ impl Live {
             .fields(&format!("metadata.name={name}"))
             .match_any();
         for namespace in [None, Some(&*self.namespace)] {
-            let api = request::api(&self.client, HolderKind::Pod, namespace);
+            let api = requests::api(&self.client, HolderKind::Pod, namespace);
             if let Ok(found) = api.list(&params).await {
                 return self.store_unmanaged(found.items);
             }

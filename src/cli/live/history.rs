@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::rates::unavailable;
-use crate::cli::query::rows;
+use crate::cli::query::report::rows;
 use crate::ledger::{LimitKey, LimitObject, Micros};
 
 /// The sampling interval.

@@ -9,7 +9,7 @@ use super::rates::unavailable;
 use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Tone, printable};
-use crate::cli::query::rows;
+use crate::cli::query::report::rows;
 use crate::ledger::{LimitKey, LimitObject};
 
 /// The row of one limit or lock. A family's numbers are the sums over its workers.

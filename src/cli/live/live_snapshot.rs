@@ -16,13 +16,12 @@ use tokio::time::Instant;
 use super::cache::ObjectCache;
 use super::history::History;
 use super::watches::Live;
-use crate::cli::query::controller_health::ControllerHealth;
-use crate::cli::query::explain::advice::Advice;
-use crate::cli::query::limits::has_namespace_selector;
-use crate::cli::query::request::RequestInfo;
-use crate::cli::query::request::affects_order;
-use crate::cli::query::snapshot::Snapshot;
-use crate::cli::query::unhealthy::Unhealthy;
+use crate::cli::query::model::request::{RequestInfo, affects_order};
+use crate::cli::query::read::controller_health::ControllerHealth;
+use crate::cli::query::read::limits::has_namespace_selector;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::unhealthy::Unhealthy;
+use crate::cli::query::report::explain::advice::Advice;
 use crate::ledger::{LimitKey, Uid, Wait};
 
 /// The minimum interval between snapshots.

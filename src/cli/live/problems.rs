@@ -11,12 +11,13 @@ use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use crate::cli::args::target::qualified_args;
 use crate::cli::output::format::{self, Time};
-use crate::cli::query::controller_health::{ControllerHealth, is_controller_absent};
-use crate::cli::query::events::REJECTION_REASONS;
-use crate::cli::query::mode::Inactive;
-use crate::cli::query::request_status::request_status;
-use crate::cli::query::unhealthy::{self, DESCRIBED_MAX, Unhealthy};
-use crate::cli::query::{health, named_slots, rows, suggest};
+use crate::cli::query::model::{health, leases};
+use crate::cli::query::read::controller_health::{ControllerHealth, is_controller_absent};
+use crate::cli::query::read::events::REJECTION_REASONS;
+use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX, Unhealthy};
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::{named_slots, suggest};
 use crate::ledger::{
     BlockedRequests, BlockingServices, Condition, LimitKey, LimitObject, Mode, Name, Reason,
     RequestState, RequestView,
@@ -107,7 +108,7 @@ pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
             continue;
         }
 
-        let holders = rows::entries(object).filter_map(|(lease, _)| {
+        let holders = leases::entries(object).filter_map(|(lease, _)| {
             let mut inspected = snapshot.stuck.iter();
             let inspected =
                 inspected.find(|it| it.limit == object.key && it.lease.uid == lease.uid);

@@ -1,14 +1,15 @@
 //! Extrapolates rate limit usage. A status holds the usage at the time it was written, so the
 //! refill since then is computed here.
 
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::{limits, rows};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::limits;
 use crate::ledger::{LimitObject, Micros};
 
 /// Returns the number of unavailable slots: those in use, plus external usage.
 pub(in crate::cli) fn unavailable(limit: &LimitObject) -> u64 {
     let outside = limit.counted_outside().map_or(0, |outside| outside.units);
-    rows::used(limit).saturating_add(outside)
+    leases::used(limit).saturating_add(outside)
 }
 
 /// A limit or lock, and the time at which it was observed.

@@ -10,8 +10,8 @@ use super::rates::unavailable;
 use super::request_row::{self, RequestRow};
 use crate::api::key::quoted;
 use crate::api::worker;
-use crate::cli::query::explain::{self, Explanation, State};
-use crate::cli::query::request::RequestInfo;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::report::explain::{self, Explanation, State};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// The details of one pod, claim or Job.

@@ -8,10 +8,11 @@ use serde::Serialize;
 use super::live_snapshot::LiveSnapshot;
 use crate::api::worker;
 use crate::cli::output::format::{self, Time};
-use crate::cli::query::overtaking::Overtakable;
-use crate::cli::query::request::RequestInfo;
-use crate::cli::query::request_status::request_status;
-use crate::cli::query::{holds, named_slots, rows};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::report::overtaking::Overtakable;
+use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::{holds, named_slots};
 use crate::ledger::{
     Amount, LimitKey, LimitObject, Micros, RequestPhase, RequestState, RequestStatus, Waiter,
 };
@@ -95,7 +96,7 @@ impl RequestRow {
 /// Returns the holders of a limit or lock, oldest first.
 pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<RequestRow> {
     let mut groups: Vec<(RequestRow, Amount, bool)> = Vec::new();
-    for (lease, adopted) in rows::leases(limit) {
+    for (lease, adopted) in leases::oldest_first(limit) {
         let read = snapshot.cluster.requests.get(&lease.uid);
         let owner = read.and_then(|read| read.owner.clone());
         let (slots, mode) = parts(lease.amount);

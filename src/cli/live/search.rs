@@ -7,8 +7,8 @@ use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use crate::api::worker;
 use crate::cli::args::kind;
-use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::workload::Workload;
+use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::model::workload::Workload;
 use crate::ledger::{LimitObject, Name};
 
 /// The results of a search.

@@ -12,11 +12,12 @@ use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::search::{Matches, search};
 use crate::cli::args::target::qualified_args;
 use crate::cli::output::format::Time;
-use crate::cli::query::mode::Inactive;
-use crate::cli::query::named_slots::{self, PausedName};
-use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::suggest::{resume_name, set_names, set_slots};
-use crate::cli::query::{loaded, rows};
+use crate::cli::query::model::command_line::{resume_name, set_names, set_slots};
+use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::read::loaded;
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::named_slots::{self, PausedName};
+use crate::cli::query::report::rows;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
 
 /// The location that a view displays.

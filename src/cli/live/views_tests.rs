@@ -11,9 +11,9 @@ use super::request::RequestDetail;
 use super::request_row::RequestRow;
 use super::views::{All, Limit, Route, View, commands, view};
 use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
-use crate::cli::query::controller_health::{ControllerHealth, Controllers};
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::rows;
+use crate::cli::query::model::leases;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
 fn slots(text: &str) -> Value {
@@ -353,7 +353,7 @@ fn rate_limit_usage_decreases_with_refill() {
     );
     api.data["status"]["level"] = json!({"units": 50_000, "unitsPerSlot": 10_000});
     let observed = ObservedLimit::new(fixtures::read(&api), LockNames::default(), NOW);
-    let used = |seconds: u64| rows::used(&observed.as_of(Micros(NOW.0 + seconds * 1_000_000)));
+    let used = |seconds: u64| leases::used(&observed.as_of(Micros(NOW.0 + seconds * 1_000_000)));
     assert_eq!([0, 9, 10, 25, 90].map(used), [5, 5, 4, 3, 0]);
 }
 

@@ -10,10 +10,10 @@ use crate::cli::args::Server;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
 use crate::cli::live::problems::{ProblemKind, ProblemRow, problems};
-use crate::cli::query::events;
-use crate::cli::query::snapshot::Snapshot;
-use crate::cli::query::unhealthy::DESCRIBED_MAX;
-use crate::cli::query::waiting::HiddenRequests;
+use crate::cli::query::model::visibility::HiddenRequests;
+use crate::cli::query::read::events;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::unhealthy::DESCRIBED_MAX;
 use crate::ledger::LimitObject;
 
 const REQUESTS: &str = "requests";

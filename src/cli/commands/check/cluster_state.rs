@@ -12,11 +12,11 @@ use crate::apiserver;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
-use crate::cli::query::controller_health::{
+use crate::cli::query::read::controller_health::{
     ControllerHealth, Controllers, ungate_command, unserved_message,
 };
-use crate::cli::query::snapshot::{self, Snapshot};
-use crate::cli::query::{limits, request};
+use crate::cli::query::read::snapshot::{self, Snapshot};
+use crate::cli::query::read::{limits, requests};
 use crate::controller::translate::{self, PodWire};
 use crate::ledger::{HolderKind, LimitObject, Micros, RequestView, Uid};
 
@@ -176,7 +176,7 @@ async fn pods(
     let live = ListParams::default().fields("status.phase!=Succeeded,status.phase!=Failed");
     let controllers = Controllers::read(&context.client, &context.clock).await;
     let (mut uncounted, mut unserved) = (Vec::new(), BTreeSet::new());
-    let api = request::api(&context.client, HolderKind::Pod, None);
+    let api = requests::api(&context.client, HolderKind::Pod, None);
     let listed = list_as(&api, "pods", live, |pod: PodWire| {
         let namespace = pod.metadata.namespace.clone();
         if controllers.health_of(&namespace) == ControllerHealth::Unserved {

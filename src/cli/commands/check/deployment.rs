@@ -7,8 +7,8 @@ use kube::ResourceExt as _;
 use super::{CheckContext, Finding};
 use crate::cli::objects::namespaced_name;
 use crate::cli::output::format;
-pub(super) use crate::cli::query::controller_health::Release;
-use crate::cli::query::controller_health::{self, ControllerHealth};
+pub(super) use crate::cli::query::read::controller_health::Release;
+use crate::cli::query::read::controller_health::{self, ControllerHealth};
 use crate::ledger::Micros;
 
 /// Finds the releases. Fails if there is none, or if two of them serve the same namespace.

@@ -1,7 +1,7 @@
 //! Reports settings of families that match no pod. Tested in `tests/it/scenarios/workers.rs`.
 
 use super::Finding;
-use crate::cli::query::unhealthy::DESCRIBED_MAX;
+use crate::cli::query::read::unhealthy::DESCRIBED_MAX;
 use crate::ledger::LimitObject;
 
 /// Returns a warning for each of the first families that have such an override or pod label.

@@ -4,8 +4,8 @@ use super::cluster_state::read_failure;
 use super::finding::CheckStatus;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
-use crate::cli::query::released;
-use crate::cli::query::unhealthy::{self, Unhealthy};
+use crate::cli::query::read::released;
+use crate::cli::query::read::unhealthy::{self, Unhealthy};
 use crate::ledger::{LimitObject, Micros};
 
 pub(super) const CHECK: &str = "holders";

@@ -18,8 +18,8 @@ use crate::api::request::{self, Amount, Mention, MentionKind};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_matching;
 use crate::cli::output::format;
-use crate::cli::query::snapshot::{self, Snapshot};
-use crate::cli::query::{self, limits, pods};
+use crate::cli::query::read::snapshot::{self, Snapshot};
+use crate::cli::query::read::{limits, pods, requests};
 use crate::controller::translate::MetaWire;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView};
 use crate::webhook::PodRules;
@@ -125,7 +125,7 @@ async fn list_pods(
         Some((rule, namespaces, Selector::try_from(it.pods).ok()?))
     });
     let selectors: Vec<_> = selectors.collect();
-    let api = query::request::api(&context.client, HolderKind::Pod, None);
+    let api = requests::api(&context.client, HolderKind::Pod, None);
     let mut all: BTreeMap<String, RulePods> = BTreeMap::new();
     let is_relevant = |pod: &MetaWire| {
         let mut selectors = selectors.iter();

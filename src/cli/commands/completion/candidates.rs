@@ -20,7 +20,8 @@ use crate::cli::args::{Scope, Server, argv, target};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
 use crate::cli::output;
-use crate::cli::query::{family, limits, named_slots};
+use crate::cli::query::read::{family, limits};
+use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::LimitKind;
 

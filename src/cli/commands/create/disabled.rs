@@ -7,8 +7,8 @@ use kube::api::{Api, DynamicObject};
 use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::objects::list_all;
-use crate::cli::query::limits;
-use crate::cli::query::mode::Inactive;
+use crate::cli::query::read::limits;
+use crate::cli::query::report::mode::Inactive;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Returns a note if the limit or lock that has this name is `Disabled`.

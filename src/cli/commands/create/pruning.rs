@@ -80,7 +80,7 @@ mod tests {
     use super::*;
     use crate::cli::args::target;
     use crate::cli::fixtures;
-    use crate::cli::query::limits;
+    use crate::cli::query::read::limits;
 
     /// Creates a limit on a mock server that prunes the newer fields from request number `prunes_from`
     /// on. Returns the error, if any, and the requests.

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::cli::commands::queue::QueueRow;
 use crate::cli::commands::{acquire, check, get, hold, why};
 use crate::cli::exit;
-use crate::cli::query::rows::{HolderRow, LimitRow};
+use crate::cli::query::report::rows::{HolderRow, LimitRow};
 use crate::controller::reference_of_metrics;
 
 /// The file header.

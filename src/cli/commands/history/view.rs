@@ -8,7 +8,7 @@ use super::log::{End, History, Interval, LimitHistory, SECOND};
 use super::usage::Capacity;
 use crate::api::key::quoted;
 use crate::cli::output::format::Time;
-use crate::cli::query::lock_names::LockNames;
+use crate::cli::query::model::lock_names::LockNames;
 use crate::ledger::{LimitKey, LimitKind, Micros};
 
 /// The period that the user selected.

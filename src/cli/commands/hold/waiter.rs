@@ -23,8 +23,8 @@ use crate::cli::args::{ObjectName, Scope};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::process::signals::Signals;
-use crate::cli::query::limits;
-use crate::cli::query::mode::Inactive;
+use crate::cli::query::read::limits;
+use crate::cli::query::report::mode::Inactive;
 use crate::client::store::{
     ClaimVersion, DECISION_TIMEOUT, DECISION_WRITES, NewClaim, RESPONSE_TIMEOUT_MIN, Retry,
     StoreError,

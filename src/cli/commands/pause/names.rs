@@ -13,7 +13,9 @@ use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::{family, limits, named_slots, rows, suggest};
+use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::read::{family, limits};
+use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, LimitObject};
 
@@ -98,7 +100,7 @@ impl PauseTarget {
         let names = SlotNames::parse(&spec.slot_names).map_err(|_| {
             CliError::Usage(format!(
                 "{store} has no slot names; remove --name, or add names with `{}`",
-                suggest::set_names(&store)
+                command_line::set_names(&store)
             ))
         })?;
         let limit = own.map(|it| translate::limit(key.kind, it));
@@ -135,7 +137,7 @@ impl PauseTarget {
                 "name {name} of {} is {state}{}; to resume, run `{}`",
                 self.key,
                 self.describe_holders(name),
-                suggest::resume_name(&self.key, name)
+                command_line::resume_name(&self.key, name)
             ));
         }
         self.spec.checked_names().map_err(|cause| {
@@ -158,7 +160,7 @@ impl PauseTarget {
                 return Err(CliError::Conflict(format!(
                     "name {name} is paused for all workers of {}, so nothing was changed; run `{}` first",
                     self.store,
-                    suggest::resume_name(&self.store, name)
+                    command_line::resume_name(&self.store, name)
                 )));
             }
             let entry = named_slots::paused_key(self.worker.as_deref(), name);
@@ -218,7 +220,7 @@ impl PauseTarget {
                 qualified_args(&self.key)
             );
         }
-        let leases = self.limit.iter().flat_map(rows::entries).map(|it| it.0);
+        let leases = self.limit.iter().flat_map(leases::entries).map(|it| it.0);
         let holding = leases.filter(|lease| lease.names().iter().any(|it| it.as_str() == name));
         let clauses =
             holding.map(|it| format!("; {} keeps it until it finishes", named_slots::holder(it)));

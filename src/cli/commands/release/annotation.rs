@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::api::names;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
-use crate::cli::query::{limits, pods};
+use crate::cli::query::read::{limits, pods};
 use crate::controller::translate::RELEASES_MAX;
 use crate::ledger::{LimitKey, Uid};
 

@@ -13,8 +13,9 @@ use crate::cli::error::{CliError, failed};
 use crate::cli::objects::patch_json;
 use crate::cli::output::{self, format};
 use crate::cli::poll;
-use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::{claims, limits, rows};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::read::{claims, limits, requests};
 use crate::client::store::Retryable as _;
 use crate::ledger::{ClaimView, HolderKind, Stall};
 
@@ -26,7 +27,7 @@ pub(super) async fn release(
     deadline: Instant,
 ) -> Result<(), CliError> {
     let label = format!("claim {}/{}", server.namespace, &**name);
-    let api = request::api(&server.client, HolderKind::Claim, Some(&server.namespace));
+    let api = requests::api(&server.client, HolderKind::Claim, Some(&server.namespace));
     let find = async || poll::retry(deadline, async || find(&api, name, &label).await).await;
     let stop_keeper = async || release_notice::send(&server.namespace, name).await;
     let found = match find().await {
@@ -140,7 +141,7 @@ async fn deleted_while_held(server: &Server, name: &str, label: &str) -> Option<
     let all = limits::list_visible(server).await;
     let leases = all
         .iter()
-        .flat_map(|limit| rows::entries(limit).map(move |it| (limit, it.0)));
+        .flat_map(|limit| leases::entries(limit).map(move |it| (limit, it.0)));
     let leases = leases.filter(|(_, lease)| {
         lease.kind == HolderKind::Claim
             && lease.name.as_str() == name

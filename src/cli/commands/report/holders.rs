@@ -13,7 +13,7 @@ use crate::api::names::{ADDRESSES, HOST};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::objects::{list_all, list_pages};
-use crate::cli::query::rows;
+use crate::cli::query::model::leases;
 use crate::ledger::{HolderKind, Lease, LimitObject};
 
 /// Host names of the scheduled pods in a namespace, indexed by pod name or address, and by pod
@@ -31,7 +31,7 @@ pub(super) async fn read(
 ) -> Result<Vec<HolderHosts>, CliError> {
     let mut pods: BTreeMap<&str, PodHosts> = BTreeMap::new();
     let mut claims: BTreeMap<&str, BTreeMap<String, SlotClaim>> = BTreeMap::new();
-    for (lease, _) in rows::entries(limit) {
+    for (lease, _) in leases::entries(limit) {
         let namespace = lease.namespace.as_str();
         if !pods.contains_key(namespace) {
             pods.insert(namespace, pods_of(server, namespace).await?);
@@ -68,7 +68,7 @@ pub(super) async fn read(
             is_process: claim.is_some(),
         }
     };
-    Ok(rows::entries(limit)
+    Ok(leases::entries(limit)
         .map(|(lease, _)| holder(lease))
         .collect())
 }

@@ -10,8 +10,10 @@ use crate::cli::acquisition::warnings;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, format};
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::{family, limits, named_slots, rows, suggest};
+use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::read::{family, limits};
+use crate::cli::query::report::named_slots;
 use crate::ledger::Name;
 
 /// Arguments of `sluice set names`.
@@ -50,7 +52,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(family) = family::family(&server, &target, object.as_ref()).await? {
         return Err(CliError::Conflict(format!(
             "{target} has the names of its family; use `{}` to change them for all workers",
-            suggest::set_names(&family.target)
+            command_line::set_names(&family.target)
         )));
     }
     let Some(object) = object else {
@@ -113,7 +115,7 @@ fn notes(loaded: &LoadedLimit) -> Vec<String> {
     let listed = named_slots::of(limit)
         .map(|it| it.list())
         .unwrap_or_default();
-    let entries = loaded.all().into_iter().flat_map(rows::entries);
+    let entries = loaded.all().into_iter().flat_map(leases::entries);
     let held = entries.flat_map(|(lease, _)| lease.names());
     let removed: BTreeSet<&Name> = held.filter(|it| !listed.contains(it)).collect();
     let removed: Vec<String> = removed.into_iter().map(Name::to_string).collect();

@@ -14,8 +14,8 @@ use crate::cli::live::request_row::RequestRow;
 use crate::cli::live::views::{Limit, Route, View};
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::printable;
-use crate::cli::query::explain::Explanation;
-use crate::cli::query::holds;
+use crate::cli::query::report::explain::Explanation;
+use crate::cli::query::report::holds;
 use crate::ledger::Micros;
 
 /// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.

@@ -10,14 +10,15 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, Output};
-use crate::cli::query::controller_health::{ControllerHealth, Controllers};
-use crate::cli::query::holds::{self, Hold};
-use crate::cli::query::loaded::LoadedLimit;
-use crate::cli::query::lock_names::LockNames;
-use crate::cli::query::mode::Inactive;
-use crate::cli::query::request::{self, HolderInfo};
-use crate::cli::query::unhealthy::{self, CLAIMS_MAX, DESCRIBED_MAX};
-use crate::cli::query::{named_slots, rows};
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request::{self, HolderInfo};
+use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::read::lookup;
+use crate::cli::query::read::unhealthy::{self, CLAIMS_MAX, DESCRIBED_MAX};
+use crate::cli::query::report::holds::{self, Hold};
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::{named_slots, rows};
 use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Reason};
 
 /// The output for a limit or lock.
@@ -108,7 +109,7 @@ async fn read_claims(server: &Server, holders: &[&Lease], notes: &mut Vec<String
     let keys = request::keys(claims.take(CLAIMS_MAX));
 
     let (claims, failure) =
-        request::lookup_with_failure(&server.client, HolderKind::Claim, &keys).await;
+        lookup::by_uid_with_failure(&server.client, HolderKind::Claim, &keys).await;
     notes.extend(failure.map(|it| format!("failed to read some claims: {it}")));
     claims
 }

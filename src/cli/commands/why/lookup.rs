@@ -10,10 +10,10 @@ use crate::cli::args::{Server, kind, target};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_as, list_matching};
 use crate::cli::output::format;
-use crate::cli::query::explain::holders;
-use crate::cli::query::request::{self, RequestInfo};
-use crate::cli::query::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Workload};
-use crate::cli::query::{claims, jobs, limits, pods};
+use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::model::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Workload};
+use crate::cli::query::read::{claims, jobs, limits, pods, requests};
+use crate::cli::query::report::explain::holders;
 use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Version};
 
@@ -171,7 +171,7 @@ async fn read_job(
     name: &str,
     priority_max: Option<i32>,
 ) -> Result<RequestInfo, PodFallback> {
-    let found = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
+    let found = requests::api(&server.client, HolderKind::Job, Some(&server.namespace));
     let found = apiserver::get_opt(&found, name)
         .await
         .map_err(|_| PodFallback::Unknown)?;
@@ -228,7 +228,7 @@ async fn read_workload(
             best = Some((order, pod));
         }
     };
-    let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
+    let api = requests::api(&server.client, HolderKind::Pod, Some(namespace));
     let is_owned = |pod: &MetaWire| workload.owns(pod);
     list_matching(&api, "pods", ListParams::default(), is_owned, visit).await?;
     let Some((_, pod)) = best else {
@@ -274,7 +274,7 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
             .take()
             .max(Some(((!is_finished, created), job.name_any())));
     };
-    let api = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
+    let api = requests::api(&server.client, HolderKind::Job, Some(&server.namespace));
     list_matching(&api, "jobs", ListParams::default(), is_owned, visit).await?;
     let (_, name) = newest.ok_or_else(|| {
         CliError::Missing(format!(
@@ -293,7 +293,7 @@ async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
         let workload = Workload::all_of((&pod.metadata).into()).find(|it| it.name == name);
         found = found.take().or(workload);
     };
-    let api = request::api(&server.client, HolderKind::Pod, Some(&server.namespace));
+    let api = requests::api(&server.client, HolderKind::Pod, Some(&server.namespace));
     // This only provides a hint, so errors are ignored.
     let _ = list_as(&api, "pods", ListParams::default(), visit).await;
     found
@@ -331,7 +331,7 @@ async fn read_named(
         Err(error) => return Err(error),
     }
     if kind != Some(HolderKind::Pod) {
-        let api = request::api(&server.client, HolderKind::Claim, Some(namespace));
+        let api = requests::api(&server.client, HolderKind::Claim, Some(namespace));
         match apiserver::get_opt(&api, name).await {
             Ok(Some(object)) => return Ok(Some(claims::read(object, priority_max))),
             Ok(None) => {}
@@ -425,7 +425,7 @@ async fn read_pod(
     priority_max: Option<i32>,
 ) -> Result<Option<RequestInfo>, CliError> {
     let namespace = &server.namespace;
-    let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
+    let api = requests::api(&server.client, HolderKind::Pod, Some(namespace));
     let read_error = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
     let found = apiserver::get_opt(&api, name).await.map_err(read_error)?;
     let read = found.map(|object| pods::read(&object, priority_max));

@@ -1,0 +1,220 @@
+//! Describes holders that are not doing their work. The cause is the ledger's [`Stall`], refined by
+//! the state of the pod's node. `read::unhealthy` reads the objects.
+
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+use super::request::RequestInfo;
+use crate::ledger::bounds::PROGRESS_WITHIN;
+use crate::ledger::{End, Micros, Span, Stall, StallLocation};
+
+/// How long a start takes before it is worth a mention.
+const SLOW_START: Span = Span::seconds(60);
+
+/// Returns a condition of a pod's or node's status, or null.
+fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    conditions
+        .find(|it| it["type"] == kind)
+        .unwrap_or(&Value::Null)
+}
+
+/// Returns whether a Node reports that it is ready.
+pub(in crate::cli) fn is_ready(node: &DynamicObject) -> bool {
+    condition(&node.data["status"], "Ready")["status"] == "True"
+}
+
+/// How a holder's problem affects its slots, most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in crate::cli) enum Severity {
+    /// The pod has terminated or is being deleted, and no kubelet has confirmed that its containers have stopped.
+    Unconfirmed,
+    /// The pod should be running, but its node is not ready.
+    NodeLost,
+    /// The release policy makes no difference to this problem.
+    Informational,
+}
+
+/// A problem of a holder.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::cli) struct Problem {
+    pub(in crate::cli) severity: Severity,
+    /// The cause, if the holder is stuck.
+    pub(in crate::cli) stall: Option<Stall>,
+    /// Human-readable predicate, such as `is in CrashLoopBackOff`.
+    pub(in crate::cli) description: String,
+    pub(in crate::cli) location: StallLocation,
+}
+
+impl Problem {
+    /// Creates the problem of a stuck holder.
+    pub(in crate::cli) fn stuck(stall: Stall, description: impl Into<String>) -> Self {
+        let severity = match stall {
+            Stall::NodeLost => Severity::NodeLost,
+            _ if stall.is_unreachable() => Severity::Unconfirmed,
+            _ => Severity::Informational,
+        };
+        Self {
+            severity,
+            stall: Some(stall),
+            ..Self::transient(description.into())
+        }
+    }
+
+    /// Creates the description of a state that needs no action.
+    fn transient(description: String) -> Self {
+        Self {
+            severity: Severity::Informational,
+            stall: None,
+            description,
+            location: StallLocation::default(),
+        }
+    }
+}
+
+/// Returns the problem of a pod or Job, if any. `holder` is `None` if it no longer exists, and
+/// `is_node_ready` is `None` if the node was not read.
+pub(in crate::cli) fn diagnose(
+    holder: Option<&RequestInfo>,
+    is_node_ready: Option<bool>,
+    granted_at: Micros,
+    now: Micros,
+) -> Option<Problem> {
+    let Some(holder) = holder else {
+        return Some(Problem::stuck(Stall::Unconfirmed, "no longer exists"));
+    };
+    let (view, phase) = (&holder.view, &holder.phase);
+    let pending = view.stall_after_grant(granted_at);
+    let stall = pending.filter(|it| it.1 <= now).map(|it| it.0);
+    let state = match is_node_ready {
+        Some(false) => Some("is not ready"),
+        None if stall == Some(Stall::NodeLost) => Some("appears not to be ready"),
+        Some(true) | None => None,
+    };
+    let lost_node = view.node.as_ref().zip(state);
+    let lost_node = lost_node.map(|(node, state)| format!("on node {node}, which {state}"));
+    let location = StallLocation {
+        pod: view.job.is_none().then(|| view.name.clone()),
+        lost_node: state.and(view.node.clone()),
+    };
+    let detail = holder
+        .health
+        .waiting_reason
+        .as_ref()
+        .or(holder.unscheduled.as_ref());
+    let detail = detail.map_or_else(String::new, |it| format!(" ({it})"));
+    let (stall, description) = match (stall, lost_node) {
+        (Some(Stall::Unconfirmed), node) => {
+            let node = node.map_or_else(String::new, |it| format!(" {it},"));
+            let text =
+                format!("has terminated ({phase}){node} without confirmation from its kubelet");
+            (Stall::Unconfirmed, text)
+        }
+        _ if view.end() != End::Live => {
+            return Some(Problem::transient(format!("has terminated ({phase})")));
+        }
+        (_, Some(node)) if view.deleting => {
+            (Stall::NotTerminating, format!("is being deleted {node}"))
+        }
+        (_, Some(node)) => (Stall::NodeLost, format!("is {node}")),
+        (None, None) => {
+            let (state, from) = pending?;
+            let is_slow = from.since(now).plus(SLOW_START) <= PROGRESS_WITHIN;
+            let is_notable = matches!(
+                state,
+                Stall::Unschedulable | Stall::ImagePull | Stall::NoPods
+            ) || state == Stall::NotStarted && is_slow;
+            return is_notable
+                .then(|| Problem::transient(format!("{} yet{detail}", state.describe())));
+        }
+        // The node has recovered, and its kubelet has not updated the pod yet.
+        (Some(Stall::NodeLost), None) => return None,
+        (Some(stall @ Stall::CrashLoopBackOff), _) => (stall, "is in CrashLoopBackOff".to_owned()),
+        (Some(stall @ Stall::Suspended), _) => (stall, "is suspended".to_owned()),
+        (Some(stall), _) => (stall, format!("{}{detail}", stall.describe())),
+    };
+    Some(Problem {
+        location,
+        ..Problem::stuck(stall, description)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Severity::{Informational, NodeLost, Unconfirmed};
+    use super::*;
+    use crate::cli::fixtures;
+
+    /// Diagnoses a pod on `node-1` at 10:10. `deadline` is the time of its deletion.
+    fn diagnosed(status: &Value, deadline: Option<&str>, node: Option<bool>) -> Option<Problem> {
+        let mut pod = fixtures::waiting("a", 0, json!({"sluice.dev/slots": "gpu"}));
+        pod.data["spec"]["schedulingGates"] = json!([]);
+        pod.data["spec"]["nodeName"] = "node-1".into();
+        pod.data["status"] = status.clone();
+        pod.metadata.deletion_timestamp =
+            deadline.map(|it| serde_json::from_value(json!(format!("2026-11-21T{it}Z"))).unwrap());
+        diagnose(Some(&fixtures::pod(&pod)), node, Micros(0), fixtures::NOW)
+    }
+
+    fn status(phase: &str, state: Value) -> Value {
+        json!({"phase": phase, "containerStatuses": [{"name": "c", "state": state}]})
+    }
+
+    fn waiting(reason: &str) -> Value {
+        status("Pending", json!({"waiting": {"reason": reason}}))
+    }
+
+    fn not_ready(reason: Option<&str>) -> Value {
+        json!({"phase": "Running", "conditions": [
+            {"type": "Ready", "status": "False", "reason": reason}, {"type": "ContainersReady", "status": "True"}]})
+    }
+
+    #[test]
+    fn healthy_holders_have_no_problem() {
+        let running = status("Running", json!({"running": {}}));
+        for (status, deadline, node) in [
+            (&running, None, Some(true)),
+            (&running, None, None),
+            (&running, Some("10:09:50"), Some(true)),
+            (&running, Some("10:20:00"), None),
+            (&waiting("ContainerCreating"), None, None),
+            (&not_ready(Some("ReadinessGatesNotReady")), None, None),
+            (&not_ready(None), None, Some(true)),
+        ] {
+            assert_eq!(diagnosed(status, deadline, node), None, "{status}");
+        }
+    }
+
+    #[test]
+    fn each_problem_has_a_severity_and_a_description() {
+        let running = status("Running", json!({"running": {}}));
+        let failed = status("Failed", json!({"running": {}}));
+        let succeeded = status("Succeeded", json!({"terminated": {}}));
+        let rejected = json!({"phase": "Failed", "message": "Pod was rejected: no cpu"});
+        let mut init = waiting("PodInitializing");
+        init["initContainerStatuses"] = waiting("CrashLoopBackOff")["containerStatuses"].take();
+        let (no_image, marked) = (waiting("ImagePullBackOff"), not_ready(None));
+        let no_secret = waiting("CreateContainerConfigError");
+        let (late, soon) = (Some("10:09:00"), Some("10:20:00"));
+        for (status, deadline, node, severity, part) in [
+            (&failed, None, None, Unconfirmed, "without confirmation"),
+            (&running, late, None, Unconfirmed, "has not reported"),
+            (&running, soon, Some(false), Unconfirmed, "node node-1"),
+            (&running, None, Some(false), NodeLost, "is not ready"),
+            (&marked, None, None, NodeLost, "appears not to be"),
+            (&succeeded, None, None, Informational, "(Succeeded)"),
+            (&rejected, None, None, Informational, "(Failed)"),
+            (&init, None, None, Informational, "in CrashLoopBackOff"),
+            (&no_image, None, None, Informational, "pull its image"),
+            (&no_secret, None, None, Informational, "ConfigError"),
+        ] {
+            let problem = diagnosed(status, deadline, node).unwrap();
+            assert_eq!(problem.severity, severity, "{status}");
+            assert!(problem.description.contains(part), "{problem:?}");
+        }
+        let gone = diagnose(None, None, Micros(0), fixtures::NOW).unwrap();
+        assert_eq!(gone.severity, Unconfirmed);
+    }
+}

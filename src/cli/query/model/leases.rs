@@ -1,0 +1,38 @@
+//! The leases in the status of a limit or lock, and the slots that they use.
+
+use crate::ledger::{Lease, Level, LimitKind, LimitObject};
+
+/// Returns all leases of a limit or lock. The flag is true for leases in `status.adopted`.
+pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lease, bool)> {
+    let status = limit.status.read();
+    let leases = status.into_iter().flat_map(|it| &it.leases);
+    let adopted = status.into_iter().flat_map(|it| &it.adopted);
+    let leases = leases.map(|lease| (lease, false));
+    leases.chain(adopted.map(|lease| (lease, true)))
+}
+
+/// Like [`entries`], but sorted oldest first.
+pub(in crate::cli) fn oldest_first(limit: &LimitObject) -> Vec<(&Lease, bool)> {
+    let mut all: Vec<_> = entries(limit).collect();
+    all.sort_by_key(|(lease, _)| (lease.granted_at, lease.token));
+    all
+}
+
+/// Returns the number of slots held, or the number of holders of a lock.
+pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
+    let status = limit.status.read();
+    match limit.key.kind {
+        LimitKind::Limit => status.map_or(0, |it| it.units()),
+        LimitKind::Lock => status.map_or(0, |it| {
+            u64::try_from(it.entries().count()).unwrap_or(u64::MAX)
+        }),
+    }
+}
+
+/// Like [`held`], but includes the used slots of a rate limit that have not been refilled yet.
+pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
+    let decays = limit.spec.read().is_some_and(|spec| spec.decay.is_some());
+    let level = limit.status.read().and_then(|status| status.level);
+    let level = level.filter(|_| decays).map_or(0, Level::slots);
+    held(limit).saturating_add(level)
+}

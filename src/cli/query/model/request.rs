@@ -1,0 +1,156 @@
+//! The CLI's view of a pod, claim or Job: the request as the ledger sees it, plus details for
+//! display.
+
+use std::collections::BTreeMap;
+
+use kube::api::DynamicObject;
+
+use super::workload::Workload;
+use crate::api::names;
+use crate::cli::args::kind::matches_kind;
+use crate::cli::output::format;
+use crate::cli::output::table::printable;
+use crate::controller::translate::PodWire;
+use crate::ledger::{ClaimPhase, HolderKind, Lease, Micros, Name, PodPhase, RequestView, Uid};
+
+/// Container waiting reasons that are part of a normal start.
+const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// A CamelCase reason and a message.
+pub(in crate::cli) type EventSummary = (String, String);
+
+/// A parsed pod, claim or Job.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct RequestInfo {
+    pub(in crate::cli) view: RequestView,
+    /// The display phase.
+    pub(in crate::cli) phase: String,
+    /// Whether the request sets a priority above its default. Only the controller knows whether
+    /// that is allowed.
+    pub(in crate::cli) raises_priority: bool,
+    /// Whether the object requests slots, locks or rate limits.
+    pub(in crate::cli) has_request: bool,
+    /// The holder description of a claim.
+    pub(in crate::cli) holder: Option<String>,
+    /// The workload of a pod.
+    pub(in crate::cli) workload: Option<Workload>,
+    /// The owner of the pod or Job, for display.
+    pub(in crate::cli) owner: Option<String>,
+    /// The `pod-template-hash` of a Deployment's pod.
+    pub(in crate::cli) template: Option<String>,
+    /// The reason and message in the status of a claim, or of a failed pod or Job.
+    pub(in crate::cli) reported: Option<EventSummary>,
+    /// The scheduler's message, if the pod is unschedulable.
+    pub(in crate::cli) unscheduled: Option<String>,
+    /// The scheduling gates of other controllers.
+    pub(in crate::cli) other_gates: Vec<String>,
+    /// The description of an annotation whose key is probably misspelt.
+    pub(in crate::cli) unknown_annotation: Option<String>,
+    /// The pod's record of the pod rules that applied to it.
+    pub(in crate::cli) rules: Option<String>,
+    /// Whether the request is known to have been written after the pod was created. Only
+    /// `pods::read` sets it.
+    pub(in crate::cli) is_annotated_later: bool,
+    /// Symptoms of a pod that is not doing its work.
+    pub(in crate::cli) health: Health,
+}
+
+/// The details of a pod or claim that the controller does not read.
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct Health {
+    /// The reason why a container cannot start, such as `CrashLoopBackOff`.
+    pub(super) waiting_reason: Option<String>,
+    /// When the claim was last renewed, by the API server's clock.
+    pub(in crate::cli) renewed_at: Option<Micros>,
+}
+
+impl Health {
+    /// Extracts the health of a pod.
+    pub(in crate::cli) fn of(pod: &PodWire) -> Self {
+        let mut reasons = pod.waiting_reasons();
+        Self {
+            waiting_reason: reasons.find(|it| !STARTING.contains(it)).map(printable),
+            renewed_at: None,
+        }
+    }
+
+    /// Extracts the health of a claim. A renewal has no timestamp, but the API server records when
+    /// its field manager last wrote.
+    pub(in crate::cli) fn of_claim(claim: &DynamicObject) -> Self {
+        let managers = claim.metadata.managed_fields.iter().flatten();
+        let renewals = managers.filter(|it| {
+            let fields = it.fields_v1.as_ref();
+            fields.is_some_and(|fields| !fields.0["f:spec"]["f:renew"].is_null())
+        });
+        let latest = renewals
+            .filter_map(|it| it.time.as_ref())
+            .map(|it| it.0)
+            .max();
+        let micros = latest.and_then(|it| u64::try_from(it.as_microsecond()).ok());
+        Self {
+            waiting_reason: None,
+            renewed_at: micros.map(Micros),
+        }
+    }
+}
+
+/// The namespace and name of each object to look up, by UID.
+pub(in crate::cli) type ObjectKeys = BTreeMap<Uid, (Name, Name)>;
+
+/// The lookup result for each holder: `None` if no object with that UID exists.
+pub(in crate::cli) type HolderInfo = BTreeMap<Uid, Option<RequestInfo>>;
+
+/// Returns the keys of the holders of these leases.
+pub(in crate::cli) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
+    let key = |it: &Lease| (it.uid.clone(), (it.namespace.clone(), it.name.clone()));
+    leases.map(key).collect()
+}
+
+/// Returns the API `kind` of a holder.
+pub(in crate::cli) fn kind(kind: HolderKind) -> &'static str {
+    match kind {
+        HolderKind::Pod => "Pod",
+        HolderKind::Claim => "SlotClaim",
+        HolderKind::Job => "Job",
+    }
+}
+
+/// Returns the name of a request in command-line form: `a` for a pod, `claim/a` for a claim.
+pub(in crate::cli) fn short(kind: HolderKind, name: &str) -> String {
+    format::short(kind.word(), name)
+}
+
+/// Parses NAME or KIND/NAME. Returns `None` if the kind is unknown or the name is missing.
+pub(in crate::cli) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str)> {
+    let Some((kind, name)) = text.split_once('/') else {
+        return (!text.is_empty()).then_some((None, text));
+    };
+    let kinds = [
+        ("Pod", "", "po", HolderKind::Pod),
+        ("SlotClaim", names::GROUP, "sclaim", HolderKind::Claim),
+        ("Claim", names::GROUP, "claim", HolderKind::Claim),
+        ("Job", "batch", "job", HolderKind::Job),
+    ];
+    let mut kinds = kinds.into_iter();
+    let (.., kind) =
+        kinds.find(|(name, group, short, _)| matches_kind(kind, name, group, short))?;
+    (!name.is_empty() && !name.contains('/')).then_some((Some(kind), name))
+}
+
+/// Returns whether `phase` is terminal, so that the request no longer needs slots.
+pub(in crate::cli) fn is_terminal(phase: &str) -> bool {
+    matches!(
+        phase,
+        "Succeeded" | "Complete" | "Failed" | "Denied" | "TimedOut" | "Revoked" | "Released"
+    )
+}
+
+/// Returns whether a request affects the queues: it is waiting, or it is a live holder, whose rank
+/// determines which requests reserve slots.
+pub(in crate::cli) fn affects_order(view: &RequestView) -> bool {
+    let is_live = match &view.claim {
+        Some(claim) => claim.phase == ClaimPhase::Granted && !claim.release,
+        None => view.progress.phase == PodPhase::Live && !view.deleting,
+    };
+    !view.is_gate_open() || is_live
+}

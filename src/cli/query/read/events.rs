@@ -1,0 +1,116 @@
+//! Reads the latest controller events for pods and Jobs.
+//!
+//! Events carry causes that limits and pods do not reveal, and are the only source for users who
+//! cannot read the limits. Claims report the same information in their status. Tested in
+//! `tests/it/cli/request_status.rs`.
+
+use std::collections::BTreeMap;
+
+use futures::stream::{self, StreamExt as _};
+use k8s_openapi::api::core::v1::Event;
+use kube::Client;
+use kube::api::{Api, ListParams};
+
+use super::requests::READS_MAX;
+use crate::api::names;
+use crate::cli::output::table::printable;
+use crate::cli::query::model::request::EventSummary;
+use crate::ledger::{Name, Reason, Uid};
+
+/// The maximum number of pods to read events for in one call. Each pod costs one API request.
+const PODS_MAX: usize = 32;
+/// The maximum number of events to list per reason.
+const LISTED_MAX: u32 = 500;
+
+/// The reasons for writes that the API server rejected. These are visible only in events.
+pub(in crate::cli) const REJECTION_REASONS: [Reason; 2] =
+    [Reason::RevealRefused, Reason::AbortRefused];
+
+/// Returns the latest event of each pod, omitting pods with no readable event. The API server
+/// retains events for about an hour.
+pub(in crate::cli) async fn last(
+    client: &Client,
+    pods: impl IntoIterator<Item = (Uid, Name)>,
+) -> BTreeMap<Uid, EventSummary> {
+    let pods = pods.into_iter().take(PODS_MAX);
+    let reads = pods.map(|(uid, namespace)| async move {
+        let api: Api<Event> = Api::namespaced(client.clone(), namespace.as_str());
+        let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
+        let found = api.list(&params).await.ok()?;
+        Some((uid, newest(found.items)?))
+    });
+    let read: Vec<Option<(Uid, EventSummary)>> = stream::iter(reads)
+        .buffer_unordered(READS_MAX)
+        .collect()
+        .await;
+    read.into_iter().flatten().collect()
+}
+
+/// Returns the pods with a rejected-write event, in `namespace` or cluster-wide. Returns `None` if
+/// the events cannot be listed.
+pub(in crate::cli) async fn rejected(
+    client: &Client,
+    namespace: Option<&str>,
+) -> Option<BTreeMap<Uid, EventSummary>> {
+    let api: Api<Event> = match namespace {
+        Some(namespace) => Api::namespaced(client.clone(), namespace),
+        None => Api::all(client.clone()),
+    };
+    let lists = REJECTION_REASONS.map(|reason| {
+        let params = ListParams::default().limit(LISTED_MAX);
+        let params = params.fields(&format!("reason={reason}"));
+        let api = api.clone();
+        async move { api.list(&params).await.map(|found| found.items) }
+    });
+    let found = futures::future::try_join_all(lists).await.ok()?;
+    let mut by_pod: BTreeMap<Uid, Vec<Event>> = BTreeMap::new();
+    for event in found.into_iter().flatten() {
+        if let Some(uid) = event.involved_object.uid.as_deref() {
+            by_pod.entry(uid.into()).or_default().push(event);
+        }
+    }
+    let summaries = by_pod.into_iter();
+    let summaries = summaries.filter_map(|(uid, events)| Some((uid, newest(events)?)));
+    Some(summaries.collect())
+}
+
+fn newest(events: Vec<Event>) -> Option<EventSummary> {
+    // `Pending` carries no information, so it must not hide an earlier event.
+    let ours = events
+        .into_iter()
+        .filter(|it| it.reporting_component.as_deref() == Some(names::REPORTER))
+        .filter(|it| it.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
+    let last = ours.max_by_key(|it| {
+        let precise = it.event_time.as_ref().map(|at| at.0);
+        precise.or_else(|| it.last_timestamp.as_ref().map(|at| at.0))
+    })?;
+    let message = printable(&last.message.unwrap_or_default());
+    Some((last.reason?, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn newest_controller_event_is_selected() {
+        let event = |reason: &str, second: u32, by: &str| -> Event {
+            let event = json!({
+                "metadata": {}, "involvedObject": {}, "reason": reason, "message": "why\u{7}",
+                "reportingComponent": by, "eventTime": format!("2026-11-21T10:00:{second:02}.000000Z"),
+            });
+            serde_json::from_value(event).unwrap()
+        };
+        let events = vec![
+            event("RevealRefused", 9, names::REPORTER),
+            event("WaitingForSlots", 2, names::REPORTER),
+            event("Pending", 20, names::REPORTER),
+            event("FailedScheduling", 30, "default-scheduler"),
+        ];
+        let summary = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
+        assert_eq!(newest(events), Some(summary));
+        assert_eq!(newest(Vec::new()), None);
+    }
+}

@@ -1,0 +1,76 @@
+//! Finds whole Jobs that hold slots without doing their work, by reading them and their pods.
+
+use std::collections::BTreeMap;
+
+use futures::stream::{self, StreamExt as _};
+use kube::Client;
+use kube::api::ListParams;
+
+use super::requests::{self, READS_MAX};
+use super::{lookup, pods};
+use crate::cli::objects::list_as;
+use crate::cli::query::model::health::{self, Problem};
+use crate::cli::query::model::request::{ObjectKeys, RequestInfo};
+use crate::controller::translate::PodWire;
+use crate::ledger::{End, HolderKind, Micros, Name, Stall, Uid};
+
+/// The maximum number of Jobs to inspect.
+const JOBS_MAX: usize = 64;
+
+/// Returns the problem of each stuck Job. Jobs that cannot be read are omitted.
+pub(super) async fn inspect(
+    client: &Client,
+    keys: ObjectKeys,
+    now: Micros,
+) -> BTreeMap<Uid, Problem> {
+    let keys: ObjectKeys = keys.into_iter().take(JOBS_MAX).collect();
+    let jobs = lookup::by_uid(client, HolderKind::Job, &keys).await;
+    let jobs = jobs.into_iter().filter_map(|(uid, job)| {
+        let namespace = keys.get(&uid)?.0.clone();
+        Some((uid, namespace, job))
+    });
+    let jobs: Vec<(Uid, Name, Option<RequestInfo>)> = jobs.collect();
+    let reads = jobs.into_iter().map(|(uid, namespace, job)| async move {
+        let problem = match &job {
+            Some(job) if job.view.stall(Micros::NEVER).is_some() => {
+                health::diagnose(Some(job), None, Micros(0), now)
+            }
+            Some(job) if job.view.end() != End::Live => None,
+            // The pods of a deleted Job retain its slots.
+            Some(_) | None => of_pods(client, &namespace, &uid, now).await,
+        };
+        Some((uid, problem?))
+    });
+    let problems: Vec<_> = stream::iter(reads)
+        .buffer_unordered(READS_MAX)
+        .collect()
+        .await;
+    problems.into_iter().flatten().collect()
+}
+
+async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> Option<Problem> {
+    let api = requests::api(client, HolderKind::Pod, Some(namespace.as_str()));
+    let owned = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job}"));
+    let mut all = Vec::new();
+    let listed = list_as(&api, "pods", owned, |wire: PodWire| {
+        let pod = pods::read_wire(wire, None);
+        if pod.view.end() == End::Live {
+            all.push(pod);
+        }
+    });
+    listed.await.ok()?;
+    let (stall, from) = Stall::of_pods(all.iter().map(|it| &it.view))?;
+    // Until the Job is stuck, describe the pod that has the most time left.
+    let pod = all.iter().find(|it| {
+        if from <= now {
+            it.view.stall(now) == Some(stall)
+        } else {
+            it.view.progress.stall_from == from
+        }
+    })?;
+    let problem = health::diagnose(Some(pod), None, Micros(0), now)?;
+    Some(Problem {
+        description: format!("its pod {} {}", pod.view.name, problem.description),
+        ..problem
+    })
+}

@@ -1,0 +1,377 @@
+//! Reads and patches limits and locks. Unparsable objects are still returned, so that their rows
+//! can report the error.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Client;
+use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
+use serde_json::Value;
+
+use crate::api::{ConcurrencyLimitSpec, worker};
+use crate::apiserver;
+use crate::cli::args::Server;
+use crate::cli::args::{connection, kind, lock_name};
+use crate::cli::error::{CliError, failed};
+use crate::cli::objects::{list_all, list_pages};
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::workload::Workload;
+use crate::cli::query::model::{command_line, request};
+use crate::client::ServerClock;
+use crate::client::store::Retry;
+use crate::controller::translate;
+use crate::ledger::{Admits, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span, is_misspelt};
+
+/// Returns the API handle for the kind and namespace of `target`.
+pub(in crate::cli) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
+    let resource = kind::resource(target.kind);
+    Api::namespaced_with(client.clone(), target.namespace.as_str(), &resource)
+}
+
+/// Parses a limit or lock, refilling a rate limit up to `now`.
+pub(in crate::cli) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
+    let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
+    advance(translate::limit(kind, object), elapsed)
+}
+
+/// Returns the time of the last status write. The status has no such field, but the API server
+/// records it in `managedFields`.
+fn written_at(object: &DynamicObject) -> Option<Micros> {
+    let fields = object.metadata.managed_fields.iter().flatten();
+    let of_status = fields.filter(|it| it.subresource.as_deref() == Some("status"));
+    let at = of_status.filter_map(|it| it.time.as_ref()).max()?;
+    u64::try_from(at.0.as_microsecond()).ok().map(Micros)
+}
+
+/// Returns the limit as it would be after `elapsed`, with a rate limit refilled accordingly.
+pub(in crate::cli) fn advance(mut limit: LimitObject, elapsed: Span) -> LimitObject {
+    let decay = limit.spec.read().and_then(|spec| spec.decay);
+    if let (Some(decay), Parsed::Read(status)) = (decay, &mut limit.status)
+        && status.level.is_some()
+    {
+        let level = status.level_after(decay, elapsed);
+        Arc::make_mut(status).level = level;
+    }
+    limit
+}
+
+/// Lists the limits or the locks in a namespace, or cluster-wide.
+pub(in crate::cli) async fn list(
+    client: &Client,
+    clock: &ServerClock,
+    kind: LimitKind,
+    namespace: Option<&str>,
+) -> Result<Vec<LimitObject>, CliError> {
+    list_named(client, clock, kind, namespace, &mut LockNames::default()).await
+}
+
+/// Like [`list`], but also adds the names of hashed locks to `names`.
+pub(in crate::cli) async fn list_named(
+    client: &Client,
+    clock: &ServerClock,
+    kind: LimitKind,
+    namespace: Option<&str>,
+    names: &mut LockNames,
+) -> Result<Vec<LimitObject>, CliError> {
+    let resource = kind::resource(kind);
+    let api = connection::api(client, &resource, namespace);
+    let objects = list_all(&api, &resource.plural, |_| true).await?;
+    let now = Micros(clock.micros());
+    let read = objects.into_iter().map(|object: DynamicObject| {
+        let annotations = object.metadata.annotations.clone().unwrap_or_default();
+        let limit = read(kind, object, now);
+        names.record(&limit.key, &annotations);
+        limit
+    });
+    Ok(read.collect())
+}
+
+/// Lists both limits and locks in a namespace, or cluster-wide.
+pub(in crate::cli) async fn list_both(
+    client: &Client,
+    clock: &ServerClock,
+    namespace: Option<&str>,
+) -> Result<Vec<LimitObject>, CliError> {
+    list_both_named(client, clock, namespace, &mut LockNames::default()).await
+}
+
+/// Like [`list_both`], but also adds the names of hashed locks to `names`.
+pub(in crate::cli) async fn list_both_named(
+    client: &Client,
+    clock: &ServerClock,
+    namespace: Option<&str>,
+    names: &mut LockNames,
+) -> Result<Vec<LimitObject>, CliError> {
+    let mut found = list(client, clock, LimitKind::Limit, namespace).await?;
+    found.extend(list_named(client, clock, LimitKind::Lock, namespace, names).await?);
+    Ok(found)
+}
+
+/// Reads a limit or lock. If it does not exist, the error includes a suggestion.
+pub(in crate::cli) async fn get(
+    server: &Server,
+    target: &LimitKey,
+) -> Result<DynamicObject, CliError> {
+    match find(server, target).await? {
+        Some(object) => Ok(object),
+        None => Err(missing(server, target).await),
+    }
+}
+
+/// Reads a limit or lock, if it exists.
+pub(in crate::cli) async fn find(
+    server: &Server,
+    target: &LimitKey,
+) -> Result<Option<DynamicObject>, CliError> {
+    let api = api(&server.client, target);
+    let found = apiserver::get_opt(&api, target.name.as_str()).await;
+    found.map_err(|source| failed(format!("failed to read {target}"), source))
+}
+
+/// Builds the error for a missing limit or lock, with a suggestion.
+pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliError {
+    let other = target.other_kind();
+    let namespace = &target.namespace;
+    let remedy = if let Ok(Some(_)) = find(server, &other).await {
+        format!(
+            "there is a {} with that name: use {}/{}",
+            other.kind.word(),
+            kind::short(other.kind),
+            other.text()
+        )
+    } else if let Some(name) = find_as_lock_name(server, target).await {
+        format!("a lock was created on demand with that name: use lock/{name}")
+    } else if namespace_is_missing(server, namespace.as_str()).await {
+        let name = target.text();
+        if server.namespace == namespace.as_str() {
+            return no_namespace(&server.namespace);
+        }
+        let typed = format!("{namespace}/{name}");
+        if request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
+            format!(
+                "this command takes a limit or lock; run `sluice why {typed}` to see what \
+                 {typed} holds or is waiting for"
+            )
+        } else {
+            format!(
+                "there is no namespace {namespace}. In a key, the part before / is a namespace; \
+                 to separate words in a name, use - as in {namespace}-{name}"
+            )
+        }
+    } else if let Some(hint) = meant_as_slot_name(server, target).await {
+        hint
+    } else if let Some(hint) = target.meant_as_slots() {
+        hint
+    } else if let Some(candidate) = find_in_other_namespace(server, target).await {
+        let name = candidate.text();
+        format!(
+            "{candidate} exists and serves namespace {}: use {}/{name} to refer to it",
+            server.namespace, candidate.namespace
+        )
+    } else if let Some(hint) = meant_as_worker(server, target).await {
+        hint
+    } else if let Some(hint) = worker::advice_without_family(&target.text()) {
+        hint
+    } else if let Some(candidate) = find_similar(server, target).await {
+        format!(
+            "did you mean {candidate}? Run `sluice limits -n {namespace}` to list limits and locks"
+        )
+    } else {
+        let create = match target.kind {
+            LimitKind::Limit => command_line::create_limit(target, false, ""),
+            LimitKind::Lock => format!("sluice create {} -n {namespace}", target.short()),
+        };
+        format!(
+            "run `sluice limits -n {namespace}` to list limits and locks, or `{create}` to create it"
+        )
+    };
+    let written = worker::with_names(&target.to_string());
+    CliError::Missing(format!("{written} does not exist; {remedy}"))
+}
+
+/// Returns a hint if the last segment of the key is a slot name of an existing limit.
+async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String> {
+    let (parent, name) = target.parent()?;
+    let object = find(server, &parent).await.ok()??;
+    let names = typed_spec(&parent, &object).ok()?.checked_names().ok()??;
+    let is_name = !is_family(&object) && names.names().iter().any(|it| it == name.as_str());
+    is_name.then(|| {
+        format!(
+            "{name} is a slot name of {parent}. A request gets any free name and cannot choose one: use {}",
+            parent.short()
+        )
+    })
+}
+
+/// Returns a hint if the key looks like a worker's, and a limit with the family's name exists.
+async fn meant_as_worker(server: &Server, target: &LimitKey) -> Option<String> {
+    let parent = target.intended_family()?;
+    let object = find(server, &parent).await.ok()??;
+    if is_family(&object) {
+        return Some(format!(
+            "{parent} creates a worker's limit when a request first needs it"
+        ));
+    }
+    if let Some(advice) = worker::advice_without_family(&target.text()) {
+        return Some(advice);
+    }
+    Some(format!(
+        "{parent} is not per worker: set its spec.perWorker, or use {}",
+        parent.short()
+    ))
+}
+
+/// Returns the key of a limit with its namespace, if that is the name of an existing lock.
+async fn find_as_lock_name(server: &Server, target: &LimitKey) -> Option<String> {
+    let name = format!("{}/{}", target.namespace, target.text());
+    let lock = lock_name::hashed(&name, &server.namespace);
+    let lock = lock.filter(|_| target.kind == LimitKind::Limit)?;
+    find(server, &lock).await.ok()?.map(|_| name)
+}
+
+/// Finds a limit or lock of the same name in another namespace that serves the current one.
+/// Requires permission to list cluster-wide.
+async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<LimitKey> {
+    let resource = kind::resource(target.kind);
+    let api = connection::api(&server.client, &resource, None);
+    let params = ListParams::default().fields(&format!("metadata.name={}", target.name));
+    let mut found = Vec::new();
+    let collect = |it: DynamicObject| found.push(translate::limit(target.kind, it));
+    list_pages(&api, &resource.plural, params, collect)
+        .await
+        .ok()?;
+    found.retain(|it| it.key.namespace != target.namespace);
+    let own = server.namespace.as_str();
+    let mut labels = BTreeMap::new();
+    if found.iter().any(has_namespace_selector) {
+        let namespaces: Api<Namespace> = Api::all(server.client.clone());
+        let namespace = apiserver::get_opt(&namespaces, own).await.ok().flatten();
+        let read = namespace.map(|it| translate::label_map(it.metadata.labels));
+        labels.extend(read.map(|read| (own.into(), read)));
+    }
+    let serves = |it: &LimitObject| {
+        let spec = it.spec.read();
+        spec.is_some_and(|spec| spec.admits.admits(&it.key.namespace, &own.into(), &labels))
+    };
+    found.into_iter().find(serves).map(|it| it.key)
+}
+
+/// Finds an existing limit or lock with a similar name, and returns it in command-line form.
+async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
+    let namespace = Some(target.namespace.as_str());
+    let all = list(&server.client, &server.clock, target.kind, namespace);
+    let all = all.await.ok()?;
+    let mut keys = all.into_iter().map(|it| it.key);
+    let candidate = keys.find(|it| is_misspelt(target.name.as_str(), it.name.as_str()))?;
+    Some(candidate.short())
+}
+
+/// Builds the error for a current namespace that does not exist.
+pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
+    CliError::Missing(format!(
+        "namespace {name} does not exist; run `kubectl get namespaces` to list them, and select one with -n"
+    ))
+}
+
+/// Returns whether a namespace is known not to exist.
+pub(in crate::cli) async fn namespace_is_missing(server: &Server, name: &str) -> bool {
+    let namespaces: Api<Namespace> = Api::all(server.client.clone());
+    matches!(apiserver::get_opt(&namespaces, name).await, Ok(None))
+}
+
+/// Applies a merge patch to a limit or lock. A UID precondition makes it fail if the object was
+/// recreated since it was read.
+pub(in crate::cli) async fn merge(
+    server: &Server,
+    target: &LimitKey,
+    object: &DynamicObject,
+    patch: Value,
+) -> Result<DynamicObject, CliError> {
+    let patched = merge_in(&server.client, target, object, patch).await;
+    patched.map_err(|source| failed(format!("failed to update {target}"), source))
+}
+
+/// Like [`merge`], but returns the raw API error.
+pub(in crate::cli) async fn merge_in(
+    client: &Client,
+    target: &LimitKey,
+    object: &DynamicObject,
+    patch: Value,
+) -> kube::Result<DynamicObject> {
+    merge_with(client, target, object, patch, &PatchParams::default()).await
+}
+
+/// Returns the object that [`merge`] would store, using a server-side dry run.
+pub(in crate::cli) async fn preview_merge(
+    server: &Server,
+    target: &LimitKey,
+    object: &DynamicObject,
+    patch: Value,
+) -> Result<DynamicObject, CliError> {
+    let params = PatchParams::default().dry_run();
+    let patched = merge_with(&server.client, target, object, patch, &params).await;
+    patched.map_err(|source| failed(format!("failed to update {target}"), source))
+}
+
+async fn merge_with(
+    client: &Client,
+    target: &LimitKey,
+    object: &DynamicObject,
+    mut patch: Value,
+    params: &PatchParams,
+) -> kube::Result<DynamicObject> {
+    patch["metadata"]["uid"] = object.metadata.uid.as_deref().into();
+    let patch = Patch::Merge(patch);
+    let api = api(client, target);
+    api.patch(target.name.as_str(), params, &patch).await
+}
+
+/// Parses the spec of a limit as the API type, so that a change can be validated before it is sent.
+pub(in crate::cli) fn typed_spec(
+    target: &LimitKey,
+    object: &DynamicObject,
+) -> Result<ConcurrencyLimitSpec, CliError> {
+    serde_json::from_value(object.data["spec"].clone()).map_err(|cause| {
+        CliError::Conflict(format!(
+            "cannot parse the spec of {target}: {cause}; correct it with `kubectl edit`, or upgrade `sluice`"
+        ))
+    })
+}
+
+/// Fails if the response to a write of `spec.slotNames` lacks that field, which older CRDs prune.
+pub(in crate::cli) fn ensure_names_stored(
+    target: &LimitKey,
+    response: &DynamicObject,
+) -> Result<(), CliError> {
+    if response.data["spec"]["slotNames"].is_array() {
+        return Ok(());
+    }
+    Err(CliError::Conflict(format!(
+        "failed to store the names of {target}: the installed CRDs do not support slot names; \
+         upgrade Sluice and its CRDs, then run the command again"
+    )))
+}
+
+/// Returns whether a limit selects the namespaces that it serves by label.
+pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|spec| matches!(spec.admits, Admits::Selector(_)))
+}
+
+/// Returns whether a limit is a family, which has a separate limit for each worker.
+pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
+    object.data["spec"]["perWorker"].is_object()
+}
+/// Lists the limits and locks of all namespaces, or else of the user's own. For callers that are
+/// already reporting an error, so a second failure is ignored.
+pub(in crate::cli) async fn list_visible(server: &Server) -> Vec<LimitObject> {
+    let list =
+        |namespace| Retry::SHORT.run(move || list_both(&server.client, &server.clock, namespace));
+    match list(None).await {
+        Ok(all) => all,
+        Err(_) => list(Some(server.namespace.as_str()))
+            .await
+            .unwrap_or_default(),
+    }
+}

@@ -1,0 +1,191 @@
+//! Reads waiting pods and pods that hold slots.
+
+use std::collections::BTreeMap;
+
+use kube::Client;
+use kube::api::{DynamicObject, ListParams};
+
+use super::requests;
+use crate::api::{self, names};
+use crate::cli::error::CliError;
+use crate::cli::objects::list_as;
+use crate::cli::output::table::printable;
+use crate::cli::query::model::request::{
+    self, EventSummary, Health, HolderInfo, ObjectKeys, RequestInfo,
+};
+use crate::cli::query::model::workload::{self, OwnerInfo, Workload};
+use crate::controller::translate::{self, ParseGuard, PodStatusWire, PodWire};
+use crate::ledger::{HolderKind, Name, RequestView};
+
+/// The maximum number of holders per namespace to read individually. Above this, the namespace's
+/// pods are listed first.
+const GETS_MAX: usize = 16;
+
+/// Parses a pod as the controller does.
+pub(in crate::cli) fn read(
+    object: &DynamicObject,
+    priority_max: Option<i32>,
+) -> Result<RequestInfo, String> {
+    let value = serde_json::to_value(object).map_err(|error| error.to_string())?;
+    let wire = serde_json::from_value(value).map_err(|error| error.to_string())?;
+    Ok(RequestInfo {
+        is_annotated_later: is_annotated_later(object),
+        ..read_wire(wire, priority_max)
+    })
+}
+
+/// Like [`read`], but for an already deserialized pod. Used by callers that read thousands of pods.
+pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestInfo {
+    let (meta, status) = (&wire.metadata, &wire.status);
+    let has_request = names::ASKING_ANNOTATIONS
+        .iter()
+        .any(|name| meta.annotations.contains_key(*name));
+    let requested = if meta.annotations.contains_key(names::PRIORITY) {
+        api::request::parse(&meta.annotations).ok().flatten()
+    } else {
+        None
+    };
+    let unknown_annotation =
+        api::request::unknown_annotation(&meta.annotations).map(|it| it.to_string());
+    let rules = meta.annotations.get(names::RULES).map(|it| printable(it));
+    let owner_info = OwnerInfo::new(&meta.owner_references, Some(&meta.labels));
+    let (workload, owner) = (
+        Workload::of(owner_info),
+        workload::display_owner(owner_info),
+    );
+    let template = workload::template(owner_info);
+    let (reported, unscheduled) = (failure(status), unscheduled(status));
+    let phase = status.phase.clone();
+    let other_gates = wire.other_gates().map(str::to_owned).collect();
+    let health = Health::of(&wire);
+    let view = translate::pod(wire, priority_max);
+    let requested = requested.and_then(|spec| spec.priority);
+    RequestInfo {
+        phase: display_phase(phase, &view),
+        raises_priority: priority_max.is_none()
+            && requested.is_some_and(|requested| requested > view.priority),
+        has_request,
+        holder: None,
+        workload,
+        owner,
+        template,
+        reported,
+        unscheduled,
+        other_gates,
+        unknown_annotation,
+        rules,
+        is_annotated_later: false,
+        health,
+        view,
+    }
+}
+
+/// Returns whether the request was written by a field manager other than the pod's creator, which
+/// is the manager of `spec.containers`. An edit by the creator goes undetected.
+fn is_annotated_later(pod: &DynamicObject) -> bool {
+    let managers = pod.metadata.managed_fields.iter().flatten();
+    let mut managed = managers.filter_map(|it| it.fields_v1.as_ref().map(|fields| &fields.0));
+    managed.any(|fields| {
+        let annotations = &fields["f:metadata"]["f:annotations"];
+        let mut keys = names::ASKING_ANNOTATIONS.iter();
+        fields["f:spec"]["f:containers"].is_null()
+            && keys.any(|key| !annotations[format!("f:{key}")].is_null())
+    })
+}
+
+/// Returns the display phase of a pod.
+fn display_phase(phase: Option<String>, view: &RequestView) -> String {
+    match phase.as_deref() {
+        Some(terminal @ ("Succeeded" | "Failed")) => terminal,
+        _ if view.deleting => "Terminating",
+        _ if !view.is_gate_open() => "Gated",
+        other => other.unwrap_or("Unknown"),
+    }
+    .to_owned()
+}
+
+/// Returns the reason and message in the status of a failed pod.
+fn failure(status: &PodStatusWire) -> Option<EventSummary> {
+    let reason = status.reason.as_deref()?;
+    let message = status.message.as_deref().unwrap_or_default();
+    let failed = status.phase.as_deref() == Some("Failed");
+    failed.then(|| (printable(reason), printable(message)))
+}
+
+/// Returns the scheduler's message if the pod is unschedulable.
+fn unscheduled(status: &PodStatusWire) -> Option<String> {
+    let mut conditions = status.conditions.iter();
+    let scheduled = conditions.find(|it| it.kind == "PodScheduled")?;
+    let message = scheduled.message.as_deref().unwrap_or_default();
+    (scheduled.reason.as_deref() == Some("Unschedulable")).then(|| printable(message))
+}
+
+/// Lists the pods with Sluice's label that are waiting or running. Invalid pods are
+/// skipped with a note.
+pub(in crate::cli) async fn list_relevant(
+    client: &Client,
+    namespace: Option<&str>,
+    priority_max: Option<i32>,
+    notes: &mut Vec<String>,
+) -> Result<Vec<RequestInfo>, CliError> {
+    let params = ListParams::default()
+        .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
+        .fields("status.phase!=Succeeded,status.phase!=Failed");
+    let mut found = Vec::new();
+    let api = requests::api(client, HolderKind::Pod, namespace);
+    list_as(
+        &api,
+        "pods",
+        params,
+        |object: ParseGuard<PodWire>| match object.read().map(|wire| read_wire(wire, priority_max))
+        {
+            Ok(pod) => found.extend(request::affects_order(&pod.view).then_some(pod)),
+            Err(message) => notes.push(message),
+        },
+    )
+    .await?;
+    Ok(found)
+}
+
+/// Fetches pods with one list per namespace, for namespaces that have more than [`GETS_MAX`] of
+/// them.
+pub(super) async fn listed(client: &Client, keys: &ObjectKeys) -> HolderInfo {
+    let mut found = HolderInfo::new();
+    let mut by_namespace: BTreeMap<&Name, usize> = BTreeMap::new();
+    for (namespace, _) in keys.values() {
+        let count = by_namespace.entry(namespace).or_default();
+        *count = count.saturating_add(1);
+    }
+    for (namespace, _) in by_namespace.iter().filter(|it| *it.1 > GETS_MAX) {
+        found.extend(list_holders(client, Some(namespace.as_str()), keys).await);
+    }
+    found
+}
+
+/// Finds these pods in a list. The caller reads the remaining pods individually, so a failed list
+/// is not an error.
+pub(super) async fn list_holders(
+    client: &Client,
+    namespace: Option<&str>,
+    keys: &ObjectKeys,
+) -> HolderInfo {
+    let mut found = HolderInfo::new();
+    let params = ListParams::default().labels(names::MANAGED);
+    let api = requests::api(client, HolderKind::Pod, namespace);
+    let listed = list_as(&api, "pods", params, |object: ParseGuard<PodWire>| {
+        if let Ok(wire) = object.read()
+            && keys.contains_key(wire.metadata.uid.as_str())
+        {
+            let pod = read_wire(wire, None);
+            found.insert(pod.view.uid.clone(), Some(pod));
+        }
+    });
+    let _ = listed.await;
+    found
+}
+
+/// Returns the value of an annotation.
+pub(in crate::cli) fn annotation<'a>(object: &'a DynamicObject, name: &str) -> Option<&'a str> {
+    let annotations = object.metadata.annotations.as_ref()?;
+    annotations.get(name).map(String::as_str)
+}

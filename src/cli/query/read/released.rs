@@ -1,0 +1,79 @@
+//! Finds pods and Jobs that were released by force, but have not terminated.
+
+use kube::api::ListParams;
+use kube::{Client, ResourceExt as _};
+
+use super::{lookup, requests};
+use crate::api::names;
+use crate::cli::error::CliError;
+use crate::cli::objects::list_matching;
+use crate::controller::translate::MetaWire;
+use crate::ledger::{End, HolderKind, LimitObject, RequestView, Uid};
+
+/// Returns the command that terminates a holder which is running, or can run again.
+pub(in crate::cli) fn delete_command(holder: &RequestView) -> Option<String> {
+    let can_run = holder.claim.is_none()
+        && holder.is_gate_open()
+        && holder.end() == End::Live
+        && !holder.deleting;
+    can_run.then(|| {
+        format!(
+            "kubectl delete {} {} -n {}",
+            holder.kind().word(),
+            holder.name,
+            holder.namespace
+        )
+    })
+}
+
+/// Returns the problem and the fix for each such holder of these limits. The annotation has only
+/// UIDs, so this lists all managed pods and Jobs, or those in `namespace` without that permission.
+pub(in crate::cli) async fn running(
+    client: &Client,
+    limits: &[&LimitObject],
+    namespace: Option<&str>,
+) -> Result<Vec<(String, String)>, CliError> {
+    let limits: Vec<_> = limits.iter().filter(|it| !it.released.is_empty()).collect();
+    let is_released = |object: &MetaWire| {
+        let mut released = limits.iter().flat_map(|limit| &limit.released);
+        released.any(|uid| uid.as_str() == object.uid)
+    };
+    let mut found = Vec::new();
+    for (kind, plural) in [(HolderKind::Pod, "pods"), (HolderKind::Job, "jobs")]
+        .into_iter()
+        .filter(|_| !limits.is_empty())
+    {
+        let mut list =
+            async |namespace| {
+                let (api, managed) = (
+                    requests::api(client, kind, namespace),
+                    ListParams::default().labels(names::MANAGED),
+                );
+                list_matching(&api, plural, managed, is_released, |object| {
+                    let uid = Uid::from(object.uid().unwrap_or_default().as_str());
+                    let releasing = limits.iter().filter(|it| it.released.contains(&uid));
+                    found.extend(releasing.filter_map(|limit| {
+                        describe(limit, &lookup::read(kind, &object).ok()?.view)
+                    }));
+                })
+                .await
+            };
+        match list(None).await {
+            Err(error) if error.is_forbidden() && namespace.is_some() => list(namespace).await?,
+            listed => listed?,
+        }
+    }
+    Ok(found)
+}
+
+fn describe(limit: &LimitObject, holder: &RequestView) -> Option<(String, String)> {
+    let (kind, namespace, name) = (holder.kind().word(), &holder.namespace, &holder.name);
+    let problem = format!(
+        "{kind} {namespace}/{name} was released from {}, and is still running without being counted",
+        limit.key
+    );
+    Some((
+        problem,
+        format!("to stop it, run `{}`", delete_command(holder)?),
+    ))
+}

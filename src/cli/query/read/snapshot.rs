@@ -1,0 +1,317 @@
+//! A one-time read of everything that determines grant order, loaded into a dry-run ledger.
+//!
+//! Queue order and wait reasons come from the same ledger code that the controller runs. The ledger
+//! is fed the objects and made leader, and its effects are discarded. A request that it would grant
+//! immediately is reported as being granted. Pods and claims are read only where they can matter:
+//! in the queried namespaces, or cluster-wide if any limit serves other namespaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Client;
+use kube::api::{Api, ApiResource, DynamicObject};
+
+use super::controller_health::Controllers;
+use super::waiting::Reader;
+use super::{events, limits, loaded};
+use crate::apiserver;
+use crate::cli::args::Server;
+use crate::cli::error::CliError;
+use crate::cli::objects::list_all;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request::{EventSummary, RequestInfo};
+use crate::cli::query::model::visibility::{HiddenRequests, Visibility};
+use crate::controller::translate::label_map;
+use crate::ledger::{
+    Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
+    Name, Now, Options, Reason, RequestView, Tick, Uid,
+};
+
+/// Labels by namespace.
+pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
+
+/// The cluster state at one point in time.
+pub(in crate::cli) struct Snapshot {
+    pub(in crate::cli) ledger: Ledger,
+    pub(in crate::cli) limits: BTreeMap<LimitKey, LimitObject>,
+    /// The names of the hashed locks among `limits`.
+    pub(in crate::cli) lock_names: LockNames,
+    /// The time of the read, on the server's clock.
+    pub(in crate::cli) now: Micros,
+    /// The health of the controllers.
+    pub(in crate::cli) controllers: Controllers,
+    /// The gaps in this snapshot that are due to missing permissions.
+    pub(in crate::cli) visibility: Visibility,
+    /// The pods, claims and Jobs that were read.
+    pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestInfo>>,
+    /// The latest event of each request, where loaded.
+    pub(in crate::cli) events: BTreeMap<Uid, EventSummary>,
+}
+
+impl Snapshot {
+    /// Reads everything relevant to `namespaces`. `extra` holds requests that the caller has
+    /// already read.
+    pub(in crate::cli) async fn read(
+        server: &Server,
+        namespaces: &BTreeSet<String>,
+        extra: Vec<RequestInfo>,
+        priority_max: Option<i32>,
+    ) -> Result<Self, CliError> {
+        let reader = Reader {
+            server,
+            namespaces,
+            cluster_wide: false,
+            priority_max,
+        };
+        Self::read_with(reader, extra).await
+    }
+
+    /// Reads the limits, locks and requests of all namespaces.
+    pub(in crate::cli) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
+        let namespaces = BTreeSet::from([server.namespace.clone()]);
+        let reader = Reader {
+            server,
+            namespaces: &namespaces,
+            cluster_wide: true,
+            priority_max: None,
+        };
+        Self::read_with(reader, Vec::new()).await
+    }
+
+    async fn read_with(mut reader: Reader<'_>, extra: Vec<RequestInfo>) -> Result<Self, CliError> {
+        let server = reader.server;
+        let namespaces = reader.namespaces;
+        let mut visibility = Visibility::default();
+        let mut lock_names = LockNames::default();
+        let found = read_limits(server, namespaces, &mut visibility, &mut lock_names).await?;
+        let labels = if found.iter().any(limits::has_namespace_selector) {
+            read_labels(server, namespaces, &mut visibility).await?
+        } else {
+            Labels::new()
+        };
+        reader.cluster_wide |= found.iter().any(serves_others);
+        let controllers = Controllers::read(&server.client, &server.clock);
+        let (requests, controllers) = tokio::join!(reader.all(&mut visibility), controllers);
+        let mut requests = requests?;
+        requests.extend(extra);
+        let is_uncertain = |it: &RequestInfo| it.raises_priority && !it.view.is_gate_open();
+        if requests.iter().any(is_uncertain) {
+            visibility.notes.push(
+                "some requests set a higher priority than their PriorityClass (or than 0, for a \
+                 claim); the order shown ignores this unless you pass the controller's \
+                 --max-priority"
+                    .to_owned(),
+            );
+        }
+        let now = Micros(server.clock.micros());
+        let views = requests.iter().map(|it| it.view.clone()).collect();
+        let requests = requests.into_iter().map(Arc::new);
+        Ok(Self {
+            lock_names,
+            controllers,
+            visibility,
+            requests: requests.map(|it| (it.view.uid.clone(), it)).collect(),
+            ..Self::of(found, views, labels, now)
+        })
+    }
+
+    /// Loads the latest controller event of each pod. Each pod costs one API request.
+    pub(in crate::cli) async fn load_events(
+        &mut self,
+        server: &Server,
+        pods: impl IntoIterator<Item = (Uid, Name)>,
+    ) {
+        let reported_status = events::last(&server.client, pods).await;
+        self.events.extend(reported_status);
+    }
+
+    /// Feeds the objects into a new ledger and discards its effects.
+    pub(in crate::cli) fn of(
+        found: Vec<LimitObject>,
+        requests: Vec<RequestView>,
+        labels: Labels,
+        now: Micros,
+    ) -> Self {
+        let mut ledger = Ledger::new(Options {
+            process: "sluice-look".into(),
+            events: false,
+            claims: ClaimOptions::default(),
+            spares_etcd: false,
+            memory: MemoryBounds::NONE,
+        });
+        let at = Now {
+            tick: Tick(0),
+            server: now,
+        };
+        let mut send = |command| ledger.handle(at, command);
+        for (name, labels) in labels {
+            let labels = Some(labels);
+            send(Command::NamespaceSeen { name, labels });
+        }
+        let limits: BTreeMap<LimitKey, LimitObject> = found
+            .into_iter()
+            .map(|limit| (limit.key.clone(), limit))
+            .collect();
+        for kind in [LimitKind::Limit, LimitKind::Lock] {
+            let of_kind = limits.values().filter(|limit| limit.key.kind == kind);
+            send(Command::LimitsListed {
+                kind,
+                scope: None,
+                objects: of_kind.cloned().collect(),
+            });
+        }
+        for mut view in requests {
+            // Only some holders are loaded, so `unhealthy` reports the problems of all of them.
+            view.progress.stall = None;
+            if let Some(job) = &mut view.job {
+                job.suspended = false;
+            }
+            send(Command::RequestSeen(Box::new(view)));
+        }
+        let epoch = ledger.epoch_needed();
+        ledger.handle(at, Command::Lead { epoch });
+        while ledger.poll_effect().is_some() {}
+        Self {
+            ledger,
+            limits,
+            lock_names: LockNames::default(),
+            now,
+            controllers: Controllers::default(),
+            visibility: Visibility::default(),
+            requests: BTreeMap::new(),
+            events: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the last status that a controller reported for a request, in an event or in the
+    /// request's status.
+    pub(in crate::cli) fn reported_status(&self, uid: &Uid) -> Option<&EventSummary> {
+        let in_status = || self.requests.get(uid)?.reported.as_ref();
+        self.events.get(uid).or_else(in_status)
+    }
+
+    /// Returns the controller's message about a missing limit or lock, if the user cannot read
+    /// limits cluster-wide. The controller may know of a match in another namespace.
+    pub(in crate::cli) fn missing_limit_message(
+        &self,
+        uid: &Uid,
+        missing: &LimitKey,
+    ) -> Option<&str> {
+        self.visibility.readable_namespaces.as_ref()?;
+        let (reason, message) = self.reported_status(uid)?;
+        // The report may predate an edit of the request. Neither events nor claim statuses have a
+        // field for the limit, but every `LimitNotFound` message starts with it.
+        let is_match = Reason::parse(reason) == Reason::LimitNotFound
+            && message.starts_with(&format!("{missing} "));
+        is_match.then_some(message.as_str())
+    }
+
+    /// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its
+    /// name has the same form.
+    pub(in crate::cli) fn family_of(&self, limit: &LimitKey) -> Option<&LimitObject> {
+        let family = self.limits.get(&limit.parent()?.0)?;
+        family.spec.read()?.family.is_some().then_some(family)
+    }
+
+    /// Returns a limit or lock, followed by its workers if it is a family.
+    pub(in crate::cli) fn with_workers(&self, key: &LimitKey) -> Vec<&LimitObject> {
+        let all = self.limits.values();
+        let workers = all.filter(|it| loaded::family_key(it).as_ref() == Some(key));
+        self.limits.get(key).into_iter().chain(workers).collect()
+    }
+
+    /// Returns whether the limits and locks in the namespace of `limit` were read.
+    pub(in crate::cli) fn has_read(&self, limit: &LimitKey) -> bool {
+        let readable_namespaces = self.visibility.readable_namespaces.as_ref();
+        readable_namespaces.is_none_or(|readable_namespaces| {
+            readable_namespaces.contains(limit.namespace.as_str())
+        })
+    }
+
+    /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
+    /// requests.
+    pub(in crate::cli) fn is_partly_read(&self, limit: &LimitKey) -> bool {
+        let spec = self.limits.get(limit).and_then(|it| it.spec.read());
+        match self.visibility.hidden {
+            HiddenRequests::Nothing => false,
+            HiddenRequests::OtherNamespaces => spec.is_some_and(|it| it.admits != Admits::Same),
+            HiddenRequests::All => true,
+        }
+    }
+}
+
+fn serves_others(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|spec| spec.admits != Admits::Same)
+}
+
+/// Reads all limits and locks, falling back to `namespaces` if a cluster-wide list is forbidden.
+async fn read_limits(
+    server: &Server,
+    namespaces: &BTreeSet<String>,
+    visibility: &mut Visibility,
+    names: &mut LockNames,
+) -> Result<Vec<LimitObject>, CliError> {
+    match limits::list_both_named(&server.client, &server.clock, None, names).await {
+        Err(error) if error.is_forbidden() => {}
+        found => return found,
+    }
+    let (mut found, mut readable_namespaces) = (Vec::new(), BTreeSet::new());
+    for namespace in namespaces {
+        match limits::list_both_named(&server.client, &server.clock, Some(namespace), names).await {
+            Ok(more) => {
+                found.extend(more);
+                readable_namespaces.insert(namespace.clone());
+            }
+            // Requests for these limits are then reported without a known cause.
+            Err(error) if error.is_forbidden() => visibility.notes.push(format!(
+                "you do not have permission to read limits and locks in namespace {namespace}"
+            )),
+            Err(error) => return Err(error),
+        }
+    }
+    visibility.readable_namespaces = Some(readable_namespaces);
+    Ok(found)
+}
+
+/// Reads the labels of all namespaces.
+pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> {
+    let resource = ApiResource::erase::<Namespace>(&());
+    let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
+    let objects = list_all(&api, "namespaces", |_| true).await?;
+    let labels = objects.into_iter().map(|it| {
+        let meta = it.metadata;
+        (meta.name.unwrap_or_default().into(), label_map(meta.labels))
+    });
+    Ok(labels.collect())
+}
+
+/// Reads the labels of all namespaces, falling back to the readable ones among `namespaces` if the
+/// list is forbidden.
+async fn read_labels(
+    server: &Server,
+    namespaces: &BTreeSet<String>,
+    visibility: &mut Visibility,
+) -> Result<Labels, CliError> {
+    match labels(&server.client).await {
+        Err(error) if error.is_forbidden() => {}
+        read => return read,
+    }
+    let api: Api<Namespace> = Api::all(server.client.clone());
+    let mut found = Labels::new();
+    for name in namespaces {
+        // A Role in a namespace is enough to read that namespace's labels.
+        if let Ok(Some(namespace)) = apiserver::get_opt(&api, name).await {
+            let labels = label_map(namespace.metadata.labels);
+            found.push((name.as_str().into(), labels));
+        }
+    }
+    visibility.lacks_labels = found.len() < namespaces.len();
+    visibility.notes.push(
+        "you do not have permission to read the labels of all namespaces, so requests from \
+         other namespaces may be missing for limits with a namespace selector"
+            .to_owned(),
+    );
+    Ok(found)
+}

@@ -1,0 +1,293 @@
+//! Finds holders that are stuck, or are waiting for proof of termination.
+//!
+//! Pods and nodes are read with the user's credentials, and a pod that cannot be read is not
+//! reported. The number of API requests is bounded. Tested in `tests/it/cli/unhealthy.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::stream::{self, StreamExt as _};
+use k8s_openapi::api::core::v1::Node;
+use kube::Client;
+use kube::api::{Api, ApiResource, DynamicObject};
+
+use super::lookup::{self, ReadFailure};
+use super::requests::READS_MAX;
+use super::{job_health, limits, pods};
+use crate::apiserver;
+use crate::cli::query::model::health::{self, Problem, Severity};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::{self, HolderInfo, ObjectKeys};
+use crate::controller::translate;
+use crate::ledger::{
+    End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Span, Stall, Uid,
+};
+
+/// The maximum number of pods to look up individually. With more holders, pods are listed first.
+const LOOKUPS_MAX: usize = 1_000;
+/// The maximum number of claims to read for their `podRef`, description or end time.
+pub(in crate::cli) const CLAIMS_MAX: usize = 64;
+/// The maximum number of nodes to read. For the rest, readiness is inferred from the pod's
+/// conditions.
+const NODES_MAX: usize = 32;
+/// The maximum number of limits to read a second time.
+const REREADS_MAX: usize = 16;
+/// The time within which a controller removes the lease of a pod that was deleted normally.
+const RELEASED_WITHIN: Duration = Duration::from_secs(1);
+/// The maximum number of holders that one command describes.
+pub(in crate::cli) const DESCRIBED_MAX: usize = 5;
+
+/// A holder with a problem.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct Unhealthy {
+    pub(in crate::cli) limit: LimitKey,
+    pub(in crate::cli) lease: Lease,
+    /// The pod that has the problem, if the holder is a claim with a `podRef`.
+    pod_ref: Option<Name>,
+    pub(in crate::cli) problem: Problem,
+    /// The limit's `terminatingTimeoutSeconds`, if it applies to this problem.
+    timeout: Option<Span>,
+    /// Whether the slots stay held until there is proof of termination or an administrator releases
+    /// them.
+    pub(in crate::cli) needs_proof: bool,
+}
+
+impl Unhealthy {
+    /// Returns the problem as a sentence that starts with the holder's name.
+    pub(in crate::cli) fn summary(&self) -> String {
+        let (lease, description) = (&self.lease, &self.problem.description);
+        let (namespace, name) = (&lease.namespace, &lease.name);
+        let limit = &self.limit;
+        let mut text = match &self.pod_ref {
+            Some(pod) => {
+                format!("claim {namespace}/{name} holds {limit} for pod {pod}, which {description}")
+            }
+            None => {
+                let kind = lease.kind.word();
+                format!("{kind} {namespace}/{name} holds {limit} and {description}")
+            }
+        };
+        if let Some(timeout) = self.timeout {
+            let seconds = timeout.0 / 1000;
+            text.push_str(&format!(
+                "; once deleted, it is released {seconds} s after its grace period (terminatingTimeoutSeconds)"
+            ));
+        }
+        if self.needs_proof {
+            text.push_str("; it is waiting for proof of termination (AwaitingProof)");
+        }
+        text
+    }
+
+    /// Returns the cause if the holder retains its slots until a user acts.
+    pub(in crate::cli) fn stall(&self) -> Option<Stall> {
+        let stall = self.problem.stall;
+        // Without a need for proof, the slots are freed after the settling time.
+        stall.filter(|it| *it != Stall::Unconfirmed || self.needs_proof)
+    }
+
+    /// Returns how to free the slots of a stuck holder.
+    pub(in crate::cli) fn fix(&self) -> Option<String> {
+        Some(
+            self.stall()?
+                .remedy_at(&self.limit, &self.lease, &self.problem.location),
+        )
+    }
+
+    /// Returns the summary, followed by the fix if there is one.
+    pub(in crate::cli) fn message(&self) -> String {
+        match self.fix() {
+            Some(fix) => format!("{}: {fix}", self.summary()),
+            None => self.summary(),
+        }
+    }
+
+    /// Creates the report of a holder that has a problem of its own.
+    pub(in crate::cli) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
+        let is_unreachable = matches!(problem.stall, Some(Stall::NodeLost | Stall::NotTerminating));
+        let spec = limit
+            .spec
+            .read()
+            .filter(|_| is_unreachable && lease.kind == HolderKind::Pod);
+        Self {
+            timeout: spec.and_then(|it| it.terminating_timeout),
+            limit: limit.key.clone(),
+            lease: lease.clone(),
+            pod_ref: None,
+            needs_proof: requires_proof(limit) && problem.severity != Severity::Informational,
+            problem,
+        }
+    }
+}
+
+/// Returns the problem of a lease whose claim no longer exists.
+fn deleted_claim(lease: &Lease) -> Problem {
+    let stall = Stall::ClaimDeleted;
+    let expiry = lease.describe_expiry();
+    let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));
+    Problem::stuck(stall, format!("{}{expiry}", stall.describe()))
+}
+
+/// Returns a message for each of the first [`DESCRIBED_MAX`] holders, and one that counts the others.
+pub(in crate::cli) fn messages(holders: &[Unhealthy]) -> Vec<String> {
+    let described = holders.iter().take(DESCRIBED_MAX).map(Unhealthy::message);
+    let more = holders.len().saturating_sub(DESCRIBED_MAX);
+    let more = (more > 0).then(|| format!("and {more} more with a problem"));
+    described.chain(more).collect()
+}
+
+/// The result of an inspection.
+#[derive(Debug, Default)]
+pub(in crate::cli) struct Report {
+    /// The holders with a problem. Those that need proof come first.
+    pub(in crate::cli) unhealthy: Vec<Unhealthy>,
+    /// The number of holders whose pods were not read, and the reason. `None` if all were read.
+    pub(in crate::cli) unread: Option<(usize, ReadFailure)>,
+}
+
+/// Returns whether a limit or lock has `releasePolicy: Confirmed`.
+pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed)
+}
+
+/// Inspects the holders of these limits and locks, and the pods of their claims and Jobs. `only` selects a single holder.
+pub(in crate::cli) async fn inspect(
+    client: &Client,
+    limits: &[&LimitObject],
+    only: Option<&Uid>,
+    now: Micros,
+) -> Report {
+    let is_selected = |lease: &Lease| only.is_none_or(|uid| *uid == lease.uid);
+    inspect_where(client, limits, &is_selected, now).await
+}
+
+/// Like [`inspect`], for the holders whose lease matches a predicate.
+pub(in crate::cli) async fn inspect_where(
+    client: &Client,
+    limits: &[&LimitObject],
+    is_selected: &(dyn Fn(&Lease) -> bool + Sync),
+    now: Micros,
+) -> Report {
+    let mut leases = Vec::new();
+    for limit in limits {
+        let held = leases::entries(limit).map(|it| it.0);
+        let held = held.filter(|it| !it.amount.is_rate() && is_selected(it));
+        leases.extend(held.map(|lease| (*limit, lease)));
+    }
+    let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
+    let (mut keys, claims) = (of_kind(HolderKind::Pod), of_kind(HolderKind::Claim));
+    let jobs = job_health::inspect(client, of_kind(HolderKind::Job), now).await;
+    let claims: ObjectKeys = claims.into_iter().take(CLAIMS_MAX).collect();
+    let claims = lookup::by_uid(client, HolderKind::Claim, &claims).await;
+    let pod_of = |claim: &Uid| {
+        claims
+            .get(claim)?
+            .as_ref()?
+            .view
+            .claim
+            .as_ref()?
+            .pod
+            .clone()
+    };
+    for (_, lease) in &leases {
+        let pod = pod_of(&lease.uid);
+        keys.extend(pod.map(|(uid, name)| (uid, (lease.namespace.clone(), name))));
+    }
+    let (holder_info, failure) = read_pods(client, &keys).await;
+    let nodes = read_nodes(client, &holder_info).await;
+    let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
+        if let Some(problem) = jobs.get(&lease.uid) {
+            return Some(Unhealthy::new(limit, lease, problem.clone()));
+        }
+        if let Some(None) = claims.get(&lease.uid) {
+            return Some(Unhealthy::new(limit, lease, deleted_claim(lease)));
+        }
+        let pod_ref = pod_of(&lease.uid);
+        let pod = holder_info
+            .get(pod_ref.as_ref().map_or(&lease.uid, |it| &it.0))?
+            .as_ref();
+        // A claim is revoked automatically when its pod has terminated or is gone.
+        if pod_ref.is_some() && pod.is_none_or(|it| it.view.end() != End::Live) {
+            return None;
+        }
+        let is_node_ready = pod.and_then(|it| nodes.get(it.view.node.as_ref()?).copied());
+        let problem = health::diagnose(pod, is_node_ready, lease.granted_at, now)?;
+        Some(Unhealthy {
+            pod_ref: pod_ref.map(|it| it.1),
+            ..Unhealthy::new(limit, lease, problem)
+        })
+    });
+    let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
+    remove_released(client, &holder_info, &mut unhealthy).await;
+    unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
+    let unread = keys.len().saturating_sub(holder_info.len());
+    Report {
+        unhealthy,
+        unread: (unread > 0)
+            .then(|| (unread, failure.unwrap_or(ReadFailure::TooMany(LOOKUPS_MAX)))),
+    }
+}
+
+async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<ReadFailure>) {
+    let mut holder_info = HolderInfo::new();
+    if keys.len() > LOOKUPS_MAX {
+        holder_info = pods::list_holders(client, None, keys).await;
+    }
+    let mut rest = keys.clone();
+    rest.retain(|uid, _| !holder_info.contains_key(uid));
+    let rest: ObjectKeys = rest.into_iter().take(LOOKUPS_MAX).collect();
+    let (found, failure) = lookup::by_uid_with_failure(client, HolderKind::Pod, &rest).await;
+    holder_info.extend(found);
+    (holder_info, failure)
+}
+
+/// Returns whether the nodes of these pods are ready. Omits nodes that cannot be read.
+async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name, bool> {
+    let mut pods: Vec<_> = holder_info.values().flatten().collect();
+    pods.sort_by_key(|it| !(it.view.deleting || it.view.progress.stall.is_some()));
+    let mut names = BTreeSet::new();
+    for node in pods.into_iter().filter_map(|it| it.view.node.clone()) {
+        if names.len() < NODES_MAX {
+            names.insert(node);
+        }
+    }
+    let resource = ApiResource::erase::<Node>(&());
+    let api: &Api<DynamicObject> = &Api::all_with(client.clone(), &resource);
+    let reads = names.into_iter().map(|name| async move {
+        let node = api.get(name.as_str()).await.ok()?;
+        Some((name, health::is_ready(&node)))
+    });
+    let nodes: Vec<_> = stream::iter(reads)
+        .buffer_unordered(READS_MAX)
+        .collect()
+        .await;
+    nodes.into_iter().flatten().collect()
+}
+
+/// Removes pods and claims that were deleted normally after their limit was read, which would
+/// otherwise look like holders that vanished without proof.
+async fn remove_released(
+    client: &Client,
+    holder_info: &HolderInfo,
+    unhealthy: &mut Vec<Unhealthy>,
+) {
+    let is_gone = |it: &Unhealthy| matches!(holder_info.get(&it.lease.uid), Some(None));
+    let keys: BTreeSet<LimitKey> = unhealthy
+        .iter()
+        .filter(|it| it.needs_proof && is_gone(it) || it.stall() == Some(Stall::ClaimDeleted))
+        .map(|it| it.limit.clone())
+        .collect();
+    if !keys.is_empty() {
+        tokio::time::sleep(RELEASED_WITHIN).await;
+    }
+    for key in keys.into_iter().take(REREADS_MAX) {
+        let Ok(object) = apiserver::get_opt(&limits::api(client, &key), key.name.as_str()).await
+        else {
+            continue;
+        };
+        let limit = object.map(|it| translate::limit(key.kind, it));
+        let held = request::keys(limit.iter().flat_map(leases::entries).map(|it| it.0));
+        unhealthy.retain(|it| it.limit != key || held.contains_key(&it.lease.uid));
+    }
+}

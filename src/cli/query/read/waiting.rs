@@ -1,0 +1,172 @@
+//! Reads the waiting requests and holders that are visible to the user, and records which ones may be missing.
+
+use std::collections::BTreeSet;
+
+use super::{claims, jobs, pods, requests};
+use crate::cli::args::Server;
+use crate::cli::error::CliError;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::visibility::{HiddenRequests, Visibility};
+use crate::ledger::HolderKind;
+
+/// A reader for waiting requests.
+pub(super) struct Reader<'a> {
+    pub(super) server: &'a Server,
+    /// The queried namespaces.
+    pub(super) namespaces: &'a BTreeSet<String>,
+    /// Whether requests in all other namespaces are relevant too.
+    pub(super) cluster_wide: bool,
+    /// The controller's `--max-priority`.
+    pub(super) priority_max: Option<i32>,
+}
+
+impl Reader<'_> {
+    /// Reads all live pods, claims and Jobs. A failure to read claims or Jobs only adds a note.
+    pub(super) async fn all(
+        &self,
+        visibility: &mut Visibility,
+    ) -> Result<Vec<RequestInfo>, CliError> {
+        let mut found = self.read(HolderKind::Pod, "pods", visibility).await?;
+        for (kind, plural, not_found_note) in [
+            (
+                HolderKind::Claim,
+                "claims",
+                "the slotclaims CRD is not installed",
+            ),
+            (
+                HolderKind::Job,
+                "Jobs",
+                "this server does not serve the Job API",
+            ),
+        ] {
+            let api = requests::api(&self.server.client, kind, None);
+            match self.read(kind, plural, visibility).await {
+                Ok(more) => found.extend(more),
+                Err(error) if error.is_unserved(&api).await => {
+                    let note = format!("{not_found_note}, so there are no {plural}");
+                    visibility.notes.push(note);
+                }
+                Err(error) => {
+                    let note = format!("{error}; some waiting requests are not shown");
+                    visibility.mark_hidden(HiddenRequests::All, note);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Lists one kind: cluster-wide if that is needed and permitted, otherwise in the queried
+    /// namespaces.
+    async fn read(
+        &self,
+        kind: HolderKind,
+        plural: &str,
+        visibility: &mut Visibility,
+    ) -> Result<Vec<RequestInfo>, CliError> {
+        let missing = |of: &str| {
+            format!(
+                "you do not have permission to read {plural} in {of}; any that are waiting are not shown or counted"
+            )
+        };
+        if self.cluster_wide {
+            match self.list(kind, None, &mut visibility.notes).await {
+                Err(error) if error.is_forbidden() => {
+                    visibility
+                        .mark_hidden(HiddenRequests::OtherNamespaces, missing("other namespaces"));
+                }
+                found => return found,
+            }
+        }
+        let mut found = Vec::new();
+        for namespace in self.namespaces {
+            match self
+                .list(kind, Some(namespace), &mut visibility.notes)
+                .await
+            {
+                // The note about other namespaces was added above.
+                Err(error) if error.is_forbidden() => {
+                    if !self.cluster_wide || *namespace == self.server.namespace {
+                        let note = missing(&format!("namespace {namespace}"));
+                        visibility.mark_hidden(HiddenRequests::All, note);
+                    }
+                }
+                more => found.extend(more?),
+            }
+        }
+        Ok(found)
+    }
+
+    async fn list(
+        &self,
+        kind: HolderKind,
+        namespace: Option<&str>,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<RequestInfo>, CliError> {
+        let (client, priority_max) = (&self.server.client, self.priority_max);
+        match kind {
+            HolderKind::Pod => pods::list_relevant(client, namespace, priority_max, notes).await,
+            HolderKind::Claim => claims::list_relevant(client, namespace, priority_max).await,
+            HolderKind::Job => jobs::list_relevant(client, namespace, priority_max).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{Request, Response};
+    use kube::client::Body;
+    use serde_json::json;
+
+    use super::*;
+    use crate::client::ServerClock;
+
+    /// Returns an empty mock server that responds with 404 for one kind.
+    fn server(unknown: &'static str) -> Server {
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let (code, response) = if request.uri().path().ends_with(unknown) {
+                (
+                    404,
+                    json!({"kind": "Status", "code": 404, "message": "not found"}),
+                )
+            } else if request.uri().query().is_none() {
+                (200, json!({"kind": "APIResourceList", "resources": []}))
+            } else {
+                (200, json!({"metadata": {}, "items": []}))
+            };
+            let response = Response::builder()
+                .status(code)
+                .body(Body::from(response.to_string().into_bytes()));
+            std::future::ready(response)
+        });
+        Server {
+            client: kube::Client::new(service, "team"),
+            clock: ServerClock::default(),
+            namespace: "team".to_owned(),
+        }
+    }
+
+    #[tokio::test]
+    async fn unserved_kind_is_reported() {
+        for (unknown, why) in [
+            (
+                "/slotclaims",
+                "the slotclaims CRD is not installed, so there are no claims",
+            ),
+            (
+                "/jobs",
+                "this server does not serve the Job API, so there are no Jobs",
+            ),
+        ] {
+            let reader = Reader {
+                server: &server(unknown),
+                namespaces: &["team".to_owned()].into(),
+                cluster_wide: false,
+                priority_max: None,
+            };
+            let mut visibility = Visibility::default();
+            assert!(reader.all(&mut visibility).await.unwrap().is_empty());
+            assert_eq!(visibility.hidden, HiddenRequests::Nothing);
+            assert_eq!(visibility.notes, [why]);
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Collects the advice about one request that needs further API requests.
+
+use super::{Explanation, holders, rollout, template};
+use crate::cli::args::Server;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::snapshot::Snapshot;
+
+/// Additions to an [`Explanation`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(in crate::cli) struct Advice {
+    /// Clauses to append to the message.
+    pub(in crate::cli) clauses: Vec<String>,
+    /// A command that replaces the suggested one.
+    command: Option<String>,
+}
+
+impl Advice {
+    /// Reads the workload of a waiting request and the holders that block it.
+    pub(in crate::cli) async fn for_waiting(
+        server: &Server,
+        request: &RequestInfo,
+        snapshot: &Snapshot,
+    ) -> Self {
+        let (outdated, rollout, blocking) = tokio::join!(
+            template::outdated(server, request),
+            rollout::advice(server, request, snapshot),
+            holders::blocking(server, request, snapshot),
+        );
+        let (outdated, command) = outdated.map(|it| (it.message, it.command)).unzip();
+        let clauses = outdated.into_iter().chain(rollout).chain(blocking);
+        Self {
+            clauses: clauses.collect(),
+            command,
+        }
+    }
+
+    /// Adds the advice to an explanation.
+    pub(in crate::cli) fn add_to(&self, explanation: &mut Explanation) {
+        explanation.append(&self.clauses);
+        explanation.command = self.command.clone().or(explanation.command.take());
+    }
+}

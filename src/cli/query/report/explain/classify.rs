@@ -1,0 +1,371 @@
+//! Determines the state, reason and message of one pod, claim or Job: waiting, holding, finished or
+//! unmanaged.
+
+use std::borrow::Cow;
+
+use super::state::State;
+use crate::api::names;
+use crate::cli::output::format;
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::read::controller_health::{ControllerHealth, unserved_message};
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::report::named_slots;
+use crate::cli::query::report::request_status::{request_status, unreadable_limit};
+use crate::ledger::{
+    Amount, ClaimView, HolderKind, Lease, LimitKey, LimitObject, Mode, NO_PODS, Parsed, Reason,
+    ReleasePolicy, RequestStatus, Uid,
+};
+
+/// The reasons for which a pod or Job stops waiting without a grant: it timed out, or a newer
+/// request replaced it.
+const ABANDON_REASONS: [Reason; 2] = [Reason::SlotTimeout, Reason::Superseded];
+
+/// A state, a reason and a message.
+pub(super) type StatusParts = (State, Cow<'static, str>, String);
+
+/// Returns the state, reason and message of a pod, claim or Job.
+pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let view = &pod.view;
+    let requests_nothing = !pod.has_request && view.granted.is_none();
+    if requests_nothing && view.is_gate_open() {
+        let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and \
+             sluice.dev/rate-limits"
+            .to_owned();
+        let mut keys = names::ASKING_ANNOTATIONS.iter();
+        if let Some(key) = keys.find(|key| view.labels.get(key).is_some()) {
+            text.push_str(&format!("; {key} is a label here: make it an annotation"));
+        }
+        if let Some(cause) = &pod.unscheduled {
+            text.push_str(&format!("; the pod is unschedulable: {cause}"));
+        }
+        return (State::NotOurs, "AsksForNothing".into(), text);
+    }
+    if request::is_terminal(&pod.phase) {
+        return match view.claim {
+            Some(_) => ended_claim(pod, snapshot),
+            None => ended(pod, snapshot),
+        };
+    }
+    if view.is_gate_open() {
+        return held(pod, snapshot);
+    }
+    if !view.managed && view.job.is_some() {
+        return (
+            State::Waiting,
+            "NotManaged".into(),
+            "it is suspended but does not have the label sluice.dev/managed: \"true\", so it \
+             was either suspended by a user or created before Sluice was installed; resume or \
+             recreate it"
+                .to_owned(),
+        );
+    }
+    if !view.managed {
+        return (
+            State::Waiting,
+            "NotManaged".into(),
+            "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\" \
+             that controllers use to find pods; a controller adds the label at startup and \
+             every ten minutes, or less often on a large cluster"
+                .to_owned(),
+        );
+    }
+    waiting(pod, snapshot)
+}
+
+fn waiting(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let mut status =
+        request_status(snapshot, &pod.view.uid).unwrap_or_else(RequestStatus::unevaluated);
+    if status.reason() == Reason::OtherGates && !pod.other_gates.is_empty() {
+        status.message = format!(
+            "{}. Other gates: {}",
+            status.message,
+            pod.other_gates.join(", ")
+        );
+    }
+    (status.phase().into(), status.reason, status.message)
+}
+
+fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let view = &pod.view;
+    let entries = entries(snapshot, &view.uid);
+    let held = entries.iter();
+    let held = held.map(|(limit, lease, _)| holds(&limit.key, lease));
+    let mut text: Vec<String> = held.collect();
+    let adopted = entries.iter().any(|it| it.2);
+    if adopted {
+        text.push(
+            "it was adopted while running and exceeds the capacity, so nothing more is granted \
+             there until it fits"
+                .to_owned(),
+        );
+    }
+    let counted = |key: &LimitKey| entries.iter().any(|(limit, ..)| limit.key == *key);
+    let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
+    let missing = granted
+        .map(|lease| &lease.limit)
+        .filter(|key| !counted(key));
+    let (started, lost): (Vec<&LimitKey>, Vec<&LimitKey>) = missing.partition(|key| {
+        let spec = snapshot.limits.get(*key).and_then(|it| it.spec.read());
+        spec.is_some_and(|spec| !spec.adopts(view.kind()))
+    });
+    text.extend(
+        started.iter().map(|key| {
+            format!("{key} counts pods only during startup, and does not count this pod")
+        }),
+    );
+    for key in &lost {
+        text.push(match snapshot.limits.get(*key) {
+            _ if !snapshot.has_read(key) => {
+                format!(
+                    "you do not have permission to read {key}, so it is unknown whether \
+                     this holder is counted there"
+                )
+            }
+            None => {
+                format!("{key} no longer exists; if it is recreated, this holder will be counted")
+            }
+            Some(limit) if limit.released.contains(&pod.view.uid) => {
+                format!("an administrator released its slots of {key} (sluice.dev/release)")
+            }
+            Some(limit) if is_disabled(limit) => format!("{key} is disabled and counts no holders"),
+            Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
+                "{key} does not count it, because it does not serve this namespace \
+                 (spec.allowedNamespaces)"
+            ),
+            Some(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
+                format!("{key} does not count it, and will not: {cause}")
+            }
+            Some(_) => format!(
+                "{key} does not count it yet; a controller will count it within ten minutes, \
+                 or later on a large cluster"
+            ),
+        });
+    }
+    if text.is_empty()
+        && view.granted.is_some()
+        && let Some(cause) = unserved(snapshot, view.namespace.as_str())
+    {
+        return (
+            State::Held,
+            "NotCounted".into(),
+            format!("it is not counted: {cause}"),
+        );
+    }
+    if let Some(claim) = &view.claim
+        && (claim.release || text.is_empty())
+    {
+        return held_by_claim(claim, &text.join("; "));
+    }
+    if text.is_empty() && view.granted.is_some() {
+        return (
+            State::Held,
+            "LimitIgnored".into(),
+            "it holds nothing: the limits and locks that it requests did not exist when it \
+             started (sluice.dev/if-missing: Ignore)"
+                .to_owned(),
+        );
+    }
+    if text.is_empty() {
+        return (State::Held, "NotCounted".into(), uncounted(pod, snapshot));
+    }
+    if view.job.is_some_and(|job| job.suspended) {
+        text.push(
+            "it was suspended after it started, and keeps its slots until it finishes".to_owned(),
+        );
+    }
+    if view.job.is_some_and(|job| job.lacks_pods) {
+        text.push(NO_PODS.to_owned());
+    }
+    if let Some(cause) = &pod.unscheduled {
+        text.push(format!("the pod is unschedulable: {cause}"));
+    }
+    let is_counted = !lost.iter().any(|key| snapshot.has_read(key));
+    let reason = match (adopted, is_counted) {
+        (true, _) => "Adopted",
+        (false, true) => "SlotsGranted",
+        (false, false) => "NotCounted",
+    };
+    (State::Held, reason.into(), text.join("; "))
+}
+
+/// Returns the warning for a namespace that is known to be unserved.
+fn unserved(snapshot: &Snapshot, namespace: &str) -> Option<String> {
+    let is_unserved = snapshot.controllers.health_of(namespace) == ControllerHealth::Unserved;
+    is_unserved.then(|| unserved_message(namespace))
+}
+
+/// Describes a pod that is running without a grant, including whether it will ever be counted.
+fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
+    let bypassed = if pod.is_annotated_later {
+        "it did not wait for its slots, because its annotation was written after it was \
+         created. Only new pods wait, so annotate the pod template or manifest and recreate the \
+         pod"
+    } else {
+        "it did not wait for its slots, because its annotation was added after it was created, \
+         it was created while the admission policies were missing, or its gate was removed \
+         manually"
+    };
+    let uid = &pod.view.uid;
+    if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {
+        return format!("it did not wait for its slots, and is not counted: {why}");
+    }
+    if let Some(hidden) = unreadable_limit(snapshot, uid) {
+        return format!(
+            "{bypassed}. You do not have permission to read {hidden}, so it is unknown whether \
+             it is counted there"
+        );
+    }
+    let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
+    let never = uncounted.never.map(|cause| cause.sentence());
+    match (uncounted.soon.is_empty(), never) {
+        (true, None) => format!(
+            "{bypassed}. There is nothing to count: rate limits, startup limits and disabled \
+             limits do not track running pods"
+        ),
+        (false, None) => format!(
+            "{bypassed}. It is not counted yet: the controller finds such pods at startup and \
+             every ten minutes, or less often on a large cluster"
+        ),
+        (true, Some(why)) => format!("{bypassed}. It is not counted, and will not be: {why}"),
+        (false, Some(why)) => {
+            let soon: Vec<String> = uncounted.soon.iter().map(ToString::to_string).collect();
+            let soon = soon.join(", ");
+            format!(
+                "{bypassed}. A controller will count it in {soon} at its next sweep, but not \
+                 everywhere: {why}"
+            )
+        }
+    }
+}
+
+/// Describes a granted claim that its holder has released, or that no limit counts.
+fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
+    match (claim.release, holds.is_empty()) {
+        (true, true) => (
+            State::Ended,
+            "Released".into(),
+            "its holder has released it, and it holds nothing".to_owned(),
+        ),
+        (true, false) => (
+            State::Held,
+            "Releasing".into(),
+            format!("its holder has released it, and a controller is freeing its slots; {holds}"),
+        ),
+        (false, _) => (
+            State::Held,
+            "NotCounted".into(),
+            "it was granted but is not counted yet. A controller counts such claims at startup \
+             and every ten minutes, or less often on a large cluster"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Describes a finished claim: its status message, and any slots that are still lingering.
+fn ended_claim(read: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let (reason, message) = read.reported.clone().unwrap_or_default();
+    let reason = Some(reason).filter(|it| !it.is_empty());
+    let mut text = format!("it has finished ({})", read.phase);
+    if !message.is_empty() {
+        text.push_str(&format!(": {message}"));
+    }
+    let lingering: Vec<String> = entries(snapshot, &read.view.uid)
+        .iter()
+        .map(|(limit, ..)| limit.key.to_string())
+        .collect();
+    if !lingering.is_empty() {
+        let terms = read.view.claim.as_ref().and_then(|claim| claim.terms);
+        let bound = terms.map_or_else(String::new, |terms| {
+            format!(" (at most {} s)", terms.linger().0 / 1_000)
+        });
+        text.push_str(&format!(
+            "; its slots of {} remain in use until its holder is guaranteed to have noticed{bound}",
+            lingering.join(", ")
+        ));
+    }
+    let reason = reason.unwrap_or_else(|| read.phase.clone());
+    (State::Ended, reason.into(), text)
+}
+
+fn holds(key: &LimitKey, lease: &Lease) -> String {
+    let amount = match lease.amount {
+        Amount::Slots(slots) | Amount::Rate(slots) => {
+            format!("{} of {key}", format::counted(slots, "slot"))
+        }
+        Amount::Shared => format!("{key} in shared mode"),
+        Amount::Exclusive => format!("{key} exclusively"),
+    };
+    let names = match named_slots::held(lease).as_slice() {
+        [] => String::new(),
+        names => format!(" ({})", named_slots::summary(names)),
+    };
+    let since = format::time(lease.granted_at);
+    format!(
+        "it has held {amount}{names} since {since}, token {}",
+        lease.token.0
+    )
+}
+
+fn is_disabled(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|spec| spec.mode == Mode::Disabled)
+}
+
+fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let phase = &pod.phase;
+    let entries = entries(snapshot, &pod.view.uid);
+    let lingering: Vec<String> = entries
+        .iter()
+        .map(|(limit, ..)| {
+            let confirmed =
+                matches!(&limit.spec, Parsed::Read(spec) if spec.release == ReleasePolicy::Confirmed);
+            let duration = if confirmed {
+                "until its termination is confirmed (releasePolicy: Confirmed)"
+            } else {
+                "for settleSeconds, because the pod's termination could not be confirmed"
+            };
+            format!("{} keeps its slots {duration}", limit.key)
+        })
+        .collect();
+    if lingering.is_empty() {
+        let mut text = match unreadable_limit(snapshot, &pod.view.uid) {
+            Some(limit) => format!(
+                "it has terminated ({phase}). You do not have permission to read {limit}, so it \
+                 is unknown whether its slots are free"
+            ),
+            None => format!("it has terminated ({phase}) and holds nothing"),
+        };
+        let mut reason = "Ended";
+        let event = snapshot.events.get(&pod.view.uid);
+        let event = event.filter(|it| ABANDON_REASONS.contains(&Reason::parse(&it.0)));
+        let reported = match pod.view.kind() {
+            // A Job's status does not reliably show why it stopped waiting.
+            HolderKind::Job => event.or(pod.reported.as_ref()),
+            // The status is more specific than the event.
+            HolderKind::Pod | HolderKind::Claim => pod.reported.as_ref().or(event),
+        };
+        if let Some((reported_reason, cause)) = reported {
+            text.push_str(&format!(". {reported_reason}: {cause}"));
+            let parsed = Reason::parse(reported_reason);
+            if ABANDON_REASONS.contains(&parsed) {
+                reason = parsed.as_str();
+            }
+        }
+        return (State::Ended, reason.into(), text);
+    }
+    let text = format!("it has terminated ({phase}); {}", lingering.join("; "));
+    (State::Ended, Reason::AwaitingProof.as_str().into(), text)
+}
+
+/// Returns all leases of a holder. The flag is true for leases in `status.adopted`.
+pub(super) fn entries<'a>(
+    snapshot: &'a Snapshot,
+    uid: &Uid,
+) -> Vec<(&'a LimitObject, &'a Lease, bool)> {
+    let all = snapshot.limits.values().flat_map(|limit| {
+        let entries = leases::entries(limit);
+        entries.map(move |(lease, adopted)| (limit, lease, adopted))
+    });
+    all.filter(|it| it.1.uid == *uid).collect()
+}

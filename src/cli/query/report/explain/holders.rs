@@ -1,0 +1,85 @@
+//! Adds the problems of unhealthy holders to an explanation. Tested in `tests/it/cli/unhealthy.rs`.
+
+use std::collections::BTreeSet;
+
+use super::{Explanation, State};
+use crate::cli::args::Server;
+use crate::cli::query::model::health::Severity;
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::limits;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::unhealthy::{self, Unhealthy};
+use crate::ledger::{LimitKey, LimitObject, Micros, Reason, Uid};
+
+/// Describes the holders that may be blocking a waiting request.
+pub(super) async fn blocking(
+    server: &Server,
+    request: &RequestInfo,
+    snapshot: &Snapshot,
+) -> Vec<String> {
+    let uid = &request.view.uid;
+    let full = snapshot.ledger.told(uid, |_| true).and_then(|it| it.limit);
+    let demand = snapshot.ledger.demand(uid);
+    let keys = demand.into_iter().map(|it| it.0).collect();
+    let mut limits = existing(snapshot, &keys);
+    let is_full = |key: &LimitKey| full.as_ref() == Some(key);
+    // A holder that needs proof will also block the request, even at a limit that is not the
+    // current cause.
+    limits.retain(|it| is_full(&it.key) || unhealthy::requires_proof(it));
+    let mut found = inspect(server, &limits, None).await;
+    found.retain(|it| it.lease.uid != *uid && (it.needs_proof || is_full(&it.limit)));
+    unhealthy::messages(&found)
+}
+
+/// Adds the problems of a pod that holds slots. For a workload, also adds the other holders of the same limits that need
+/// proof, because the pod that represents the workload may be a healthy one.
+pub(in crate::cli) async fn add_to_holder(
+    explanation: &mut Explanation,
+    server: &Server,
+    pod: &RequestInfo,
+    snapshot: &Snapshot,
+    is_workload: bool,
+) {
+    let uid = &pod.view.uid;
+    let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
+    let mut keys: BTreeSet<LimitKey> = granted.map(|it| it.limit.clone()).collect();
+    let held = super::classify::entries(snapshot, uid);
+    keys.extend(held.into_iter().map(|it| it.0.key.clone()));
+    let only = (!is_workload).then_some(uid);
+    let mut found = inspect(server, &existing(snapshot, &keys), only).await;
+    let is_own = |it: &Unhealthy| it.lease.uid == *uid;
+    found.retain(|it| it.needs_proof || is_own(it) && explanation.state == State::Held);
+    let is_unconfirmed = |it: &Unhealthy| it.problem.severity == Severity::Unconfirmed;
+    if found
+        .iter()
+        .any(|it| is_own(it) && it.needs_proof && is_unconfirmed(it))
+    {
+        explanation.reason = Reason::AwaitingProof.as_str().into();
+    }
+    explanation.append(&unhealthy::messages(&found));
+}
+
+/// Describes the leases of a pod that no longer exists.
+pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<String> {
+    let all = limits::list_visible(server).await;
+    let mut leases = all.iter().flat_map(leases::entries).map(|it| it.0);
+    let lease =
+        leases.find(|it| it.name.as_str() == name && it.namespace.as_str() == server.namespace);
+    let Some(uid) = lease.map(|it| it.uid.clone()) else {
+        return Vec::new();
+    };
+    let all: Vec<&LimitObject> = all.iter().collect();
+    unhealthy::messages(&inspect(server, &all, Some(&uid)).await)
+}
+
+fn existing<'a>(snapshot: &'a Snapshot, keys: &BTreeSet<LimitKey>) -> Vec<&'a LimitObject> {
+    let limits = keys.iter().filter_map(|it| snapshot.limits.get(it));
+    limits.collect()
+}
+
+async fn inspect(server: &Server, limits: &[&LimitObject], only: Option<&Uid>) -> Vec<Unhealthy> {
+    let now = Micros(server.clock.micros());
+    let report = unhealthy::inspect(&server.client, limits, only, now).await;
+    report.unhealthy
+}

@@ -1,0 +1,299 @@
+//! Explains the state of one pod, claim or Job. Shared by `sluice why` and the live views.
+
+pub(in crate::cli) mod advice;
+mod classify;
+mod engine_run;
+pub(in crate::cli) mod holders;
+mod rollout;
+mod state;
+pub(in crate::cli) mod template;
+
+use std::borrow::Cow;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::cli::output::format::{self, Time};
+use crate::cli::output::table::Tone;
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::report::holds::{self, Hold};
+use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
+use crate::cli::query::report::{named_slots, suggest};
+use crate::ledger::{Amount, Ask, HolderKind, LimitKey, LimitKind, Micros, Reason};
+use classify::{classify, entries};
+pub(in crate::cli) use state::State;
+
+/// The state of a pod, claim or Job, and the reason for it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct Explanation {
+    /// `Pod`, `SlotClaim` or `Job`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the object.
+    pub(in crate::cli) namespace: String,
+    /// Name of the object.
+    pub(in crate::cli) name: String,
+    /// UID of the object.
+    uid: String,
+    /// `Waiting`, `Granting`, `Aborting`, `Held`, `Ended` or `NotOurs`.
+    #[schemars(with = "String")]
+    pub(in crate::cli) state: State,
+    /// Machine-readable reason in CamelCase. Matches the event reason of a waiting request, and the
+    /// status reason of a finished claim.
+    pub(in crate::cli) reason: Cow<'static, str>,
+    /// Human-readable message.
+    pub(in crate::cli) message: String,
+    /// Command that fixes the problem, if a single command does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) command: Option<String>,
+    /// Phase of the pod or claim, as displayed by `sluice holders`.
+    phase: String,
+    /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) holder: Option<String>,
+    /// Entries that pod rules requested for the pod, as `RULE=ENTRY` pairs. Absent if no rule
+    /// applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pod_rules: Option<String>,
+    /// User who owns the hold. Only for a hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    /// End time of the hold. Only for a granted hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    until: Option<Time>,
+    /// Creation time. A waiting request has been waiting since this time.
+    since: String,
+    /// Priority. Higher values are granted first.
+    priority: i32,
+    #[serde(flatten)]
+    overtakable: Overtakable,
+    /// Limits and locks that the object requests or holds.
+    pub(in crate::cli) limits: Vec<LimitDetail>,
+    /// Holds on the limit or lock that the request is waiting for, the first to end first. Absent
+    /// if there are none that you have permission to read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) holds: Vec<Hold>,
+    /// The description of the object itself, if it is a hold.
+    #[serde(skip)]
+    pub(in crate::cli) own_hold: Option<Hold>,
+    /// Warnings, such as data that could not be read.
+    pub(in crate::cli) notes: Vec<String>,
+}
+
+impl Explanation {
+    /// Returns the `reason` field as an enum. Reasons that only an explanation can have, such as
+    /// `NotManaged`, are [`Reason::Unknown`].
+    pub(in crate::cli) fn reason(&self) -> Reason {
+        Reason::parse(&self.reason)
+    }
+
+    /// Appends clauses to the message.
+    pub(in crate::cli) fn append(&mut self, clauses: &[String]) {
+        for clause in clauses {
+            self.message.push_str("; ");
+            self.message.push_str(clause);
+        }
+    }
+
+    /// Returns lines that name the requester, and the holds that block the request.
+    pub(in crate::cli) fn requester_and_holds(&self, now: Micros) -> Vec<String> {
+        let own = self.own_hold.as_ref().map(|it| it.summary(now));
+        let own = own.or_else(|| Some(format!("requested by {}", self.holder.as_ref()?)));
+        let rules = self.pod_rules.as_ref().map(|rules| {
+            format!(
+                "requested by pod rules: {rules} (a cluster administrator sets them in the \
+                 chart value admission.podRules)"
+            )
+        });
+        let blocking = holds::lines(&self.holds, now);
+        own.into_iter().chain(rules).chain(blocking).collect()
+    }
+}
+
+/// The request's use of one limit or lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct LimitDetail {
+    /// `limit` or `lock`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the limit or lock.
+    pub(in crate::cli) namespace: String,
+    /// Key of the limit or lock.
+    pub(in crate::cli) key: String,
+    /// Name with which a lock was created on demand. Only if the key is its hash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) lock_name: Option<String>,
+    /// Number of slots held or requested. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u32>,
+    /// Names of the slots held. Only for a named limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) slot_names: Vec<String>,
+    /// `exclusive` or `shared`. Only for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) mode: Option<String>,
+    /// Whether the slots or the lock are held.
+    pub(in crate::cli) held: bool,
+    /// Fencing token. Only if held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<u64>,
+    /// Time of the grant. Only if held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<String>,
+    /// Total slots. Absent for a lock, and for a limit that does not exist or that you do not have
+    /// permission to read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) of: Option<u64>,
+    /// Number of slots held, or number of holders of a lock. For a rate limit, includes used slots
+    /// that have not been refilled yet. Absent if you do not have permission to read the limit or
+    /// lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) in_use: Option<u64>,
+    /// Queue position, starting at 1. Absent if the request cannot be granted even when slots are
+    /// free, or if you do not have permission to read all waiting requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) position: Option<usize>,
+}
+
+/// Builds the explanation for a pod, claim or Job.
+pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
+    let (state, reason, mut message) = classify(pod, snapshot);
+    if let Some(unknown) = &pod.unknown_annotation {
+        message = format!("{message}; {unknown}");
+    }
+    let view = &pod.view;
+    let (user, until) = holds::user_and_end(Some(pod), snapshot.now);
+    let status = snapshot.ledger.told(&view.uid, |_| true);
+    let status = status.filter(|it| is_blocked_by_holders(it.reason()));
+    let full = status.and_then(|it| it.limit);
+
+    let own_holders = full.as_ref().and_then(|key| {
+        own_job_holds(pod, key, snapshot).or_else(|| engine_run::own_holders(pod, key, snapshot))
+    });
+    if let Some(clause) = own_holders.or_else(|| engine_run::waiting_step(pod, state, snapshot)) {
+        message = format!("{message}; {clause}");
+    }
+
+    Explanation {
+        kind: request::kind(view.kind()),
+        namespace: view.namespace.to_string(),
+        name: view.name.to_string(),
+        uid: view.uid.to_string(),
+        state,
+        command: suggest::command(Reason::parse(&reason), &view.uid, snapshot),
+        overtakable: Overtakable::of(snapshot, &view.uid, Reason::parse(&reason)),
+        reason,
+        message,
+        phase: pod.phase.clone(),
+        holder: pod.holder.clone(),
+        pod_rules: pod.rules.clone(),
+        user,
+        until,
+        since: format::time(view.arrival),
+        priority: view.priority,
+        limits: limit_details(pod, snapshot),
+        holds: full.map_or_else(Vec::new, |key| holds::of_limit(snapshot, &key)),
+        own_hold: Hold::of(pod, snapshot.now),
+        notes: snapshot.visibility.notes.clone(),
+    }
+}
+
+/// Reports a pod that is waiting for a limit that its own Job holds as a whole.
+fn own_job_holds(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Option<String> {
+    let job = pod.workload.as_ref().filter(|it| it.kind == "Job")?;
+    let mut leases = snapshot.limits.get(key)?.status.read()?.entries();
+    leases.find(|it| {
+        it.kind == HolderKind::Job
+            && it.name.as_str() == job.name
+            && it.namespace == pod.view.namespace
+    })?;
+    Some(format!(
+        "the pod's own {job} is a holder until its pods finish, which can deadlock: use \
+         separate limits for the Job and its pods"
+    ))
+}
+
+/// Returns the limits and locks that a request needs or holds.
+fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
+    let uid = &pod.view.uid;
+    let held = entries(snapshot, uid);
+    let mut requested = snapshot.ledger.demand(uid);
+    if requested.is_empty()
+        && !pod.view.is_gate_open()
+        && let Ask::Wants(wants) = &pod.view.ask
+    {
+        requested = wants
+            .mentions
+            .iter()
+            .map(|it| (it.limit.clone(), it.amount))
+            .collect();
+    }
+    for (limit, lease, _) in &held {
+        if !requested.iter().any(|(key, _)| *key == limit.key) {
+            requested.push((limit.key.clone(), lease.amount));
+        }
+    }
+    let detail = |(key, amount): (LimitKey, Amount)| {
+        let limit = snapshot.limits.get(&key);
+        let lease = held.iter().find(|it| it.0.key == key).map(|it| it.1);
+        let waiters = snapshot.ledger.waiters(&key);
+        let own = waiters.iter().find(|it| it.uid == *uid);
+        let (slots, mode) = format::parts(amount);
+        LimitDetail {
+            kind: key.kind.word(),
+            namespace: key.namespace.to_string(),
+            key: key.text(),
+            lock_name: snapshot.lock_names.get(&key),
+            slots,
+            slot_names: lease.map(named_slots::held).unwrap_or_default(),
+            mode,
+            held: lease.is_some(),
+            token: lease.map(|it| it.token.0),
+            since: lease.map(|it| format::time(it.granted_at)),
+            of: limit
+                .filter(|_| key.kind == LimitKind::Limit)
+                .and_then(|it| it.spec.read())
+                .map(|it| it.capacity),
+            in_use: snapshot
+                .has_read(&key)
+                .then(|| limit.map_or(0, leases::used)),
+            position: own
+                .filter(|_| !snapshot.is_partly_read(&key))
+                .and_then(|it| it.position),
+        }
+    };
+    requested.into_iter().map(detail).collect()
+}
+
+/// Returns the request's state as a predicate to follow its name, and the tone to display it in.
+pub(in crate::cli) fn describe_state(
+    explanation: &Explanation,
+    now: Micros,
+    pod: &RequestInfo,
+) -> (String, Tone) {
+    let age = format::age(now, pod.view.arrival);
+    match explanation.state {
+        State::Waiting | State::Aborting => (format!("has been waiting for {age}"), Tone::Notable),
+        State::Granting => ("is being granted".to_owned(), Tone::Good),
+        State::Held if pod.view.claim.is_some() => {
+            (format!("holds its slots ({})", pod.phase), Tone::Good)
+        }
+        State::Held if explanation.reason() == Reason::AwaitingProof => (
+            format!("still holds its slots ({})", pod.phase),
+            Tone::Notable,
+        ),
+        State::Held if pod.phase == "Running" => ("is running".to_owned(), Tone::Good),
+        State::Held if explanation.limits.iter().any(|it| it.held) => {
+            (format!("holds its slots ({})", pod.phase), Tone::Good)
+        }
+        State::Held => (format!("is not waiting ({})", pod.phase), Tone::Good),
+        State::Ended => (format!("has finished ({})", pod.phase), Tone::Plain),
+        State::NotOurs => ("is not managed by Sluice".to_owned(), Tone::Plain),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,258 @@
+//! Compares a request with the template that it was created from.
+//!
+//! Users correct a request in the template, but most workloads replace a pod only after it has
+//! started. Such a pod keeps waiting with the previous request until it is deleted. Objects that
+//! cannot be read produce no advice.
+
+use kube::ResourceExt as _;
+use kube::api::{Api, ApiResource, DynamicObject};
+use kube::core::GroupVersionKind;
+use serde_json::Value;
+
+use crate::api::{self, names};
+use crate::cli::args::Server;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::workload::{CRON_JOB, Workload};
+use crate::cli::query::read::requests;
+use crate::cli::query::report::holds::quoted;
+use crate::ledger::HolderKind;
+use crate::webhook::pod_rules::recorded;
+
+/// A waiting request that its workload will not replace.
+#[derive(Debug)]
+pub(super) struct Outdated {
+    pub(super) message: String,
+    /// The command that replaces the request.
+    pub(super) command: String,
+}
+
+/// A workload and its object.
+struct Owner {
+    workload: Workload,
+    object: DynamicObject,
+}
+
+impl Owner {
+    /// Reads the workload that controls a pod or Job.
+    async fn of(server: &Server, child: &DynamicObject) -> Option<Self> {
+        Self::read(server, Workload::of(child)?, &child.namespace()?).await
+    }
+
+    async fn read(server: &Server, workload: Workload, namespace: &str) -> Option<Self> {
+        let kind = GroupVersionKind::gvk(workload.built_in_group()?, "v1", workload.kind);
+        let resource = ApiResource::from_gvk(&kind);
+        let api = Api::namespaced_with(server.client.clone(), namespace, &resource);
+        let object = api.get(&workload.name).await.ok()?;
+        Some(Self { workload, object })
+    }
+}
+
+/// Returns advice if a waiting pod or Job requests something other than its current template.
+pub(super) async fn outdated(server: &Server, waiting: &RequestInfo) -> Option<Outdated> {
+    waiting.owner.as_ref()?;
+    let view = &waiting.view;
+    let api = requests::api(&server.client, view.kind(), Some(view.namespace.as_str()));
+    let object = api.get(view.name.as_str()).await.ok()?;
+    let owner = Owner::of(server, &object).await?;
+    if view.kind() == HolderKind::Job {
+        return of_run(&object, &object, &owner, "/spec/jobTemplate");
+    }
+    if owner.workload.kind != "Job" {
+        return of_pod(&object, &owner);
+    }
+    let cron = Owner::of(server, &owner.object).await?;
+    let template = "/spec/jobTemplate/spec/template";
+    of_run(&object, &owner.object, &cron, template)
+}
+
+/// Compares a pod with the template of its Deployment, StatefulSet, DaemonSet or ReplicaSet.
+fn of_pod(pod: &DynamicObject, owner: &Owner) -> Option<Outdated> {
+    let difference = difference(pod, owner, "/spec/template")?;
+    let (workload, spec) = (&owner.workload, &owner.object.data["spec"]);
+    let (name, namespace) = (pod.name_any(), pod.namespace()?);
+    let delete = (
+        "which does not replace a waiting pod: delete the pod",
+        format!("kubectl delete pod {name} -n {namespace}"),
+    );
+    let (fix, command) = match workload.kind {
+        "Deployment" if spec["paused"] == true => (
+            "which is paused: resume its rollout",
+            format!("kubectl rollout resume {} -n {namespace}", workload.short()),
+        ),
+        "StatefulSet" if is_updated_by_deletion(pod, &owner.object) => delete,
+        "DaemonSet" if spec["updateStrategy"]["type"] == "OnDelete" => delete,
+        "ReplicaSet" => delete,
+        _ => return None,
+    };
+    Some(Outdated {
+        message: format!("the pod has {difference} in the current template of {workload}, {fix}"),
+        command,
+    })
+}
+
+/// Returns whether a StatefulSet would recreate the pod from a newer template. It would not if the
+/// pod itself was edited, or is below the partition of a staged update.
+fn is_updated_by_deletion(pod: &DynamicObject, set: &DynamicObject) -> bool {
+    let revision = pod.labels().get("controller-revision-hash");
+    let partition = &set.data["spec"]["updateStrategy"]["rollingUpdate"]["partition"];
+    let ordinal = pod.labels().get("apps.kubernetes.io/pod-index");
+    let ordinal = ordinal.and_then(|it| it.parse::<u64>().ok());
+    revision.map(String::as_str) != set.data["status"]["updateRevision"].as_str()
+        && ordinal.unwrap_or(0) >= partition.as_u64().unwrap_or(0)
+}
+
+/// Compares a Job, or its pod, with the `template` of its CronJob.
+fn of_run(
+    waiting: &DynamicObject,
+    job: &DynamicObject,
+    cron: &Owner,
+    template: &str,
+) -> Option<Outdated> {
+    let workload = Some(&cron.workload).filter(|it| it.kind == CRON_JOB)?;
+    let difference = difference(waiting, cron, template)?;
+    let (name, namespace) = (job.name_any(), job.namespace()?);
+    Some(Outdated {
+        message: format!(
+            "this run has {difference} in the current template of {workload}, which applies \
+             only to later runs: delete Job {name}"
+        ),
+        command: format!("kubectl delete job {name} -n {namespace}"),
+    })
+}
+
+/// Describes the first part of a request that differs from the template at the pointer `template`.
+fn difference(waiting: &DynamicObject, owner: &Owner, template: &str) -> Option<String> {
+    // If the template has never changed, a user or a mutating webhook edited the request.
+    owner.object.metadata.generation.filter(|it| *it > 1)?;
+    let metadata: &Value = &owner.object.data.pointer(template)?["metadata"];
+    let annotations = names::REQUEST_ANNOTATIONS.into_iter();
+    let annotations = annotations.map(|key| (key, waiting.annotations(), "annotations"));
+    let mut parts = annotations.chain([(names::WORKER, waiting.labels(), "labels")]);
+    parts.find_map(|(key, own, field)| {
+        let own = own.get(key).map(String::as_str);
+        let current = metadata[field][key].as_str();
+        let describe = |value: Option<&str>| match value {
+            Some(_) => format!("{key}{}", quoted(value)),
+            None => format!("no {key}"),
+        };
+        let differs = without_rules(waiting, key, own) != without_rules(waiting, key, current);
+        differs.then(|| format!("{}, but there is {}", describe(own), describe(current)))
+    })
+}
+
+/// Returns the entries of an annotation, except those that pod rules requested for `waiting`.
+fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>) -> Vec<&'a str> {
+    let record = waiting.annotations().get(names::RULES);
+    let record = record.filter(|_| names::ASKING_ANNOTATIONS.contains(&key));
+    let is_added = |entry: &str| record.is_some_and(|it| recorded(it).any(|pair| pair.1 == entry));
+    let entries = value
+        .into_iter()
+        .flat_map(|it| it.split(','))
+        .map(str::trim);
+    entries.filter(|entry| !is_added(entry)).collect()
+}
+
+/// Returns advice if a pod requests nothing because its request is on its workload instead.
+pub(in crate::cli) async fn misplaced(server: &Server, pod: &RequestInfo) -> Option<String> {
+    let namespace = pod.view.namespace.as_str();
+    let owner = Owner::read(server, pod.workload.clone()?, namespace).await?;
+    let (workload, annotations) = (&owner.workload, owner.object.annotations());
+    if let Some(unknown) = api::request::unknown_annotation(annotations) {
+        return Some(format!("on {workload}, {unknown}"));
+    }
+    let template = &owner.object.data["spec"]["template"]["metadata"]["annotations"];
+    let mut keys = names::ASKING_ANNOTATIONS.into_iter();
+    let key = keys.find(|key| annotations.contains_key(*key) && template[*key].is_null())?;
+    // A Job may request slots as a whole.
+    (workload.kind != "Job").then(|| {
+        format!(
+            "{workload} has the annotation {key} outside its pod template, where it has no \
+             effect: move it to spec.template.metadata.annotations"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    fn pod(slots: &str) -> DynamicObject {
+        let mut pod = fixtures::waiting("db-0", 1, json!({"sluice.dev/slots": slots}));
+        let revision = ("controller-revision-hash".to_owned(), "old".to_owned());
+        pod.labels_mut().extend([revision]);
+        pod
+    }
+
+    fn template() -> Value {
+        json!({"metadata": {"annotations": {"sluice.dev/slots": "gpu"}}})
+    }
+
+    fn owner(workload: &str, mut spec: Value) -> Owner {
+        spec["template"] = template();
+        let object = json!({"metadata": {"generation": 2}, "spec": spec, "status": {"updateRevision": "new"}});
+        Owner {
+            workload: Workload::parse(workload).unwrap(),
+            object: serde_json::from_value(object).unwrap(),
+        }
+    }
+
+    #[test]
+    fn advice_is_given_only_if_pod_is_not_replaced() {
+        let delete = Some("kubectl delete pod db-0 -n team");
+        let resume = Some("kubectl rollout resume deploy/db -n team");
+        let staged = json!({"updateStrategy": {"rollingUpdate": {"partition": 1}}});
+        let on_delete = json!({"updateStrategy": {"type": "OnDelete"}});
+        for (workload, spec, expected) in [
+            ("sts/db", json!({}), delete),
+            ("sts/db", staged, None),
+            ("rs/db", json!({}), delete),
+            ("ds/db", on_delete, delete),
+            ("ds/db", json!({}), None),
+            ("deploy/db", json!({"paused": true}), resume),
+            ("deploy/db", json!({}), None),
+        ] {
+            let owner = owner(workload, spec);
+            let command = of_pod(&pod("gpx"), &owner).map(|it| it.command);
+            assert_eq!(command.as_deref(), expected, "{workload}");
+            assert!(of_pod(&pod("gpu"), &owner).is_none(), "{workload}");
+        }
+    }
+
+    #[test]
+    fn directly_edited_pod_is_not_outdated() {
+        let mut unchanged = owner("rs/db", json!({}));
+        unchanged.object.metadata.generation = Some(1);
+        let mut scaled = owner("sts/db", json!({}));
+        scaled.object.data["status"]["updateRevision"] = "old".into();
+        for owner in [unchanged, scaled] {
+            assert!(of_pod(&pod("gpx"), &owner).is_none(), "{}", owner.workload);
+        }
+    }
+
+    #[test]
+    fn entries_of_pod_rules_are_no_difference() {
+        for (slots, is_outdated) in [("gpu, shared/batch", false), ("gpx, shared/batch", true)] {
+            let mut pod = pod(slots);
+            let record = (names::RULES.to_owned(), "tenants=shared/batch".to_owned());
+            pod.annotations_mut().extend([record]);
+            let outdated = of_pod(&pod, &owner("rs/db", json!({})));
+            assert_eq!(outdated.is_some(), is_outdated, "{slots}");
+        }
+    }
+
+    #[test]
+    fn worker_label_is_part_of_the_request() {
+        let mut set = owner("sts/db", json!({}));
+        set.object.data["spec"]["template"]["metadata"]["labels"] =
+            json!({"sluice.dev/worker": "a"});
+        assert_eq!(
+            of_pod(&pod("gpu"), &set).unwrap().message,
+            "the pod has no sluice.dev/worker, but there is sluice.dev/worker (\"a\") in the \
+             current template of StatefulSet db, which does not replace a waiting pod: delete \
+             the pod"
+        );
+    }
+}

@@ -1,0 +1,354 @@
+//! Display of slot names: the listed, paused, unused and held names of a limit.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::api::slot_names::{compact, split_paused_key};
+use crate::cli::args::target::qualified_args;
+use crate::cli::output::format;
+use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::query::model::{command_line, leases};
+use crate::ledger::{Lease, LimitObject, Name, NamedSlot, NamedSlots};
+
+/// The maximum number of names that one message or cell lists.
+const LISTED_MAX: usize = 12;
+
+/// A paused slot name.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+pub(in crate::cli) struct PausedName {
+    /// Slot name.
+    pub(in crate::cli) name: String,
+    /// Worker that the name is paused for. Absent if it is paused for all workers, or if the limit
+    /// is not a family.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) worker: Option<String>,
+    /// Reason for the pause. May be empty.
+    pub(in crate::cli) reason: String,
+}
+
+impl PausedName {
+    /// Returns `birch`, or `worker-1:2` for one worker's name.
+    fn label(&self) -> String {
+        paused_key(self.worker.as_deref(), &self.name)
+    }
+
+    /// Returns the name followed by the reason, such as `birch (disk full)`.
+    pub(in crate::cli) fn describe(&self) -> String {
+        match self.reason.as_str() {
+            "" => self.label(),
+            reason => format!("{} ({reason})", self.label()),
+        }
+    }
+}
+
+/// Returns the key in `spec.pausedNames` that pauses `name`, for one worker or for all.
+pub(in crate::cli) fn paused_key(worker: Option<&str>, name: &str) -> String {
+    match worker {
+        Some(worker) => format!("{worker}:{name}"),
+        None => name.to_owned(),
+    }
+}
+
+/// Returns the names in the spec, if this is a named limit.
+pub(in crate::cli) fn of(limit: &LimitObject) -> Option<&NamedSlots> {
+    limit.spec.read()?.names.as_deref()
+}
+
+/// Returns all names in the spec, with a range expanded.
+pub(in crate::cli) fn listed(limit: &LimitObject) -> Vec<String> {
+    strings(of(limit).map(NamedSlots::list).unwrap_or_default())
+}
+
+/// Returns the names of a lease.
+pub(in crate::cli) fn held(lease: &Lease) -> Vec<String> {
+    strings(lease.names())
+}
+
+fn strings(names: &[Name]) -> Vec<String> {
+    names.iter().map(ToString::to_string).collect()
+}
+
+/// Returns the names that are not in service. For a family, these are the names that no override
+/// puts in service either.
+pub(in crate::cli) fn unused(limit: &LimitObject) -> Vec<String> {
+    let count = limit.spec.read().map_or(0, |spec| spec.unused_names());
+    let list = of(limit).map(NamedSlots::list).unwrap_or_default();
+    let first = list
+        .len()
+        .saturating_sub(usize::try_from(count).unwrap_or(usize::MAX));
+    strings(list.get(first..).unwrap_or_default())
+}
+
+/// Returns the listed names that are paused.
+pub(in crate::cli) fn paused(limit: &LimitObject) -> Vec<PausedName> {
+    partition_paused(limit).0
+}
+
+/// Splits `spec.pausedNames` into the entries that match a listed name and those that do not.
+fn partition_paused(limit: &LimitObject) -> (Vec<PausedName>, Vec<PausedName>) {
+    let Some(names) = of(limit) else {
+        return Default::default();
+    };
+    let entries = names.paused().iter().map(|(key, reason)| {
+        let (worker, name) = split_paused_key(key.as_str());
+        PausedName {
+            name: name.to_owned(),
+            worker: worker.map(|it| crate::api::worker::name(it).into_owned()),
+            reason: reason.to_string(),
+        }
+    });
+    entries.partition(|it| names.is_in_service(&it.name.as_str().into(), u64::MAX))
+}
+
+/// Formats names for a message: `amber, birch`, or `0..7`. A long list is truncated.
+pub(in crate::cli) fn summary(names: &[String]) -> String {
+    let mut entries = match names.len() {
+        ..=2 => names.to_vec(),
+        _ => compact(names),
+    };
+    let omitted = entries.len().saturating_sub(LISTED_MAX);
+    entries.truncate(LISTED_MAX);
+    match omitted {
+        0 => entries.join(", "),
+        _ => format!("{} and {omitted} more", entries.join(", ")),
+    }
+}
+
+/// Returns the notes about names that are never granted, and about pauses that have no effect.
+pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
+    let unlisted = partition_paused(limit).1.into_iter().take(LISTED_MAX);
+    let unlisted = unlisted.map(|it| {
+        let (key, name) = (&limit.key, &it.name);
+        let cli_target = match &it.worker {
+            Some(worker) => format!("{}:{worker} -n {}", key.short(), key.namespace),
+            None => qualified_args(key),
+        };
+        format!(
+            "{key} pauses {}, which is not one of its names; to remove the entry, run `sluice \
+             resume {cli_target} --name {name}`",
+            it.label()
+        )
+    });
+    unused_note(limit).into_iter().chain(unlisted).collect()
+}
+
+/// Returns a note about the names that are not in service. A worker's limit has none, because its
+/// family may list more names for larger workers.
+pub(in crate::cli) fn unused_note(limit: &LimitObject) -> Option<String> {
+    let spec = limit.spec.read().filter(|_| limit.owner.is_none())?;
+    let (count, unused) = (of(limit)?.list().len(), unused(limit));
+    let (verb, pronoun) = match unused.len() {
+        0 => return None,
+        1 => ("is", "it"),
+        _ => ("are", "them"),
+    };
+    Some(format!(
+        "{} has {} but {}, so {} {verb} unused; to use {pronoun}, run `{}`",
+        limit.key,
+        format::counted(count, "name"),
+        format::counted(spec.capacity, "slot"),
+        summary(&unused),
+        command_line::set_slots(&limit.key, count)
+    ))
+}
+
+/// Returns a note that lists the paused names with their reasons.
+pub(in crate::cli) fn paused_note(limit: &LimitObject) -> Option<String> {
+    let paused: Vec<String> = paused(limit).iter().map(PausedName::describe).collect();
+    (!paused.is_empty()).then(|| format!("{} has paused names: {}", limit.key, summary(&paused)))
+}
+
+/// Returns [`spec_notes`] and [`paused_note`].
+pub(in crate::cli) fn notes(limit: &LimitObject) -> Vec<String> {
+    let mut notes = spec_notes(limit);
+    notes.extend(paused_note(limit));
+    notes
+}
+
+/// Returns the leases of a named limit that have no names. They block all grants.
+fn unnamed_holders(limit: &LimitObject) -> usize {
+    let leases = leases::entries(limit).filter(|(lease, _)| lease.names().is_empty());
+    of(limit).map_or(0, |_| leases.count())
+}
+
+/// Renders a table of paused names, preceded by an empty line. Empty if there are none.
+pub(in crate::cli) fn paused_table(paused: &[PausedName]) -> String {
+    if paused.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new("PAUSED WORKER REASON");
+    for it in paused {
+        table.row([
+            Cell::toned(it.name.as_str(), Tone::Notable),
+            it.worker.as_deref().unwrap_or("(all)").into(),
+            it.reason.as_str().into(),
+        ]);
+    }
+    table.keep_if(paused.iter().any(|it| it.worker.is_some()), "WORKER");
+    format!("\n{}", table.render())
+}
+
+/// Renders the state of every name, preceded by an empty line. Adjacent names in the same state
+/// share a row. A family has no holders, so only its paused names are listed.
+pub(in crate::cli) fn state_table(limit: &LimitObject) -> String {
+    let parts = limit.spec.read().zip(limit.status.read());
+    let Some((spec, status)) = parts.filter(|(spec, _)| spec.family.is_none()) else {
+        return paused_table(&paused(limit));
+    };
+    let slots = spec.named_slots(status);
+    if slots.is_empty() {
+        return String::new();
+    }
+    let is_unknown = unnamed_holders(limit) > 0;
+    let is_alike = |a: &NamedSlot, b: &NamedSlot| {
+        (a.in_service, &a.paused, &a.holders) == (b.in_service, &b.paused, &b.holders)
+    };
+    let mut table = Table::new("SLOT STATE HOLDER REASON");
+    for run in slots.chunk_by(is_alike) {
+        let [slot, ..] = run else { continue };
+        let names: Vec<String> = run.iter().map(|it| it.name.to_string()).collect();
+        let leases = leases::entries(limit).filter(|(lease, _)| slot.holders.contains(&lease.uid));
+        let holders: Vec<String> = leases.map(|(lease, _)| holder(lease)).collect();
+        table.row([
+            summary(&names).into(),
+            state_cell(slot, is_unknown),
+            holders.join(", ").into(),
+            slot.paused.as_deref().unwrap_or_default().into(),
+        ]);
+    }
+    table.keep_if(slots.iter().any(|it| it.paused.is_some()), "REASON");
+    format!("\n{}", table.render())
+}
+
+/// Returns the holder of a lease, such as `pod team/a`.
+pub(in crate::cli) fn holder(lease: &Lease) -> String {
+    format!("{} {}/{}", lease.kind.word(), lease.namespace, lease.name)
+}
+
+/// `is_unknown` is set if a holder without names may be using any name.
+fn state_cell(slot: &NamedSlot, is_unknown: bool) -> Cell {
+    match (slot.holders.len(), slot.paused.is_some(), slot.in_service) {
+        (2.., ..) => Cell::toned("Conflict", Tone::Bad),
+        (_, true, _) => Cell::toned("Paused", Tone::Notable),
+        (1, false, true) => "Held".into(),
+        (1, false, false) => Cell::toned("Retiring", Tone::Notable),
+        (0, false, false) => Cell::toned("Unused", Tone::Faint),
+        (0, false, true) if is_unknown => Cell::toned("Unknown", Tone::Notable),
+        (0, false, true) => Cell::toned("Free", Tone::Good),
+    }
+}
+
+/// Returns a warning for a single name such as `0-3`, which was probably meant as a range.
+pub(in crate::cli) fn range_warning(names: &crate::api::slot_names::SlotNames) -> Option<String> {
+    let [name] = names.entries() else {
+        return None;
+    };
+    let (first, last) = name.split_once('-')?;
+    let (first, last): (u32, u32) = (first.parse().ok()?, last.parse().ok()?);
+    (first < last).then(|| format!("{name} is a single name; for a range, write {first}..{last}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    fn limit(spec: Value, holders: &[(&str, &[&str])]) -> LimitObject {
+        fixtures::read(&fixtures::named_limit("gpu", spec, holders))
+    }
+
+    fn cells(table: &str) -> Vec<String> {
+        let plain = anstream::adapter::strip_str(table).to_string();
+        let row = |line: &str| {
+            let cells = line.split("   ").map(str::trim).filter(|it| !it.is_empty());
+            cells.collect::<Vec<_>>().join("|")
+        };
+        plain.trim().lines().map(row).collect()
+    }
+
+    #[test]
+    fn summary_uses_ranges_and_truncates_long_lists() {
+        let numbers =
+            |range: std::ops::Range<u32>| range.map(|it| it.to_string()).collect::<Vec<_>>();
+        assert_eq!(summary(&numbers(2..4)), "2, 3");
+        assert_eq!(summary(&numbers(0..1000)), "0..999");
+        let words: Vec<String> = ('a'..='z').map(String::from).collect();
+        assert!(summary(&words).ends_with("k, l and 14 more"));
+    }
+
+    #[test]
+    fn state_table_lists_every_state_and_escapes_reasons() {
+        let spec = json!({"slots": 7, "slotNames": ["0..9"], "pausedNames": {"2": "ECC\u{1b}[2J"}});
+        let limit = limit(
+            spec,
+            &[("a", &["0", "1"]), ("b", &["6"]), ("c", &["6", "old"])],
+        );
+        assert_eq!(
+            cells(&state_table(&limit)),
+            [
+                "SLOT|STATE|HOLDER|REASON",
+                "0, 1|Held|pod team/a",
+                "2|Paused|ECC\\u{1b}[2J",
+                "3..5|Free",
+                "6|Conflict|pod team/b, pod team/c",
+                "7..9|Unused",
+                "old|Retiring|pod team/c",
+            ]
+        );
+    }
+
+    #[test]
+    fn no_name_is_free_while_a_holder_has_none() {
+        let object = fixtures::limit(
+            "gpu",
+            json!({"slots": 2, "slotNames": ["a", "b"]}),
+            &[("old", 1)],
+        );
+        assert_eq!(
+            cells(&state_table(&fixtures::read(&object)))[1],
+            "a, b|Unknown"
+        );
+    }
+
+    #[test]
+    fn unnamed_limit_has_no_table_and_no_notes() {
+        let limit = fixtures::read(&fixtures::limit("gpu", json!({"slots": 2}), &[("a", 1)]));
+        assert_eq!((state_table(&limit), notes(&limit)), Default::default());
+    }
+
+    #[test]
+    fn notes_report_unused_unlisted_and_paused_names() {
+        let paused = json!({"amber": "disk full", "brich": ""});
+        let spec =
+            json!({"slots": 1, "slotNames": ["amber", "birch", "cedar"], "pausedNames": paused});
+        assert_eq!(
+            notes(&limit(spec, &[])),
+            [
+                "limit team/gpu has 3 names but 1 slot, so birch, cedar are unused; to use \
+                 them, run `sluice set slots gpu 3 -n team`",
+                "limit team/gpu pauses brich, which is not one of its names; to remove the \
+                 entry, run `sluice resume gpu -n team --name brich`",
+                "limit team/gpu has paused names: amber (disk full)",
+            ]
+        );
+    }
+
+    #[test]
+    fn family_counts_overrides_and_lists_pauses_by_worker() {
+        let spec = json!({
+            "slots": 4, "slotNames": ["0..7"], "perWorker": {"overrides": {"big": 8}},
+            "pausedNames": {"1": "", "big:7": "ECC errors"},
+        });
+        let family = limit(spec, &[]);
+        assert_eq!(
+            notes(&family),
+            ["limit team/gpu has paused names: 1, big:7 (ECC errors)"]
+        );
+        assert_eq!(
+            cells(&state_table(&family)),
+            ["PAUSED|WORKER|REASON", "1|(all)", "7|big|ECC errors"]
+        );
+    }
+}

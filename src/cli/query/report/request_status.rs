@@ -1,0 +1,243 @@
+//! The status of a waiting request, as reported by every command.
+//!
+//! The core computes the status from the objects that could be read. If those are not sufficient,
+//! the controller's last message is used, or the cause is reported as unknown. Tested in
+//! `explain/tests.rs`.
+
+use super::mode::Inactive;
+use crate::cli::output::format;
+use crate::cli::query::model::leases;
+use crate::cli::query::read::controller_health::{
+    ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
+};
+use crate::cli::query::read::limits;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::ledger::bounds::COUNTED_WITHIN;
+use crate::ledger::{
+    LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Uid, unread,
+};
+
+/// Returns the status of a request, or `None` if the ledger does not know it because it was just
+/// created or deleted.
+pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
+    let (namespace, controller_health) = controller_health(snapshot, uid);
+    let status = observed_status(snapshot, uid, &controller_health)?;
+    let is_granted = || {
+        matches!(
+            status.phase(),
+            RequestPhase::Granting | RequestPhase::Aborting
+        )
+    };
+    Some(match controller_health {
+        _ if status.phase() == RequestPhase::Held => status,
+        ControllerHealth::Unserved => with_reason(
+            &status,
+            Reason::NamespaceNotServed.as_str(),
+            &unserved_message(&namespace),
+        ),
+        // The user can fix such a request without waiting for a controller.
+        ControllerHealth::NoLeader(_)
+            if status.needs_attention && status.reason() != Reason::NoController =>
+        {
+            status
+        }
+        ControllerHealth::NoLeader(since) => with_reason(
+            &status,
+            Reason::NoController.as_str(),
+            &no_leader_message(since),
+        ),
+        ControllerHealth::Leader(..) | ControllerHealth::Unknown if is_granted() => {
+            match overdue_grant_time(snapshot, uid) {
+                Some(since) => RequestStatus {
+                    message: format!(
+                        "its slots were recorded at {}, but its gate is still closed; usually \
+                         an admission policy or webhook is denying updates to it. Check the \
+                         controller log for details",
+                        format::display_time(since)
+                    ),
+                    ..status
+                },
+                None if controller_health == ControllerHealth::Unknown
+                    && status.phase() == RequestPhase::Granting =>
+                {
+                    RequestStatus {
+                        message: format!(
+                            "{}, provided that a controller is running (you do not have permission to check)",
+                            status.message
+                        ),
+                        ..status
+                    }
+                }
+                None => status,
+            }
+        }
+        ControllerHealth::Leader(..) | ControllerHealth::Unknown => status,
+    })
+}
+
+/// Returns the controller health for a request, and the namespace that it applies to.
+///
+/// A controller must serve the request's namespace and the namespaces of all its limits and locks,
+/// so the first unhealthy one wins.
+fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealth) {
+    let own = snapshot.requests.get(uid);
+    let own = own.map(|it| it.view.namespace.clone());
+    let named = snapshot.ledger.names(uid).into_iter();
+    let all = own.into_iter().chain(named.map(|it| it.namespace.clone()));
+    let mut healths = all.map(|it| (it.to_string(), snapshot.controllers.health_of(it.as_str())));
+    let first = healths.next().unwrap_or_default();
+    match first.1 {
+        ControllerHealth::NoLeader(_) | ControllerHealth::Unserved => first,
+        ControllerHealth::Leader(..) | ControllerHealth::Unknown => {
+            let is_absent = |it: &(String, ControllerHealth)| {
+                matches!(
+                    it.1,
+                    ControllerHealth::NoLeader(_) | ControllerHealth::Unserved
+                )
+            };
+            healths.find(is_absent).unwrap_or(first)
+        }
+    }
+}
+
+/// Returns the grant time of a request that has a lease but is still gated, if opening the gate is
+/// overdue.
+fn overdue_grant_time(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
+    let names = snapshot.ledger.names(uid);
+    let limits = names.iter().filter_map(|it| snapshot.limits.get(it));
+    let mut leases = limits.flat_map(leases::entries).map(|it| it.0);
+    let since = leases.find(|it| it.uid == *uid)?.granted_at;
+    (snapshot.now.since(since) >= COUNTED_WITHIN).then_some(since)
+}
+
+/// Derives the status from limits, requests and events.
+fn observed_status(
+    snapshot: &Snapshot,
+    uid: &Uid,
+    controller_health: &ControllerHealth,
+) -> Option<RequestStatus> {
+    let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
+    let status = snapshot.ledger.told(uid, knows_all)?;
+    let reported = snapshot.reported_status(uid).filter(|it| !it.0.is_empty());
+    // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
+    if status.phase() == RequestPhase::Waiting
+        && status.limit.is_none()
+        && status.reason() != Reason::Pending
+    {
+        return Some(status);
+    }
+    let selects = |limit: &LimitKey| {
+        snapshot
+            .limits
+            .get(limit)
+            .is_some_and(limits::has_namespace_selector)
+    };
+    let unlabelled = status.limit.clone().filter(|limit| {
+        snapshot.visibility.lacks_labels
+            && status.reason() == Reason::NamespaceNotAllowed
+            && selects(limit)
+    });
+    if let Some(unreadable_limit) = unreadable_limit(snapshot, uid).or(unlabelled) {
+        return Some(match reported {
+            Some((reason, message)) => with_reason(&status, reason, message),
+            None => with_reason(
+                &status,
+                Reason::LimitNotReadable.as_str(),
+                &unread(&unreadable_limit.to_string()),
+            ),
+        });
+    }
+    // No limit counts a request whose updates the API server rejects, so this must precede the
+    // check for an unresponsive controller.
+    if let Some((reason, message)) = reported
+        && Reason::parse(reason).is_controller_only()
+    {
+        return Some(with_reason(&status, reason, message));
+    }
+    // The claim of a back-off may be in a namespace that the user cannot read.
+    if let Some((reason, message)) = reported
+        && Reason::parse(reason) == Reason::BackingOff
+        && !snapshot.ledger.names(uid).iter().all(knows_all)
+    {
+        return Some(with_reason(&status, reason, message));
+    }
+    if status.reason() == Reason::LimitNotFound
+        && let Some(missing) = &status.limit
+        && let Some(message) = snapshot.missing_limit_message(uid, missing)
+    {
+        return Some(RequestStatus {
+            brief: message.to_owned(),
+            message: message.to_owned(),
+            ..status
+        });
+    }
+    if is_unresponsive(snapshot, uid, &status) {
+        let message = match controller_health {
+            ControllerHealth::Leader(..) => {
+                "a leader is elected, but has not counted this request; check the controller log"
+            }
+            ControllerHealth::Unknown
+            | ControllerHealth::NoLeader(_)
+            | ControllerHealth::Unserved => {
+                "no controller is responding, so nothing is being granted; run `sluice check` to diagnose"
+            }
+        };
+        return Some(with_reason(&status, Reason::NoController.as_str(), message));
+    }
+    Some(with_pause_time(snapshot, status))
+}
+
+/// Adds the time of the pause to the message of a request that a paused limit or lock blocks.
+fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestStatus {
+    if status.reason() == Reason::LimitPaused
+        && let Some(key) = &status.limit
+        && let Some(pause) = Inactive::in_snapshot(snapshot, key)
+        && pause.since.is_some()
+    {
+        status.message = pause.message(&key.to_string());
+    }
+    status
+}
+
+/// Returns one of the request's limits or locks that the user cannot read, if any.
+pub(in crate::cli) fn unreadable_limit(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey> {
+    let names = snapshot.ledger.names(uid);
+    names.into_iter().find(|limit| !snapshot.has_read(limit))
+}
+
+/// Replaces the reason and message. `reason` is a string because it may come from a newer
+/// controller.
+fn with_reason(status: &RequestStatus, reason: &str, message: &str) -> RequestStatus {
+    let parsed = Reason::parse(reason);
+    RequestStatus {
+        state: RequestPhase::Waiting.as_str(),
+        reason: reason.to_owned().into(),
+        brief: message.to_owned(),
+        message: message.to_owned(),
+        needs_attention: parsed.is_controller_only() || is_controller_absent(parsed),
+        limit: status.limit.clone(),
+    }
+}
+
+/// Returns whether the controller appears unresponsive.
+///
+/// That is the case if the request has waited longer than [`COUNTED_WITHIN`], but the status of its
+/// blocking limit or lock has neither a waiting count nor a lease for it. If no single limit blocks
+/// the request, this must hold for all of its limits.
+fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bool {
+    let counts = |limit: &LimitObject| {
+        let stored = limit.status.read();
+        stored.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))
+    };
+    let demand = snapshot.ledger.demand(uid);
+    let waits_for = |key: &LimitKey| status.limit.as_ref().is_none_or(|it| it == key);
+    let keys = demand.iter().map(|(key, _)| key);
+    let mut limits = keys
+        .filter(|key| waits_for(key))
+        .filter_map(|key| snapshot.limits.get(key))
+        .peekable();
+    let arrival = snapshot.ledger.arrival(uid);
+    arrival.is_some_and(|it| snapshot.now.since(it) >= COUNTED_WITHIN)
+        && limits.peek().is_some()
+        && !limits.any(counts)
+}

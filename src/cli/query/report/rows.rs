@@ -1,0 +1,422 @@
+//! Output rows for limits, locks and their holders. The field names are part of the `-o json`
+//! format and must not change.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::holds;
+use super::named_slots::{self, PausedName};
+use crate::cli::output::format::{self, Time};
+use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request::{self, HolderInfo, RequestInfo};
+use crate::cli::query::read::controller_health::ControllerHealth;
+use crate::ledger::{Lease, LimitKind, LimitObject, Micros, Parsed, Reason};
+
+/// Summary of a limit or lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct LimitRow {
+    /// `limit` or `lock`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the limit or lock.
+    pub(in crate::cli) namespace: String,
+    /// Key, as used in annotations.
+    pub(in crate::cli) key: String,
+    /// Name of the object.
+    pub(in crate::cli) name: String,
+    /// Name with which a lock was created on demand. Only if the key is its hash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) lock_name: Option<String>,
+    /// Name of the worker, as in pod labels. Only for a worker's limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) worker: Option<String>,
+    /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u64>,
+    /// Refill rate, such as `100/60s`. Only for a rate limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) rate: Option<String>,
+    /// Slot names, with a range expanded. Only for a named limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) slot_names: Vec<String>,
+    /// Slot names that are paused. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) paused_names: Vec<PausedName>,
+    /// Slot names that are never granted, because the limit has fewer slots than names. Absent if
+    /// there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) unused_names: Vec<String>,
+    /// Whether this is a family, which has a separate limit for each worker.
+    pub(in crate::cli) per_worker: bool,
+    /// Number of slots held, or number of holders of a lock, including adopted holders. For a rate
+    /// limit, includes used slots that have not been refilled yet.
+    pub(in crate::cli) in_use: u64,
+    /// Slots used outside Sluice, as last reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) outside: Option<u64>,
+    /// Number of waiting requests. Can lag by five seconds, or longer when many limits change.
+    pub(in crate::cli) waiting: i64,
+    /// `Active`, `Paused` or `Disabled`. Absent if the spec is invalid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) mode: Option<&'static str>,
+    /// Status of the `Ready` condition. Absent if no controller has set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) ready: Option<bool>,
+    /// Reason of the `Ready` condition.
+    pub(in crate::cli) reason: String,
+    /// Message of the `Ready` condition, or a description of the problem if there is no such
+    /// condition.
+    pub(in crate::cli) message: String,
+}
+
+/// A holder of a limit or lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct HolderRow {
+    /// `Pod`, `SlotClaim` or `Job`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the holder.
+    pub(in crate::cli) namespace: String,
+    /// Name of the holder.
+    pub(in crate::cli) name: String,
+    /// UID of the holder.
+    pub(in crate::cli) uid: String,
+    /// Worker whose slots are held. Only if the holders of a family are listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) worker: Option<String>,
+    /// Number of slots held. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u32>,
+    /// Names of the slots held. Only for a named limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) slot_names: Vec<String>,
+    /// `exclusive` or `shared`. Only for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) mode: Option<String>,
+    /// Time of the grant.
+    pub(in crate::cli) since: String,
+    /// Fencing token, or 0 if none was issued.
+    pub(in crate::cli) token: u64,
+    /// Attempt number of the request that was granted.
+    pub(in crate::cli) attempt: String,
+    /// Whether the holder was found running and exceeds the capacity. Nothing is granted until it
+    /// fits.
+    pub(in crate::cli) adopted: bool,
+    /// For a pod: its phase, `Terminating` or `Gated` (the grant is in progress). For a claim: its
+    /// phase, `Releasing` (released by its holder) or `Reusable` (pooled by its client for
+    /// successive acquisitions). For a Job: its status. `Gone` if the object no longer exists.
+    /// Absent if you do not have permission to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) phase: Option<String>,
+    /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) holder: Option<String>,
+    /// User who owns the hold. Only for a hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) user: Option<String>,
+    /// End time of the hold. May be in the past while the hold is expiring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(in crate::cli) until: Option<Time>,
+    /// Time of the last renewal, or of the grant. Only for a claim that a process renews.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(in crate::cli) renewed: Option<Time>,
+    /// Earliest time at which that claim expires without another renewal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(in crate::cli) expires: Option<Time>,
+    /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) owner: Option<String>,
+}
+
+/// Builds the row of a limit or lock.
+pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
+    let spec = limit.spec.read();
+    let status = limit.status.read();
+    let ready = status.and_then(|it| it.conditions.get("Ready"));
+    let broken = match (&limit.spec, &limit.status) {
+        (Parsed::Broken(error), _) => format!("spec: {error}"),
+        (_, Parsed::Broken(error)) => format!("status: {error}"),
+        _ => "no controller has reconciled it yet".to_owned(),
+    };
+    let parent = limit.key.parent().filter(|_| limit.owner.is_some());
+    LimitRow {
+        kind: limit.key.kind.word(),
+        namespace: limit.key.namespace.to_string(),
+        key: limit.key.text(),
+        name: limit.key.name.to_string(),
+        lock_name: None,
+        worker: parent.map(|(_, it)| crate::api::worker::name(it.as_str()).into_owned()),
+        slots: spec
+            .filter(|_| limit.key.kind == LimitKind::Limit)
+            .map(|spec| spec.capacity),
+        rate: spec
+            .and_then(|spec| spec.decay)
+            .map(|decay| format!("{}/{}s", decay.slots, decay.period.0 / 1000)),
+        slot_names: named_slots::listed(limit),
+        paused_names: named_slots::paused(limit),
+        unused_names: named_slots::unused(limit),
+        per_worker: spec.is_some_and(|spec| spec.family.is_some()),
+        in_use: family_total(limit).unwrap_or_else(|| leases::used(limit)),
+        outside: limit.counted_outside().map(|outside| outside.units),
+        waiting: status.map_or(0, |it| it.waiting),
+        mode: spec.map(|spec| spec.mode.as_str()),
+        ready: ready.map(|it| it.holds),
+        reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
+        message: ready.map_or(broken, |it| it.message.to_string()),
+    }
+}
+
+/// Returns the usage of all workers, if the limit is a family.
+fn family_total(limit: &LimitObject) -> Option<u64> {
+    limit.spec.read()?.family.as_ref()?;
+    let status = limit.status.read()?;
+    status.taken.or(u64::try_from(status.in_use).ok())
+}
+
+/// Like [`limit`], with the name of a hashed lock.
+pub(in crate::cli) fn named_limit(object: &LimitObject, names: &LockNames) -> LimitRow {
+    LimitRow {
+        lock_name: names.get(&object.key),
+        ..limit(object)
+    }
+}
+
+/// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
+pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
+    let mut table = Table::new("NAMESPACE KEY SLOTS RATE IN-USE WAITING MODE READY REASON");
+    for row in rows {
+        table.row([
+            row.namespace.as_str().into(),
+            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key)).into(),
+            row.slots_text().into(),
+            row.rate.as_deref().unwrap_or("-").into(),
+            Cell::toned(row.in_use_text(), row.load()),
+            row.waiting.to_string().into(),
+            mode_cell(row.mode),
+            ready_cell(row.ready),
+            row.reason.as_str().into(),
+        ]);
+    }
+    table.keep_if(namespaces, "NAMESPACE");
+    table.keep_if(rows.iter().any(|it| it.rate.is_some()), "RATE");
+    table.render()
+}
+
+impl LimitRow {
+    /// Applies the controllers' health to the row. Without an active controller, the stored `Ready`
+    /// condition is stale and is replaced.
+    pub(in crate::cli) fn with_health(mut self, health: &ControllerHealth) -> Self {
+        let reason = match health {
+            ControllerHealth::Leader(..) | ControllerHealth::Unknown => return self,
+            ControllerHealth::NoLeader(_) => Reason::NoController,
+            ControllerHealth::Unserved => Reason::NamespaceNotServed,
+        };
+        (self.ready, self.reason) = (None, reason.to_string());
+        self
+    }
+
+    /// Returns the key in command-line form.
+    pub(in crate::cli) fn short(&self) -> String {
+        format::short(self.kind, &self.key)
+    }
+
+    /// Returns `3` for a limit, `3/worker` for a family, and `-` for a lock.
+    pub(in crate::cli) fn slots_text(&self) -> String {
+        match self.slots {
+            Some(slots) if self.per_worker => format!("{slots}/worker"),
+            Some(slots) => slots.to_string(),
+            None => "-".to_owned(),
+        }
+    }
+
+    /// Returns `27`, or `27+18` if another 18 slots are used outside Sluice.
+    pub(in crate::cli) fn in_use_text(&self) -> String {
+        match self.outside {
+            Some(outside) if outside > 0 => format!("{}+{outside}", self.in_use),
+            Some(_) | None => self.in_use.to_string(),
+        }
+    }
+
+    /// Returns whether every slot is either held or used outside Sluice.
+    fn is_full(&self, slots: u64) -> bool {
+        let used = self.in_use.saturating_add(self.outside.unwrap_or(0));
+        used >= slots && used > 0
+    }
+
+    /// Returns `Drained` for a limit without slots, and `Full` for one without a free slot. A family
+    /// is neither, because each worker has separate slots.
+    pub(in crate::cli) fn shortage(&self) -> Option<&'static str> {
+        if self.per_worker {
+            return None;
+        }
+        match self.slots? {
+            0 => Some("Drained"),
+            slots => self.is_full(slots).then_some("Full"),
+        }
+    }
+
+    /// Returns the tone of the usage cell, which highlights full and overcommitted limits.
+    pub(in crate::cli) fn load(&self) -> Tone {
+        match self.slots {
+            _ if self.per_worker => Tone::Plain,
+            Some(slots) if self.in_use > slots => Tone::Bad,
+            Some(slots) if self.is_full(slots) && slots > 0 => Tone::Notable,
+            Some(_) | None => Tone::Plain,
+        }
+    }
+
+    /// Returns a short description of any unusual state, and its tone. The description is empty if
+    /// there is none.
+    pub(in crate::cli) fn state(&self) -> (String, Tone) {
+        let more = self.slots.and_then(|slots| self.in_use.checked_sub(slots));
+        let more = more.filter(|_| !self.per_worker);
+        match (self.mode, self.ready) {
+            (Some("Paused"), _) => ("Paused".to_owned(), Tone::Notable),
+            (Some("Disabled"), _) => ("Disabled: pods start immediately".to_owned(), Tone::Faint),
+            (_, None) if !self.reason.is_empty() => (self.reason.clone(), Tone::Notable),
+            (_, None) => ("Not reconciled yet".to_owned(), Tone::Notable),
+            (_, Some(false)) => (self.reason.clone(), Tone::Bad),
+            _ if !self.paused_names.is_empty() && more.is_none_or(|more| more == 0) => {
+                let names = format::counted(self.paused_names.len(), "name");
+                (format!("{names} paused"), Tone::Notable)
+            }
+            _ if self.per_worker => (String::new(), Tone::Plain),
+            _ => match more {
+                Some(more) if more > 0 => (format!("{more} over capacity"), Tone::Notable),
+                Some(_) | None => (self.shortage().unwrap_or_default().to_owned(), Tone::Plain),
+            },
+        }
+    }
+}
+
+fn mode_cell(mode: Option<&'static str>) -> Cell {
+    match mode {
+        Some("Active") => "Active".into(),
+        Some(other) => Cell::toned(other, Tone::Notable),
+        None => Cell::toned("?", Tone::Bad),
+    }
+}
+
+fn ready_cell(ready: Option<bool>) -> Cell {
+    match ready {
+        Some(true) => Cell::toned("True", Tone::Good),
+        Some(false) => Cell::toned("False", Tone::Bad),
+        None => Cell::toned("-", Tone::Faint),
+    }
+}
+
+/// Builds one row per holder of a limit or lock, oldest first.
+pub(in crate::cli) fn holders(
+    limit: &LimitObject,
+    holder_info: &HolderInfo,
+    now: Micros,
+) -> Vec<HolderRow> {
+    let row = |(lease, adopted): (&Lease, bool)| {
+        let (slots, mode) = format::parts(lease.amount);
+        let lookup = holder_info.get(&lease.uid);
+        let read = lookup.and_then(Option::as_ref);
+        let (user, until) = holds::user_and_end(read, now);
+        let renewal = read.and_then(|it| renewal(it, lease));
+        HolderRow {
+            renewed: renewal.map(|it| Time(it.0)),
+            expires: renewal.map(|it| Time(it.1)),
+            kind: request::kind(lease.kind),
+            namespace: lease.namespace.to_string(),
+            name: lease.name.to_string(),
+            uid: lease.uid.to_string(),
+            worker: None,
+            slots,
+            slot_names: named_slots::held(lease),
+            mode,
+            since: format::time(lease.granted_at),
+            token: lease.token.0,
+            attempt: lease.attempt.to_string(),
+            adopted,
+            phase: lookup.map(|_| read.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
+            holder: read.and_then(|it| it.holder.clone()),
+            user,
+            until,
+            owner: read.and_then(|it| it.owner.clone()),
+        }
+    };
+    leases::oldest_first(limit).into_iter().map(row).collect()
+}
+
+/// Returns the last renewal and the expiry of a claim that a process renews.
+fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
+    let claim = holder.view.claim.as_ref();
+    let claim = claim.filter(|it| it.until.is_none() && it.pod.is_none())?;
+    let renewed = holder
+        .health
+        .renewed_at
+        .unwrap_or_default()
+        .max(lease.granted_at);
+    Some((renewed, renewed.after(claim.terms?.expiry())))
+}
+
+/// Renders a table of the holders of `limit`, followed by those of its `workers`.
+pub(in crate::cli) fn holder_table(
+    limit: &LimitObject,
+    workers: &[LimitObject],
+    rows: &[HolderRow],
+    now: Micros,
+) -> String {
+    let amount = match limit.key.kind {
+        LimitKind::Limit => "SLOTS",
+        LimitKind::Lock => "MODE",
+    };
+    let mut table = Table::new(&format!(
+        "NAMESPACE NAME WORKER {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE RENEWED EXPIRES USER UNTIL HOLDER"
+    ));
+    let leases = std::iter::once(limit)
+        .chain(workers)
+        .flat_map(leases::oldest_first);
+    for (row, (lease, _)) in rows.iter().zip(leases) {
+        table.row([
+            row.namespace.as_str().into(),
+            request::short(lease.kind, &row.name).into(),
+            row.worker.as_deref().unwrap_or_default().into(),
+            format::amount(lease.amount).into(),
+            format::slot_names(&row.slot_names).into(),
+            format::age(now, lease.granted_at).into(),
+            row.token.to_string().into(),
+            row.attempt.as_str().into(),
+            if row.adopted {
+                Cell::toned("yes", Tone::Bad)
+            } else {
+                "no".into()
+            },
+            match row.phase.as_deref() {
+                Some("Gone") => Cell::toned("Gone", Tone::Notable),
+                Some(phase) => phase.into(),
+                None => Cell::toned("?", Tone::Faint),
+            },
+            row.renewed
+                .map(|it| format::age(now, it.0))
+                .unwrap_or_default()
+                .into(),
+            row.expires
+                .map(|it| format!("in {}", format::age(it.0, now)))
+                .unwrap_or_default()
+                .into(),
+            row.user.as_deref().unwrap_or_default().into(),
+            holds::end_cell(row.until, now).into(),
+            row.holder.as_deref().unwrap_or_default().into(),
+        ]);
+    }
+    let has_names = rows.iter().any(|it| !it.slot_names.is_empty());
+    table.keep_if(has_names || named_slots::of(limit).is_some(), "SLOT");
+    for column in ["RENEWED", "EXPIRES"] {
+        table.keep_if(rows.iter().any(|it| it.renewed.is_some()), column);
+    }
+    table.keep_if(rows.iter().any(|it| it.worker.is_some()), "WORKER");
+    table.keep_if(rows.iter().any(|it| it.user.is_some()), "USER");
+    table.keep_if(rows.iter().any(|it| it.until.is_some()), "UNTIL");
+    table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");
+    table.render()
+}

@@ -1,0 +1,70 @@
+//! Suggests a command for a request that is blocked until a user or an operator acts.
+//!
+//! Suggestions are displayed, never run. Commands that would defeat a limit are never suggested,
+//! such as creating a second limit under a misspelled name, or raising a limit for one oversized
+//! request. Tested in `live/views_tests.rs`.
+
+use super::named_slots;
+use crate::api::names;
+use crate::cli::args::target::qualified_args;
+use crate::cli::query::model::command_line::{create_limit, resume_name, set_names};
+use crate::cli::query::read::controller_health::ungate_command;
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Reason, Uid};
+
+/// Returns the command that resolves `reason`, if a single command does.
+pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) -> Option<String> {
+    let view = snapshot.requests.get(uid).map(|it| &it.view);
+    if reason == Reason::NamespaceNotServed {
+        let waits = view.filter(|it| !it.is_gate_open() && it.kind() != HolderKind::Claim)?;
+        return Some(ungate_command(waits.namespace.as_str()));
+    }
+    let status = snapshot.ledger.told(uid, |_| true)?;
+    let key = status
+        .limit
+        .as_ref()
+        .filter(|_| status.reason() == reason)?;
+    let limit = snapshot.limits.get(key);
+    let namespace = view.map_or(&key.namespace, |it| &it.namespace);
+    match reason {
+        Reason::LimitNotFound if snapshot.ledger.is_mistaken(key, namespace) => None,
+        Reason::LimitNotFound if has_controller_hint(snapshot, uid, key, &status.message) => None,
+        Reason::LimitNotFound if key.kind == LimitKind::Lock => {
+            Some(format!("sluice create {}", qualified_args(key)))
+        }
+        Reason::LimitNotFound => {
+            let demand = snapshot.ledger.demand(uid);
+            let decay = if demand.iter().any(|it| it.0 == *key && it.1.is_rate()) {
+                " --decay SLOTS/PERIOD"
+            } else {
+                ""
+            };
+            // With several limits, the label does not reveal which one is per worker.
+            let limits = demand.iter().filter(|it| it.0.kind == LimitKind::Limit);
+            let has_worker = view.is_some_and(|it| it.labels.get(names::WORKER).is_some());
+            Some(create_limit(key, has_worker && limits.count() == 1, decay))
+        }
+        Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
+            Some(format!("sluice quarantine {} --end", qualified_args(key)))
+        }
+        Reason::NamesPaused => {
+            let (name, _) = limit?.spec.read()?.paused_names().next()?;
+            // A pause for all workers can only be resumed in the family.
+            let pauses = |it: &&LimitObject| {
+                named_slots::of(it).is_some_and(|it| it.paused().contains_key(name))
+            };
+            let family = snapshot.family_of(key).filter(pauses);
+            Some(resume_name(family.map_or(key, |it| &it.key), name.as_str()))
+        }
+        Reason::UnnamedHolders => Some(format!("sluice holders {}", qualified_args(key))),
+        Reason::NamesMissing => Some(set_names(snapshot.family_of(key).map_or(key, |it| &it.key))),
+        _ => None,
+    }
+}
+
+/// Returns whether the controller has a suggestion for a missing limit that is based on objects the
+/// user cannot read.
+fn has_controller_hint(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, computed: &str) -> bool {
+    let reported = snapshot.missing_limit_message(uid, missing);
+    reported.is_some_and(|reported| reported != computed)
+}
