@@ -321,6 +321,7 @@ pub fn render_chart_keys() -> String {
         let define = format!("define \"sluice.keys.{name}\"");
         format!("\n{{{{/* {comment} */}}}}\n{{{{- {define} -}}}}\n'{keys}'\n{{{{- end -}}}}\n")
     });
+
     let prefix = format!(
         "{SLOT_NAMES_TEMPLATE}'{}'\n{{{{- end -}}}}\n",
         names::SLOT_NAMES_PREFIX

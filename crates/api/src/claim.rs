@@ -211,8 +211,10 @@ impl SlotClaimSpec {
     /// Returns the end time of a hold, or `None` if the claim is not a hold or `renew.until` is not
     /// a valid timestamp.
     pub fn hold_until(&self) -> Option<Timestamp> {
-        let until = self.renew.until.as_deref().filter(|_| self.is_hold())?;
-        until.parse().ok()
+        if !self.is_hold() {
+            return None;
+        }
+        self.renew.until.as_deref()?.parse().ok()
     }
 }
 
@@ -503,6 +505,7 @@ pub fn crd() -> CustomResourceDefinition {
         let Some(parts) = root.and_then(|root| root.properties.as_mut()) else {
             continue;
         };
+
         if let Some(spec) = parts.get_mut("spec") {
             crate::claim_extension::extend_schema(spec);
         }

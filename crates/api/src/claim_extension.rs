@@ -74,9 +74,12 @@ impl ClaimSpecExtension {
 
     /// Adds the extension to a serialized `SlotClaimSpec`.
     pub fn write(&self, spec: &mut Value) {
-        if let Some(kind) = spec.get_mut("kind").filter(|_| self.is_back_off) {
+        if self.is_back_off
+            && let Some(kind) = spec.get_mut("kind")
+        {
             *kind = json!(BACK_OFF);
         }
+
         let entries = spec.get_mut("slots").and_then(Value::as_array_mut);
         for (entry, extension) in entries.into_iter().flatten().zip(&self.slots) {
             if let (Some(entry), Some(min_slots)) = (entry.as_object_mut(), extension.min_slots) {
@@ -93,6 +96,7 @@ pub(crate) fn extend_schema(spec: &mut JSONSchemaProps) {
         let values = kind.enum_.get_or_insert_default();
         values.push(JSON(json!(BACK_OFF)));
     }
+
     let entry = fields.get_mut("slots").and_then(|it| it.items.as_mut());
     if let Some(JSONSchemaPropsOrArray::Schema(entry)) = entry {
         let fields = entry.properties.get_or_insert_default();

@@ -44,6 +44,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
         if rest.is_empty() {
             break;
         }
+
         let digits = rest
             .bytes()
             .take_while(u8::is_ascii_digit)
@@ -52,16 +53,19 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
         if digits == 0 || digits > MAX_DIGITS {
             return Err(BadDuration::Form);
         }
+
         let (number, suffix) = rest.split_at(digits);
         let number: u64 = number.parse().map_err(|_| BadDuration::Form)?;
         if suffix.is_empty() {
             return Err(BadDuration::Unit { number });
         }
         let (milliseconds, after) = parse_unit(suffix).ok_or(BadDuration::Form)?;
+
         // Cannot overflow: the sum is at most 4 * 99999 hours.
         total = total.saturating_add(Duration::from_millis(number.saturating_mul(milliseconds)));
         rest = after;
     }
+
     if text.is_empty() || !rest.is_empty() {
         return Err(BadDuration::Form);
     }

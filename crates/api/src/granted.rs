@@ -115,6 +115,7 @@ impl FromStr for AttemptText {
         if text == TIMED_OUT {
             return Ok(Self::TimedOut);
         }
+
         // Only the canonical form is valid, because the patch that opens the gate tests for that
         // exact string.
         let number: u32 = text.parse().map_err(|_| BadRecord::Attempt)?;
@@ -141,6 +142,7 @@ impl Granted {
         if text.len() > MAX_GRANTED_BYTES {
             return Err(BadRecord::TooLong { length: text.len() });
         }
+
         let granted: Self =
             serde_json::from_str(text).map_err(|error| BadRecord::Form(error.to_string()))?;
         if granted.leases.len() > MAX_GRANTED_LEASES {
@@ -148,6 +150,7 @@ impl Granted {
                 "more than {MAX_GRANTED_LEASES} leases"
             )));
         }
+
         for (index, lease) in granted.leases.iter().enumerate() {
             lease.mention().map_err(|field| BadRecord::Lease {
                 position: index + 1,
@@ -189,6 +192,7 @@ impl Granted {
         if !self.leases.iter().any(|lease| lease.key.contains(':')) {
             return Vec::new();
         }
+
         let record: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
         Via::read_all(&record["leases"])
     }
@@ -246,6 +250,7 @@ impl GrantedLease {
         if !(0..=MAX_TOKEN).contains(&self.token) {
             return Err("token");
         }
+
         let max_slots = MAX_WEIGHT.saturating_mul(u32::try_from(MAX_ENTRIES).unwrap_or(u32::MAX));
         let amount = match (self.kind, self.slots, self.mode) {
             (GrantedKind::ConcurrencyLimit, Some(slots), None)
@@ -258,6 +263,7 @@ impl GrantedLease {
             (GrantedKind::ConcurrencyLimit, ..) => return Err("slots"),
             (GrantedKind::Lock, ..) => return Err("mode"),
         };
+
         Ok(Mention {
             namespace,
             key,

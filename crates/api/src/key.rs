@@ -112,6 +112,7 @@ impl Key {
             }
             segment.trim_end_matches(['-', '.']).to_owned()
         };
+
         let segments: Vec<String> = text.split(':').map(segment).collect();
         Self::parse(&segments.join(":")).ok()
     }
@@ -276,6 +277,7 @@ fn check_segment(segment: &str) -> Result<(), BadKey> {
     if segment.is_empty() {
         return Err(BadKey::EmptySegment);
     }
+
     let punctuation = || BadKey::Punctuation {
         segment: quoted(segment),
     };
@@ -288,6 +290,7 @@ fn check_segment(segment: &str) -> Result<(), BadKey> {
             _ => return Err(BadKey::Character { character }),
         }
     }
+
     if after_punctuation {
         Err(punctuation())
     } else {

@@ -107,6 +107,7 @@ fn forbid_null_objects(schema: &mut JSONSchemaProps) {
     if schema.type_.as_deref() == Some("object") {
         schema.nullable = None;
     }
+
     for field in schema.properties.iter_mut().flat_map(|it| it.values_mut()) {
         forbid_null_objects(field);
     }

@@ -253,6 +253,7 @@ impl ConcurrencyLimitSpec {
                 None => Ok(None),
             };
         }
+
         let parsed = SlotNames::parse(&self.slot_names)?;
         let names = parsed.names().len();
         if self.decay.is_some() {
@@ -261,6 +262,7 @@ impl ConcurrencyLimitSpec {
         if self.mode == Mode::Disabled {
             return Err(BadSlotNames::Disabled);
         }
+
         if self.slots > parsed.count() {
             let slots = self.slots;
             return Err(BadSlotNames::TooManySlots { slots, names });
@@ -274,6 +276,7 @@ impl ConcurrencyLimitSpec {
                 names,
             });
         }
+
         check_paused(&self.paused_names, self.per_worker.is_some())?;
         Ok(Some(parsed))
     }

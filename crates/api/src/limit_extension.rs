@@ -102,12 +102,14 @@ fn startup_schema() -> JSONSchemaProps {
             "State in which a pod releases its slots. The only value is `Ready`.",
         )
     };
+
     let description = "Seconds after its grant at which a pod that is not Ready releases its slots. The pod is not \
         stopped. A change of leader restarts the timeout.";
     let timeout = JSONSchemaProps {
         default: Some(JSON(DEFAULT_STARTUP_TIMEOUT_SECONDS.into())),
         ..seconds_schema(description, 1)
     };
+
     let fields = [
         ("until".to_owned(), until),
         ("timeoutSeconds".to_owned(), timeout),
@@ -147,6 +149,7 @@ fn add_field(
 ) {
     let fields = spec.properties.get_or_insert_default();
     fields.insert(name.to_owned(), field);
+
     let validations = spec.x_kubernetes_validations.get_or_insert_default();
     validations.extend(rules.iter().map(|rule| ValidationRule {
         rule: rule.cel.to_owned(),

@@ -78,6 +78,7 @@ impl Rate {
                 per_seconds: part(self.seconds, MAX_SECONDS)?,
             })
         };
+
         let reduced = || divided_by(gcd(self.slots.into(), self.seconds.into()));
         divided_by(1).or_else(reduced).ok_or(BadRate::Range)
     }
@@ -87,15 +88,17 @@ impl FromStr for Rate {
     type Err = BadRate;
 
     fn from_str(text: &str) -> Result<Self, BadRate> {
-        let parts = text.split_once('/');
-        let (number, period) = parts
-            .filter(|_| text.len() <= MAX_RATE_LENGTH)
-            .ok_or(BadRate::Form)?;
+        if text.len() > MAX_RATE_LENGTH {
+            return Err(BadRate::Form);
+        }
+
+        let (number, period) = text.split_once('/').ok_or(BadRate::Form)?;
         let (numerator, denominator) = parse_decimal(number.trim())?;
         let seconds = parse_period(period.trim())?;
         if numerator == 0 || seconds == 0 {
             return Err(BadRate::Zero);
         }
+
         let divisor = gcd(numerator, denominator);
         let fit = |value: u64| u32::try_from(value).map_err(|_| BadRate::Range);
         Ok(Self {
@@ -111,6 +114,7 @@ fn parse_decimal(text: &str) -> Result<(u64, u64), BadRate> {
     if !is_number(whole) || !is_number(decimals) || decimals.len() > MAX_DECIMALS {
         return Err(BadRate::Form);
     }
+
     let numerator = format!("{whole}{decimals}").parse();
     let denominator = decimals.bytes().map(|_| 10).product();
     Ok((numerator.map_err(|_| BadRate::Range)?, denominator))
@@ -127,6 +131,7 @@ fn parse_period(text: &str) -> Result<u64, BadRate> {
         };
         return Ok(count.saturating_mul(*seconds));
     }
+
     let period = parse_duration(text).map_err(|_| BadRate::Form)?;
     match period.subsec_nanos() {
         0 => Ok(period.as_secs()),

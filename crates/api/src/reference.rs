@@ -63,10 +63,12 @@ pub fn render_reference() -> Result<String, serde_json::Error> {
     out.push_str(&keys());
     out.push_str("\n## Annotations and labels\n\n");
     out.push_str(&annotations());
+
     let mut printed = Printed::new();
     for crd in all_crds() {
         out.push_str(&kind(&crd, &mut printed)?);
     }
+
     out.push_str("\n## Conditions\n\n");
     out.push_str(&conditions());
     Ok(out)
@@ -100,13 +102,14 @@ fn annotations() -> String {
     ] {
         // Writing to a String cannot fail.
         let _ = writeln!(out, "\n| {heading} | value | meaning |\n|---|---|---|");
-        for it in rows {
-            let kind = match it.kind {
+        for row in rows {
+            let kind = match row.kind {
                 "annotation" => String::new(),
                 kind => format!(", {kind}"),
             };
-            let (value, meaning) = (cell(it.value), cell(it.meaning));
-            let _ = writeln!(out, "| `{}`{kind} | {value} | {meaning} |", it.name);
+            let value = cell(row.value);
+            let meaning = cell(row.meaning);
+            let _ = writeln!(out, "| `{}`{kind} | {value} | {meaning} |", row.name);
         }
     }
     out
@@ -116,7 +119,8 @@ fn conditions() -> String {
     let mut out = "| condition | status | reason | meaning |\n|---|---|---|---|\n".to_owned();
     for reason in ConditionReason::ALL {
         let status = if reason.holds() { "True" } else { "False" };
-        let (type_, meaning) = (reason.condition().as_str(), cell(reason.meaning()));
+        let type_ = reason.condition().as_str();
+        let meaning = cell(reason.meaning());
         let _ = writeln!(
             out,
             "| `{type_}` | {status} | `{}` | {meaning} |",
@@ -143,6 +147,7 @@ fn kind(
     let version = &crd["spec"]["versions"][0];
     let schema = &version["schema"]["openAPIV3Schema"];
     let name = text(&names["kind"]);
+
     let mut out = format!("\n## {name}\n\n{}\n\n", cell(text(&schema["description"])));
     let _ = writeln!(
         out,
@@ -159,12 +164,14 @@ fn kind(
             "\nCrossplane also has a kind `Lock`. If it is installed, use `kubectl get slock`.\n",
         );
     }
+
     for part in ["spec", "status"] {
         let _ = writeln!(out, "\n### {name}: {part}\n");
         let mut fields = Vec::new();
         rows(part, &schema["properties"][part], &mut fields);
         out.push_str(&table(name, fields, printed));
     }
+
     let _ = writeln!(
         out,
         "\n### {name}: rules\n\nThe API server rejects a spec that violates any of these rules:\n"
@@ -179,6 +186,7 @@ fn kind(
     let rules = rules.filter(|rule| !text(&rule["rule"]).contains("has(self.status)"));
     let messages = rules.map(|rule| text(&rule["message"]).to_owned());
     let (new, common) = split(name, messages, printed, Clone::clone);
+
     for message in new {
         let _ = writeln!(out, "- {message}");
     }
@@ -190,24 +198,33 @@ fn kind(
 
 /// Renders the table of a kind's fields, followed by the names of its shared and internal fields.
 fn table(kind: &str, fields: Vec<Field>, printed: &mut Printed) -> String {
-    let is_internal = |it: &Field| {
+    let is_internal = |field: &Field| {
         let mut all = INTERNAL_FIELDS.iter();
-        all.any(|internal| it.path == *internal || it.path.starts_with(&format!("{internal}.")))
+        all.any(|internal| {
+            field.path == *internal || field.path.starts_with(&format!("{internal}."))
+        })
     };
     let (internal, fields): (Vec<_>, Vec<_>) = fields.into_iter().partition(is_internal);
+
     // Fields with the same name have the same meaning for limits and locks, but not for claims.
-    let key = |it: &Field| match kind {
-        "SlotClaim" => format!("{} {} {}", it.path, it.value, it.meaning),
-        _ => format!("{} {}", it.path, it.value),
+    let key = |field: &Field| match kind {
+        "SlotClaim" => format!("{} {} {}", field.path, field.value, field.meaning),
+        _ => format!("{} {}", field.path, field.value),
     };
     let (new, common) = split(kind, fields, printed, key);
+
     let mut out = String::new();
     if !new.is_empty() {
         out.push_str("| field | value | meaning |\n|---|---|---|\n");
     }
-    for it in &new {
-        let _ = writeln!(out, "| `{}` | {} | {} |", it.path, it.value, it.meaning);
+    for field in &new {
+        let _ = writeln!(
+            out,
+            "| `{}` | {} | {} |",
+            field.path, field.value, field.meaning
+        );
     }
+
     // Omit the nested fields of a field that is already listed.
     let is_nested = |path: &str| {
         let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
@@ -219,6 +236,7 @@ fn table(kind: &str, fields: Vec<Field>, printed: &mut Printed) -> String {
     if let Some((first, _)) = common.first() {
         let _ = writeln!(out, "\nSame as for a {first}: {}.", paths.join(", "));
     }
+
     let internal = internal
         .iter()
         .filter(|it| INTERNAL_FIELDS.contains(&it.path.as_str()));
@@ -241,13 +259,14 @@ fn split<T>(
     printed: &mut Printed,
     key: impl Fn(&T) -> String,
 ) -> (Vec<T>, Vec<(String, T)>) {
-    let (mut new, mut common) = (Vec::new(), Vec::new());
-    for it in all {
-        match printed.get(&key(&it)) {
-            Some(earlier) => common.push((earlier.clone(), it)),
+    let mut new = Vec::new();
+    let mut common = Vec::new();
+    for item in all {
+        match printed.get(&key(&item)) {
+            Some(earlier) => common.push((earlier.clone(), item)),
             None => {
-                printed.insert(key(&it), kind.to_owned());
-                new.push(it);
+                printed.insert(key(&item), kind.to_owned());
+                new.push(item);
             }
         }
     }
@@ -266,6 +285,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
     let Some(properties) = schema["properties"].as_object() else {
         return;
     };
+
     let required = list(&schema["required"]);
     for (name, property) in properties {
         let path = format!("{path}.{name}");
@@ -273,6 +293,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
             .iter()
             .find(|(end, _)| path.ends_with(end))
             .map(|(_, name)| *name);
+
         let description = text(&property["description"]);
         let default = match &property["default"] {
             _ if description.to_lowercase().contains("default") => String::new(),
@@ -282,6 +303,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
             Value::Null => String::new(),
             default => format!("default `{default}`"),
         };
+
         let sibling = twin(name, property, properties);
         let type_ = match (external, sibling) {
             (Some(external), _) => external.to_owned(),
@@ -291,6 +313,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
             }
             (None, None) => type_of(property),
         };
+
         // Users do not write status fields, so omit their bounds and defaults.
         let mut value = if path.starts_with("status.") {
             vec![type_]
@@ -303,6 +326,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
             value: value.join(", "),
             meaning: cell(description),
         });
+
         if external.is_none() && sibling.is_none() {
             rows(&path, property, out);
             rows(&format!("{path}[]"), &property["items"], out);
@@ -340,6 +364,7 @@ fn type_of(schema: &Value) -> String {
             .collect::<Vec<_>>()
             .join(", ");
     }
+
     match (text(&schema["type"]), schema.get("additionalProperties")) {
         ("array", _) => format!("list of {}", type_of(&schema["items"])),
         ("object", Some(values)) => format!("map of {}", type_of(values)),
@@ -361,12 +386,14 @@ fn bounds(schema: &Value) -> String {
             (None, None) => {}
         }
     }
+
     for (limit, unit) in [("maxItems", "items"), ("maxProperties", "entries")] {
         parts.extend(number(&schema[limit]).map(|limit| format!("at most {limit} {unit}")));
     }
     if let Some(values) = schema.get("additionalProperties") {
         parts.push(format!("each {}", bounds(values)));
     }
+
     parts.join(", ")
 }
 

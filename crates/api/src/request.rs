@@ -118,6 +118,7 @@ pub fn parse(annotations: &BTreeMap<String, String>) -> Result<Option<RequestSpe
     if mentions.is_empty() {
         return Ok(None);
     }
+
     Ok(Some(RequestSpec {
         mentions,
         if_missing: read(annotations, names::IF_MISSING, parse_if_missing)?.unwrap_or_default(),
@@ -160,14 +161,15 @@ fn read<T>(
     let Some(value) = annotations.get(annotation) else {
         return Ok(None);
     };
-    let read = if value.len() > MAX_ANNOTATION_BYTES {
+
+    let parsed = if value.len() > MAX_ANNOTATION_BYTES {
         Err(Problem::TooLong {
             length: value.len(),
         })
     } else {
         parse(value)
     };
-    read.map(Some).map_err(|problem| BadAnnotation {
+    parsed.map(Some).map_err(|problem| BadAnnotation {
         annotation,
         problem,
     })
@@ -207,12 +209,14 @@ fn parse_limits(value: &str, amount: fn(u32) -> Amount) -> Result<Vec<Mention>, 
                 entry: quoted(entry),
                 problem,
             })?;
+
         let slots = match weight {
             Some(digits) => parse_weight(digits).ok_or_else(|| Problem::Weight {
                 entry: quoted(entry),
             })?,
             None => 1,
         };
+
         Ok(Mention {
             namespace,
             key,
@@ -228,6 +232,7 @@ fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
                 entry: quoted(entry),
             });
         }
+
         let (name, amount) = if let Some(name) = entry.strip_suffix(":shared") {
             (name, Amount::Shared)
         } else {
@@ -236,6 +241,7 @@ fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
                 Amount::Exclusive,
             )
         };
+
         let bad_key = |problem| Problem::Key {
             entry: quoted(entry),
             problem,
@@ -243,6 +249,7 @@ fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
         let QualifiedKey { namespace, key } =
             parse_entry_key(name, LOCK_PREFIX).map_err(bad_key)?;
         key.check_lock().map_err(bad_key)?;
+
         Ok(Mention {
             namespace,
             key,
@@ -271,6 +278,7 @@ fn parse_entries(
     if count > MAX_ENTRIES {
         return Err(Problem::TooManyEntries { count });
     }
+
     let mut mentions = Vec::with_capacity(count);
     for (index, entry) in value.split(',').enumerate() {
         let entry = entry.trim();
@@ -341,10 +349,12 @@ fn parse_priority(value: &str) -> Result<i32, Problem> {
     let digits = value.strip_prefix('-').unwrap_or(value);
     let plain =
         digits.bytes().all(|b| b.is_ascii_digit()) && (digits == "0" || !digits.starts_with('0'));
-    let number = value.parse().ok().filter(|_| plain && value != "-0");
-    number.ok_or_else(|| Problem::Priority {
-        value: quoted(value),
-    })
+    match value.parse() {
+        Ok(number) if plain && value != "-0" => Ok(number),
+        _ => Err(Problem::Priority {
+            value: quoted(value),
+        }),
+    }
 }
 
 #[cfg(test)]

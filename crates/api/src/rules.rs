@@ -95,7 +95,8 @@ pub(crate) fn at(rules: &[&SchemaRule]) -> Value {
 
 /// Renders one entry of `x-kubernetes-validations`.
 pub(crate) fn validation(rule: &SchemaRule) -> Value {
-    let (cel, message) = (rule.cel, rule.message);
+    let cel = rule.cel;
+    let message = rule.message;
     match named::MESSAGE_EXPRESSIONS
         .iter()
         .find(|(of, _)| *of == rule)

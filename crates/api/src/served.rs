@@ -30,6 +30,7 @@ pub fn document_lacks(document: &Value) -> String {
         all.find(|(_, schema)| has_kind(schema))
             .map(|(_, schema)| schema)
     };
+
     let mut missing = Vec::new();
     for crd in all_crds() {
         // A kind that is not installed at all is reported by its watch.
@@ -65,6 +66,7 @@ fn missing_features(crd: &Value, served: &Value) -> Vec<String> {
             &mut found,
         );
     }
+
     found.retain(|path| !INFORMATIONAL.contains(&path.as_str()));
     found
 }
@@ -75,6 +77,7 @@ fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
         found.push(path.to_owned());
         return;
     }
+
     let list = |schema: &Value, name: &str| schema[name].as_array().cloned().unwrap_or_default();
     let known = list(served, "enum");
     for value in list(ours, "enum") {
@@ -82,6 +85,7 @@ fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
             found.push(format!("{path}: {}", value.as_str().unwrap_or_default()));
         }
     }
+
     let ours_required = list(ours, "required");
     for name in list(served, "required") {
         if !ours_required.contains(&name) {
@@ -89,6 +93,7 @@ fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
             found.push(format!("{path} without {name}"));
         }
     }
+
     let is_narrower = |bound: &&str| match (ours[*bound].as_f64(), served[*bound].as_f64()) {
         (Some(ours), Some(served)) => served < ours,
         (None, Some(_)) => true,
@@ -97,6 +102,7 @@ fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
     if let Some(bound) = BOUNDS.into_iter().find(is_narrower) {
         found.push(format!("the {bound} of {path}"));
     }
+
     for (name, property) in ours["properties"].as_object().into_iter().flatten() {
         let served = &served["properties"][name];
         compare(&format!("{path}.{name}"), property, served, found);

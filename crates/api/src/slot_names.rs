@@ -174,6 +174,7 @@ impl SlotNames {
             let count = entries.len();
             return Err(BadSlotNames::TooMany { count });
         }
+
         let entries: Vec<&str> = entries.iter().map(AsRef::as_ref).collect();
         let names = match entries.as_slice() {
             [] => return Err(BadSlotNames::Empty),
@@ -183,6 +184,7 @@ impl SlotNames {
                 list.iter().copied().map(str::to_owned).collect()
             }
         };
+
         let entries = entries.into_iter().map(str::to_owned).collect();
         Ok(Self { entries, names })
     }
@@ -291,6 +293,7 @@ pub fn group_names<'a>(
     let named = grants.into_iter().filter(|(_, _, names)| !names.is_empty());
     let mut grants: Vec<_> = named.collect();
     grants.sort_by_key(|&(namespace, key, _)| (key, namespace));
+
     let mut groups = BTreeMap::<String, Vec<&str>>::new();
     for (_, key, names) in grants {
         let group = groups.entry(group_of(key)).or_default();
@@ -339,6 +342,7 @@ fn expand_range(text: &str) -> Result<Vec<String>, BadSlotNames> {
     let Some((first, last)) = range_bounds(text) else {
         return Err(BadSlotNames::Range { entry });
     };
+
     match (first..=last).count() {
         0 => Err(BadSlotNames::RangeReversed { entry }),
         1..=MAX_SLOT_NAMES => Ok((first..=last).map(|number| number.to_string()).collect()),
@@ -355,6 +359,7 @@ pub(crate) fn check_paused(
         let count = paused.len();
         return Err(BadSlotNames::TooManyPaused { count });
     }
+
     for (key, reason) in paused {
         let (worker, name) = split_paused_key(key);
         let is_valid_worker = |worker| is_family && crate::worker::segment(worker).is_ok();

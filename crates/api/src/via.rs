@@ -80,6 +80,7 @@ pub(crate) fn extend_schema(grants: &mut JSONSchemaProps) {
     let Some(JSONSchemaPropsOrArray::Schema(grant)) = &mut grants.items else {
         return;
     };
+
     let description = "How the claim reached the limit: `key` for a worker of a family, or `plain`. The \
         controller uses it to count the claim if the family becomes a plain limit. Set only if the key \
         has several segments.";
@@ -89,6 +90,7 @@ pub(crate) fn extend_schema(grants: &mut JSONSchemaProps) {
         max_length: Some(LENGTH_MAX),
         ..JSONSchemaProps::default()
     };
+
     let fields = grant.properties.get_or_insert_default();
     fields.insert(FIELD.to_owned(), schema);
 }

@@ -96,6 +96,7 @@ pub fn advice_without_family(key: &str) -> Option<String> {
     if worker == mapped {
         return None;
     }
+
     let closest = Key::like(&format!("{family}:{worker}"))?;
     Some(format!(
         "{worker} is valid only as the name of a worker, and {family} is not a per-worker limit; \
@@ -110,12 +111,14 @@ pub fn with_segments(list: &str) -> Cow<'_, str> {
     if !list.contains(':') {
         return list.into();
     }
+
     let map_entry = |entry: &str| {
         let key = entry.split('=').next()?.trim_end();
         let amount = entry.strip_prefix(key)?;
         let (family, name) = key.rsplit_once(':')?;
         Some(format!("{family}:{}{amount}", segment(name).ok()?))
     };
+
     let entries = list
         .split(',')
         .map(|entry| map_entry(entry).unwrap_or_else(|| entry.to_owned()));
@@ -143,6 +146,7 @@ pub fn unmatched_setting<'a>(
              before the pod has a node; use a label that you set on the pod"
         ));
     }
+
     let object_prefix = format!("{family}--");
     let mut workers = overrides.into_iter().map(name);
     let worker = workers.find(|it| segment(it).is_err() || it.starts_with(&object_prefix))?;
@@ -182,12 +186,15 @@ fn encode(name: &str) -> String {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
     let mut bits: Vec<bool> = (0..HASH_BITS).map(|at| hash >> at & 1 == 1).collect();
-    let (mut stem, mut run) = (String::new(), String::new());
+
+    let mut stem = String::new();
+    let mut run = String::new();
     for character in name.chars() {
         if !character.is_ascii_alphanumeric() {
             run.push(character);
             continue;
         }
+
         if matches!(run.as_str(), "-" | ".") {
             stem.push_str(&run);
             bits.push(false);
@@ -196,12 +203,14 @@ fn encode(name: &str) -> String {
             bits.push(true);
             bits.extend(run.chars().filter_map(code_of).flatten().chain([false; 2]));
         }
+
         run.clear();
         stem.push(character.to_ascii_lowercase());
         if character.is_ascii_alphabetic() {
             bits.push(character.is_ascii_uppercase());
         }
     }
+
     let value = |bits: &[bool]| bits.iter().rfold(0, |sum, bit| sum << 1 | u32::from(*bit));
     let digits = bits.chunks(DIGIT_BITS).map(value);
     let suffix: String = digits
@@ -217,6 +226,7 @@ fn decode(mapped: &str) -> Option<String> {
     let bits = digits.flat_map(|digit| (0..DIGIT_BITS).map(move |at| digit >> at & 1 == 1));
     let mut bits = bits.skip(HASH_BITS);
     let mut next = || bits.next().unwrap_or(false);
+
     let mut name = String::new();
     for character in stem.chars() {
         if character.is_ascii_digit() || !next() {

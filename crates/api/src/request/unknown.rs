@@ -63,6 +63,7 @@ fn with_name_like(keys: &[&'static str], name: &str) -> Option<&'static str> {
         let singular = lowercase.trim_end_matches('s');
         singular.replace(['-', '_', '.'], "")
     };
+
     let name = letters(name);
     let mut keys = keys.iter().copied();
     keys.find(|key| letters(key.trim_start_matches(names::PREFIX)) == name)
@@ -76,6 +77,7 @@ fn with_similar_prefix(key: &str) -> Option<&'static str> {
     if !domain.is_empty() && !domain.strip_prefix(['.', '-']).is_some_and(is_word) {
         return None;
     }
+
     names::ASKING_ANNOTATIONS.into_iter().find(|key| {
         let plural = key.trim_start_matches(names::PREFIX);
         plural == name || plural.strip_suffix('s') == Some(name)
