@@ -67,6 +67,7 @@ impl Drop for Round {
         let Some(new_blocks) = locked(&self.0).take() else {
             return;
         };
+
         let queued = std::mem::take(&mut *locked(&new_blocks.queued));
         for watch in queued.iter().filter_map(Weak::upgrade) {
             watch.loop_closed();
@@ -80,12 +81,14 @@ impl Round {
         let Some(new_blocks) = locked(&self.0).take() else {
             return Ok(());
         };
+
         let queued = std::mem::take(&mut *locked(&new_blocks.queued));
         drop(new_blocks);
         let mut alive = queued.iter().filter_map(Weak::upgrade).peekable();
         if alive.peek().is_none() {
             return Ok(());
         }
+
         static LOOP_WAKER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
         let loop_waker = LOOP_WAKER
             .import(py, "sluice._aio", "loop_waker")?
@@ -130,12 +133,14 @@ fn new_blocks(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<NewBlock
     {
         return Ok(Some((task, new_blocks)));
     }
+
     let Some(event_loop) = running_loop(py)? else {
         return Ok(None);
     };
     let Some(task) = task_of(&event_loop)? else {
         return Ok(None);
     };
+
     let new_blocks = Arc::new(NewBlocks {
         event_loop: event_loop.clone().unbind(),
         queued: Mutex::default(),
@@ -151,12 +156,14 @@ pub(crate) fn register(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<
     let Some((task, new_blocks)) = new_blocks(py)? else {
         return Ok(None);
     };
+
     let watch = Arc::new(Watch {
         cancelling: task.call_method0(intern!(py, "cancelling"))?.extract()?,
         task: PyWeakrefReference::new(&task)?.unbind(),
         held: Arc::downgrade(held),
         state: Mutex::new(WatchState::Queued),
     });
+
     let is_live = |watch: &Weak<Watch>| watch.strong_count() > 0;
     push_pruning(
         &mut locked(&new_blocks.queued),
@@ -175,11 +182,13 @@ impl WatchedBlock for Watch {
             else {
                 return Ok(());
             };
+
             // A loop that is still open can lose a callback to Ctrl-C, and run again later.
             let is_closed = task.call_method0("get_loop")?.call_method0("is_closed")?;
             if !is_closed.is_truthy()? || task.call_method0("done")?.is_truthy()? {
                 return Ok(());
             }
+
             let cause = "the event loop was closed while the block was suspended; cancel and await its tasks first";
             held.abandon(py, cause)
         });
@@ -202,12 +211,14 @@ impl WatchedBlock for Watch {
         let Some(loss_future) = loss_future.get_mut() else {
             return Ok(true);
         };
+
         let mut context = Context::from_waker(waker);
         let Poll::Ready(loss) = loss_future.as_mut().poll(&mut context) else {
             return Ok(false);
         };
         *state = WatchState::Lost;
         drop(state);
+
         let message = format!("the slots of this block were lost: {loss}");
         if let Some(task) = self.task.bind(py).upgrade() {
             task.call_method1(intern!(py, "cancel"), (message,))?;
@@ -227,6 +238,7 @@ impl Watch {
         let Some(task) = self.task.bind(py).upgrade() else {
             return Ok(false);
         };
+
         let left: u32 = task.call_method0(intern!(py, "uncancel"))?.extract()?;
         let is_cancelled = error.is_some_and(|error| error.is_instance_of::<CancelledError>());
         Ok(is_cancelled && left <= self.cancelling)

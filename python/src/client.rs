@@ -75,9 +75,11 @@ impl Client {
             let built = self.options.builder(py)?.store(store).build();
             return built.map_err(|error| not_connected(py, &error));
         }
+
         let shutdown = py.import("sluice._shutdown")?;
         let is_default = self.is_default.load(Ordering::Relaxed);
         shutdown.call_method1("before_connect", (is_default,))?;
+
         let connected = self.options.cluster_builder(py)?.build_before_login();
         connected.map_err(|error| not_connected(py, &error))
     }

@@ -75,6 +75,7 @@ impl Client {
                 Some(ForkLocal::new(Arc::new(created)))
             }
         };
+
         Ok(Self {
             options: Options {
                 namespace,
@@ -129,6 +130,7 @@ impl Client {
     fn _spent(&self, py: Python<'_>, spent: Vec<(String, i64)>) -> PyResult<()> {
         spent.iter().try_for_each(|(key, _)| check_key(py, key))?;
         logs::sync_level(py)?;
+
         let mut connection = locked(&self.connection);
         for (key, slots) in spent {
             connection.spent(key, slots);
@@ -152,10 +154,12 @@ impl Client {
     fn _why(&self, py: Python<'_>, mut keys: Vec<String>, waited: f64) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;
         let waited = time::bounded("waited", waited)?.unwrap_or(time::LONGEST);
+
         // The SDK finds the request's claim by its sorted keys.
         keys.sort();
         let wanted = keys.into_iter().map(|key| Wanted { lock: false, key });
         let wanted = wanted.collect();
+
         let why = async move { client.brief_obstacles(wanted, waited).await };
         Ok(pending(why, |py, why| {
             Ok(why.into_pyobject(py)?.into_any().unbind())
@@ -171,11 +175,13 @@ impl Client {
         what: &Bound<'_, PyAny>,
         most: Option<u32>,
     ) -> PyResult<()> {
-        let (embedded, spec) = (self.limits(py)?, template(what)?);
+        let embedded = self.limits(py)?;
+        let spec = template(what)?;
         let spec = match most {
             Some(most) => client::by_minute(spec, most),
             None => spec,
         };
+
         embedded.set_most(key, most).map_err(invalid)?;
         match embedded.set_limit(key, spec.clone()) {
             Err(EmbeddedError::Missing { .. }) => {
@@ -205,6 +211,7 @@ impl Client {
         } else {
             LookupKind::Limit
         };
+
         let found = async move { client.look_up(kind, keys).await };
         Ok(pending(found, |py, found| {
             let found = found.into_iter().map(|lookup| limit_or_error(py, lookup));
@@ -228,6 +235,7 @@ impl Client {
                 "invalid claim reference: expected a string returned by Slots.detach(): {error}"
             ))
         })?;
+
         let client = self.with(py, Clone::clone)?;
         let resumed = async move { client.resume(claim).await };
         let site = Site::of_application(py);
@@ -258,6 +266,7 @@ impl Client {
         // A deadline that has passed gives a negative timeout. `clamp` preserves NaN, which is rejected.
         let within = time::seconds("timeout", within)?.clamp(0.0, f64::INFINITY);
         let within = time::bounded("timeout", within)?.unwrap_or(time::LONGEST);
+
         self.was_closed.store(true, Ordering::Relaxed);
         let client = close(&self.connection);
         let closed = async move {
@@ -266,6 +275,7 @@ impl Client {
                 None => client::DrainReport::default(),
             }
         };
+
         Ok(pending(closed, |py, report| {
             logs::stop(py);
             let left = report.held.into_iter().chain(report.unreleased);

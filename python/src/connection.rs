@@ -37,6 +37,7 @@ impl Connection {
         let Self::None(early) = self else {
             return false;
         };
+
         for (limit, slots) in early.get_mut().into_iter().flatten() {
             client.spent(limit.as_str(), *slots);
         }
@@ -56,6 +57,7 @@ impl Connection {
                 if early.is_inherited() {
                     *early = ForkLocal::new(HashMap::new());
                 }
+
                 let early = early.get_mut();
                 let early =
                     early.filter(|it| it.len() < EARLY_SPENT_MAX || it.contains_key(&limit));
@@ -103,6 +105,7 @@ pub(crate) fn _after_fork() {
             std::mem::forget(local);
         }
     }
+
     crate::fork_local::on_fork();
 }
 
@@ -110,6 +113,7 @@ pub(crate) fn _after_fork() {
 #[pyfunction]
 pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
     on_exit();
+
     let within = Duration::try_from_secs_f64(within).unwrap_or_default();
     let closing: Vec<_> = connections()
         .iter()
@@ -119,6 +123,7 @@ pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
     for closing in closing {
         let _ = wait(py, Box::pin(closing))?;
     }
+
     logs::stop(py);
     Ok(())
 }

@@ -18,6 +18,7 @@ pub(crate) fn current(py: Python<'_>) -> PyResult<Py<Client>> {
     if let Some(current) = usable(py) {
         return Ok(current);
     }
+
     // This runs Python code, so no lock may be held.
     let created = py.import("sluice")?.getattr("Client")?.call0()?;
     let created = created.cast_into::<Client>()?.unbind();
@@ -25,6 +26,7 @@ pub(crate) fn current(py: Python<'_>) -> PyResult<Py<Client>> {
     if let Some(current) = usable(py) {
         return Ok(current);
     }
+
     // Dropping the previous client may run Python code, so release the lock first.
     let previous = locked(&DEFAULT_CLIENT).replace(created.clone_ref(py));
     drop(previous);
@@ -55,6 +57,7 @@ pub(crate) fn _current(py: Python<'_>) -> PyResult<Py<Client>> {
 #[pyfunction]
 pub(crate) fn _cycles(py: Python<'_>, cycles: u32) -> PyResult<f64> {
     let client = current(py)?.get().with(py, Clone::clone)?;
+
     let started = Instant::now();
     for _ in 0..cycles {
         let acquired = client.concurrency("gpu").acquire().wait();

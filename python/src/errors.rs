@@ -54,6 +54,7 @@ pub(crate) fn not_granted(
         },
         _ => ("AcquireError", "", None),
     };
+
     let problem = problem(&error, &context);
     let is_undecided = explanation.is_some_and(Explanation::is_undecided);
     // More time does not help while no controller is running.
@@ -62,12 +63,14 @@ pub(crate) fn not_granted(
     } else {
         advice(&error, &context)
     };
+
     let build = || -> PyResult<PyErr> {
         let obstacles = explanation.map(Explanation::obstacles).unwrap_or_default();
         let limits = obstacles.limits.into_iter().filter(|it| it.found.is_some());
         let limits: Vec<_> = limits
             .map(|it| to_py_limit(py, it))
             .collect::<PyResult<_>>()?;
+
         let attributes = PyDict::new(py);
         attributes.set_item("request", request)?;
         attributes.set_item("keys", PyTuple::new(py, &context.keys)?)?;
@@ -87,7 +90,8 @@ fn problem(error: &TryAcquireError, context: &ErrorContext) -> String {
         TryAcquireError::Acquire(AcquireError::Timeout {
             request, detail, ..
         }) if context.timeout == Some(Duration::ZERO) => {
-            let (request, detail) = (request.clone(), detail.clone());
+            let request = request.clone();
+            let detail = detail.clone();
             TryAcquireError::Full { request, detail }.to_string()
         }
         TryAcquireError::Acquire(error) => error.problem(),
@@ -100,10 +104,12 @@ fn advice(error: &TryAcquireError, context: &ErrorContext) -> Option<&'static st
     let TryAcquireError::Acquire(error) = error else {
         return Some("not_free");
     };
+
     let has_time_left = match error {
         AcquireError::Timeout { waited, .. } => context.timeout.is_none_or(|it| *waited < it),
         _ => false,
     };
+
     Some(match error.advice()? {
         Advice::WaitLonger if context.has_retries && has_time_left => "retries",
         Advice::WaitLonger => "timeout",
@@ -158,6 +164,7 @@ pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
         ) => "; without a cluster, use `with sluice.embedded({...}):`",
         _ => "",
     };
+
     let unavailable = exception(py, "Unavailable", format!("{error}{hint}"));
     // No retry corrects a configuration.
     let marked = unavailable.value(py).setattr("retryable", false);

@@ -75,7 +75,8 @@ pub(crate) struct ExitDescriptor {
 #[pymethods]
 impl ExitDescriptor {
     fn __get__(&self, instance: &Bound<'_, PyAny>, _class: &Bound<'_, PyAny>) -> Exit {
-        let (id, owner) = (next_id(), Some(instance).filter(|it| !it.is_none()));
+        let id = next_id();
+        let owner = Some(instance).filter(|it| !it.is_none());
         LOOKUP.set(frame(instance.py()).map(|frame| Lookup {
             id,
             frame: frame.as_ptr().addr(),
@@ -87,6 +88,7 @@ impl ExitDescriptor {
                 None => LookupBy::stack(&frame),
             },
         }));
+
         Exit {
             id,
             owner: owner.map(|owner| owner.clone().unbind()),
@@ -123,6 +125,7 @@ impl Exit {
                 (owner, error)
             }
         };
+
         let end = |entry: Option<Entry>| match entry {
             Some(entry) => entry.slots.get().end_block(entry.watch.as_deref(), &error),
             None => Err(not_acquired(&owner)),
@@ -131,6 +134,7 @@ impl Exit {
             Some(entry) => end(Some(entry))?,
             None => with_blocks::release_any(&owner, end)?,
         }
+
         if !self.is_async {
             return Ok(py.None());
         }
@@ -150,6 +154,7 @@ impl Drop for Exit {
         let Some(mut entry) = with_blocks::remove_if(self.id, |_| true) else {
             return;
         };
+
         if entry.is_scoped {
             let cause = "the block was destroyed while it was suspended; close generators with contextlib.aclosing()";
             in_destructor(|py| entry.slots.get().held().abandon(py, cause));
@@ -202,8 +207,10 @@ impl Entering {
     }
 
     fn paired(owner: &Bound<'_, PyAny>, kind: OwnerKind, is_async: bool) -> Option<Self> {
-        let (py, lookup) = (owner.py(), LOOKUP.take()?);
+        let py = owner.py();
+        let lookup = LOOKUP.take()?;
         let frame = frame(py).filter(|frame| frame.as_ptr().addr() == lookup.frame)?;
+
         // A lock can be released inside its block, by any thread.
         let is_reserved = kind == OwnerKind::Request;
         if let LookupBy::Stack { .. } = lookup.by {
@@ -219,6 +226,7 @@ impl Entering {
                 ..unpaired
             });
         }
+
         let site = Site::of(&frame)?;
         let statement = LookupBy::Statement {
             owner: owner.as_ptr().addr(),
@@ -237,7 +245,8 @@ impl Entering {
 
     /// Registers the granted slots. If this fails, nothing is registered.
     pub(crate) fn register(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
-        let (py, held) = (slots.py(), slots.get().held());
+        let py = slots.py();
+        let held = slots.get().held();
         let is_private = self.is_reserved && self.frame.is_some();
         let caller = (!is_private).then(|| with_blocks::caller(py)).transpose()?;
         let watch = if self.is_async {
@@ -245,6 +254,7 @@ impl Entering {
         } else {
             None
         };
+
         let entry = Entry {
             slots: slots.clone().unbind(),
             watch,

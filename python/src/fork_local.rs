@@ -40,13 +40,20 @@ impl<T> ForkLocal<T> {
 
     /// Returns the value, or `None` in a forked child.
     pub(crate) fn get(&self) -> Option<&T> {
-        self.value.as_ref().filter(|_| !self.is_inherited())
+        if self.is_inherited() {
+            None
+        } else {
+            self.value.as_ref()
+        }
     }
 
     /// Like [`ForkLocal::get`], but mutable.
     pub(crate) fn get_mut(&mut self) -> Option<&mut T> {
-        let is_inherited = self.is_inherited();
-        self.value.as_mut().filter(|_| !is_inherited)
+        if self.is_inherited() {
+            None
+        } else {
+            self.value.as_mut()
+        }
     }
 
     /// Takes the value. An inherited value is leaked instead.

@@ -27,6 +27,7 @@ pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>>
     if !modules.contains(intern!(py, "gevent.monkey"))? {
         return Ok(None);
     }
+
     let gevent_waker = py.import("sluice._gevent")?.call_method0("gevent_waker")?;
     Ok((!gevent_waker.is_none()).then_some(gevent_waker))
 }
@@ -42,6 +43,7 @@ where
     let loop_waker = gevent_waker
         .getattr(intern!(py, "loop_waker"))?
         .cast_into::<LoopWaker>()?;
+
     // A forked child inherits copies of all greenlets.
     let mut future = ForkLocal::new(future);
     loop {
@@ -49,6 +51,7 @@ where
             let message = "this greenlet was waiting in the parent process and cannot continue in a forked child";
             return Err(exception(py, "ClientClosed", message));
         };
+
         let waiter = gevent_waker.call_method0(intern!(py, "create_waiter"))?;
         let (id, waker) = loop_waker.get().waker_for(&waiter);
         let polled = py.detach(|| Pin::new(future).poll(&mut Context::from_waker(&waker)));

@@ -72,10 +72,13 @@ impl Held {
     pub(crate) fn abandon(&self, py: Python<'_>, cause: &str) -> PyResult<()> {
         let valid = self.take().filter(|slots| slots.check().is_ok());
         let tokens = valid.map(|slots| slots.tokens()).unwrap_or_default();
-        let site = self.site.get();
-        let Some(site) = site.filter(|_| !tokens.is_empty() && !is_exiting()) else {
+        let Some(site) = self.site.get() else {
             return Ok(());
         };
+        if tokens.is_empty() || is_exiting() {
+            return Ok(());
+        }
+
         let grants: Vec<String> = tokens.iter().map(describe).collect();
         let message = format!("released {} because {cause}", grants.join(", "));
         match site {

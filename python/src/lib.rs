@@ -133,6 +133,7 @@ fn _rate(text: &str) -> PyResult<(u32, f64)> {
 #[pymodule]
 fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
+
     module.add_class::<client::Client>()?;
     module.add_class::<request::Request>()?;
     module.add_class::<lock::LockBase>()?;
@@ -141,6 +142,7 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<pending::Pending>()?;
     module.add_class::<loop_waker::LoopWaker>()?;
     module.add_class::<locks::Locks>()?;
+
     module.add_function(wrap_pyfunction!(concurrency, module)?)?;
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;
     module.add_function(wrap_pyfunction!(_rate, module)?)?;

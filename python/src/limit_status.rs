@@ -37,11 +37,13 @@ pub(crate) fn to_py_limit(py: Python<'_>, status: LimitStatus) -> PyResult<Py<Py
     let Some(found) = status.found else {
         return Ok(py.None());
     };
+
     let holders = found.holders.iter().map(|held_by| match &held_by.holder {
         none if none.is_empty() => held_by.who.clone(),
         holder => holder.clone(),
     });
     let holders = PyTuple::new(py, holders.collect::<Vec<_>>())?;
+
     let limit = py.import("sluice._limits")?.getattr("Limit")?;
     let object = limit.call1((
         key,

@@ -45,6 +45,7 @@ impl Locks {
                 "this lock manager belongs to the parent process; get a new one from the client";
             return Err(exception(py, "ClientClosed", message));
         };
+
         Ok(pending(operation(locks.clone()), |py, done| match done {
             Ok(done) => convert(py, done),
             Err(error) => Err(lock_error(py, error)),
@@ -67,7 +68,8 @@ impl Locks {
         timeout: Option<&Bound<'_, PyAny>>,
         hold: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Pending> {
-        let (timeout, hold) = (time("timeout", timeout)?, time("hold", hold)?);
+        let timeout = time("timeout", timeout)?;
+        let hold = time("hold", hold)?;
         let acquire =
             |locks: client::Locks| async move { locks.acquire(&key, &holder, timeout, hold).await };
         self.run(py, acquire, to_py_bool)

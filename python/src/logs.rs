@@ -81,6 +81,7 @@ impl Queue {
         }
         state.records.push_back(record);
         HAS_RECORDS.store(true, Ordering::Release);
+
         if !state.is_running && !state.is_stopping && !is_exiting() {
             let thread = std::thread::Builder::new().name("sluice-log".to_owned());
             state.is_running = thread.spawn(move || self.run()).is_ok();
@@ -102,6 +103,7 @@ impl Queue {
                 self.changed.notify_all();
                 return;
             }
+
             drop(state);
             let has_python = Python::try_attach(drain).is_some();
             state = locked(&self.state);
@@ -116,6 +118,7 @@ impl Queue {
         let mut state = locked(&self.state);
         state.is_stopping = true;
         self.changed.notify_all();
+
         let is_running = |state: &mut State| state.is_running;
         let waited = self
             .changed
@@ -149,6 +152,7 @@ fn emit(py: Python<'_>, record: Record) -> PyResult<()> {
     for (name, value) in record.fields {
         fields.set_item(name, value)?;
     }
+
     let emit = EMIT.import(py, "sluice._log", "emit")?;
     emit.call1((record.level, record.text, fields)).map(drop)
 }
@@ -185,6 +189,7 @@ pub(crate) fn sync_level(py: Python<'_>) -> PyResult<()> {
     {
         return Ok(());
     }
+
     let is_enabled = |level: u32| -> PyResult<bool> {
         let is_enabled = logger.call_method1(py, intern!(py, "isEnabledFor"), (level,))?;
         is_enabled.is_truthy(py)
@@ -196,6 +201,7 @@ pub(crate) fn sync_level(py: Python<'_>) -> PyResult<()> {
             level = number(&lower);
         }
     }
+
     if LEVEL.swap(level, Ordering::Relaxed) != level {
         // Every call after the first fails harmlessly, because the subscriber is already set.
         let _ = tracing::subscriber::set_global_default(ToPython);

@@ -125,11 +125,13 @@ impl LoopWaker {
             // A block that exits normally causes no wakeup, so prune dead entries when the map is
             // full.
             if waiting.len() == waiting.capacity() {
-                waiting
-                    .retain(|_, it| !matches!(it, WakeTarget::Block(it) if it.strong_count() == 0));
+                waiting.retain(|_, target| {
+                    !matches!(target, WakeTarget::Block(block) if block.strong_count() == 0)
+                });
                 let live = waiting.len();
                 waiting.reserve(live);
             }
+
             let block = Arc::downgrade(watch);
             waiting.insert(id, WakeTarget::Block(block));
         }
@@ -150,6 +152,7 @@ impl LoopWaker {
         let (reads, writes) = UnixStream::pair()?;
         reads.set_nonblocking(true)?;
         writes.set_nonblocking(true)?;
+
         let woken = Mutex::default();
         Ok(Self {
             pipe: Arc::new(SelfPipe { writes, woken }),
@@ -170,11 +173,13 @@ impl LoopWaker {
         // Drain the socket before taking the list, so that no wakeup is missed.
         let _ = (&self.reads).read(&mut [0; 64]);
         let woken = std::mem::take(&mut *locked(&self.pipe.woken));
+
         for id in woken {
             // Remove the entry while Python code runs, because it may re-enter this function.
             let Some(waiting) = locked(&self.waiting).remove(&id) else {
                 continue;
             };
+
             let is_ready = match &waiting {
                 WakeTarget::Future(_, state) => {
                     state.upgrade().is_none_or(|state| poll_state(&state))
@@ -184,6 +189,7 @@ impl LoopWaker {
                     None => true,
                 },
             };
+
             match waiting {
                 WakeTarget::Future(future, state) if is_ready => {
                     let is_live = |state: &Weak<_>| state.strong_count() > 0;
@@ -212,13 +218,15 @@ impl LoopWaker {
     /// referenced, but can never resume.
     fn __clear__(&self) {
         let waiting = std::mem::take(&mut *locked(&self.waiting));
-        let (mut states, mut watches) = (std::mem::take(&mut *locked(&self.ready)), Vec::new());
+        let mut states = std::mem::take(&mut *locked(&self.ready));
+        let mut watches = Vec::new();
         for waiting in waiting.into_values() {
             match waiting {
                 WakeTarget::Future(_, state) => states.push(state),
                 WakeTarget::Block(watch) => watches.push(watch),
             }
         }
+
         for state in states.iter().filter_map(Weak::upgrade) {
             replace_state(&state, PendingState::Finished);
         }

@@ -32,6 +32,7 @@ impl Options {
         builder = with(builder, self.timeout, ClientBuilder::timeout);
         builder = with(builder, self.lease, ClientBuilder::lease);
         builder = with(builder, self.if_unavailable, ClientBuilder::if_unavailable);
+
         if self.pod && std::env::var_os("SLUICE_POD_NAME").is_some() {
             let pod = Pod::from_env();
             let pod = pod.map_err(|error| exception(py, "Unavailable", error.to_string()))?;
@@ -42,7 +43,8 @@ impl Options {
 
     /// Like [`Self::builder`], but for the configured cluster or the default one.
     pub(crate) fn cluster_builder(&self, py: Python<'_>) -> PyResult<ClientBuilder> {
-        let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
+        let file = self.kubeconfig.as_deref();
+        let context = self.context.as_deref();
         let config = wait(py, Box::pin(client::configuration_of(file, context)))?;
         let config = config.map_err(|error| not_connected(py, &error))?;
         Ok(self.builder(py)?.config(config))

@@ -66,6 +66,7 @@ impl Pending {
         if poll_state(&self.0) {
             return Ok(None);
         }
+
         let future = event_loop.call_method0(intern!(event_loop.py(), "create_future"))?;
         loop_waker.register(id, &future, Arc::downgrade(&self.0));
         Ok(Some(future))

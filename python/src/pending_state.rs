@@ -30,6 +30,7 @@ pub(crate) fn poll_state(state: &Mutex<ForkLocal<PendingState>>) -> bool {
     let PendingState::Running(work, waker) = state else {
         return true;
     };
+
     let waker = waker.clone().unwrap_or_else(|| Waker::noop().clone());
     match work.as_mut().poll(&mut Context::from_waker(&waker)) {
         Poll::Ready(convert) => *state = PendingState::Done(convert),

@@ -67,6 +67,7 @@ impl Request {
         let client = client.get();
         let can_time_out = self.args.can_time_out() || client.has_timeout();
         let explanation = can_time_out.then(Explanation::default);
+
         let start = |client: &client::Client| self.args.start(client, explanation.as_ref());
         match client.with(py, start)? {
             Ok(acquiring) => Ok((acquiring, explanation)),
@@ -86,13 +87,17 @@ impl Request {
         if !self.args.waits() {
             return found;
         }
+
         let enclosing = enclosing_tokens(py).into_iter().map(|token| (token, true));
         for (token, is_enclosing) in enclosing.chain(loose.into_iter().map(|token| (token, false)))
         {
             let Some(requested) = self.args.slots_needed(&token) else {
                 continue;
             };
-            let (is_lock, key, held) = (token.lock, token.key, token.slots.max(1));
+
+            let is_lock = token.lock;
+            let key = token.key;
+            let held = token.slots.max(1);
             let mut known = found.iter_mut();
             match known.find(|it| it.is_lock == is_lock && it.key == key) {
                 Some(known) => known.held = known.held.saturating_add(held),
@@ -110,7 +115,9 @@ impl Request {
 
     /// Acquires, blocking the thread.
     fn wait(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
+
         let (mut acquiring, explanation) = this.start(py)?;
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
@@ -125,6 +132,7 @@ impl Request {
                 wait(py, acquiring)?
             }
         };
+
         held(
             py,
             acquired,
@@ -164,7 +172,9 @@ impl Request {
         slf: &Bound<'py, Self>,
         entering: Entering,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
+
         let (mut acquiring, explanation) = this.start(py)?;
         let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
             let overlaps = this.held_by_caller(py, Vec::new());
@@ -178,6 +188,7 @@ impl Request {
                     .call_method1("awarn_and_wait", (slf, overlaps, pending))
             };
         };
+
         let slots = held(
             py,
             acquired,
@@ -250,7 +261,8 @@ impl Request {
 
     /// Waits until everything is granted. Retain the result until you call its `release()`.
     fn acquire(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        let (py, slots) = (slf.py(), Self::wait(slf)?);
+        let py = slf.py();
+        let slots = Self::wait(slf)?;
         if let Some(slots) = &slots {
             note_acquired(py, slots.get())?;
             slots.get().held().set_site(Site::of_application(py));
@@ -289,7 +301,8 @@ impl Request {
     }
 
     fn __repr__(&self) -> String {
-        let (slots, options) = (self.args.slots.iter(), self.args.options());
+        let options = self.args.options();
+        let slots = self.args.slots.iter();
         let slots = slots.map(|(key, slots)| format!("{key}={slots}"));
         let locks = options.lock.iter().map(|key| format!("lock {key}"));
         let shared = options.shared.iter();

@@ -84,6 +84,7 @@ fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>>
             name => limit_entries(name.to_owned(), occupy),
         });
     }
+
     let mut wanted: Vec<(String, u32)> = Vec::new();
     if let Ok(names) = names.cast::<PyMapping>() {
         for item in names.items()? {
@@ -92,6 +93,7 @@ fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>>
         }
         return Ok(wanted);
     }
+
     let names = strings(names)?.into_iter();
     for entry in names.flat_map(|name| limit_entries(name, occupy)) {
         if !wanted.contains(&entry) {
@@ -110,6 +112,7 @@ impl RequestOptions {
                 warn_if_unknown(kwargs.py(), &name)?;
                 continue;
             }
+
             let is_known = options.set(&name, &value);
             if !is_known.map_err(|error| of_option(kwargs.py(), &name, error))? {
                 let options = kwargs.py().import("sluice._options")?;
@@ -117,6 +120,7 @@ impl RequestOptions {
                 return Err(PyTypeError::new_err(why));
             }
         }
+
         // Per-worker slots exist only in a family.
         if let (Some(_), Some(template)) = (&options.worker, &mut options.create) {
             template.per_worker.get_or_insert_default();
@@ -225,6 +229,7 @@ impl RequestArgs {
             slots: names.map_or(Ok(Vec::new()), |names| wanted(names, occupy))?,
             options: options.map(RequestOptions::read).transpose()?.map(Box::new),
         };
+
         if occupy != 1 || args.options.is_some() {
             let is_mapping = names.is_some_and(|names| names.cast::<PyMapping>().is_ok());
             for message in args.ignored(occupy, is_mapping) {
@@ -241,6 +246,7 @@ impl RequestArgs {
         let has_only_locks = has_locks && self.slots.is_empty();
         let has_timeout =
             options.waits_indefinitely || options.timeout.is_some_and(|it| !it.is_zero());
+
         let checks = [
             (
                 occupy != 1 && is_mapping && self.slots.iter().any(|it| it.1 != occupy),
@@ -267,6 +273,7 @@ impl RequestArgs {
                 "max_retries is ignored because wait=False tries only once; remove one of them",
             ),
         ];
+
         let ignored = checks.into_iter().filter(|(applies, _)| *applies);
         ignored.map(|(_, message)| message)
     }
@@ -294,6 +301,7 @@ impl RequestArgs {
             let exclusive = (held.key.clone(), LockMode::Exclusive);
             return self.options().locks().contains(&exclusive).then_some(1);
         }
+
         let mut slots = self.slots.iter();
         slots.find(|(key, _)| *key == held.key).map(|it| it.1)
     }
@@ -322,6 +330,7 @@ impl RequestArgs {
         if options.takes {
             return self.take(client, options, explanation);
         }
+
         let mut request = match &options.worker {
             Some(worker) => client.worker(worker.as_str())?.request(),
             None => client.request(),
@@ -343,6 +352,7 @@ impl RequestArgs {
                 request.lock_shared(lock.as_str())
             };
         }
+
         request = with(request, options.if_missing, Request::if_missing);
         request = with(request, options.if_unavailable, Request::if_unavailable);
         request = with(request, options.on_loss, Request::on_loss);
@@ -366,6 +376,7 @@ impl RequestArgs {
         if options.own_claim {
             request = request.own_claim();
         }
+
         Ok(if options.tries_once {
             Acquiring::Other(Box::pin(
                 async move { Ok(Some(request.try_acquire().await?)) },
@@ -390,6 +401,7 @@ impl RequestArgs {
         for (key, slots) in &self.slots {
             request = request.slots(key.as_str(), *slots);
         }
+
         request = with(request, options.if_missing, RateLimit::if_missing);
         request = with(request, options.if_unavailable, RateLimit::if_unavailable);
         // A rate limit cannot unset the client's default timeout.
@@ -404,6 +416,7 @@ impl RequestArgs {
         request = with(request, options.holder.as_deref(), RateLimit::holder);
         request = with(request, options.priority, RateLimit::priority);
         request = with(request, explanation, RateLimit::explain);
+
         let tries_once = options.tries_once;
         Ok(Acquiring::Other(Box::pin(async move {
             if tries_once {

@@ -55,11 +55,13 @@ fn is_skipped(frame: &Bound<'_, PyAny>) -> PyResult<bool> {
 
 /// Returns the application's innermost frame and its `stacklevel`.
 fn application_frame(py: Python<'_>) -> Option<(Bound<'_, PyAny>, i32)> {
-    let (mut frame, mut level) = (frame(py)?, 1);
+    let mut frame = frame(py)?;
+    let mut level = 1;
     while is_skipped(&frame).unwrap_or(false)
         && let Some(caller) = caller_of(&frame)
     {
-        (frame, level) = (caller, level + 1);
+        frame = caller;
+        level += 1;
     }
     Some((frame, level))
 }
@@ -112,6 +114,7 @@ impl Site {
         // the message includes it.
         static DISPLAYED: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
         let displayed = DISPLAYED.get_or_init(py, || PyDict::new(py).unbind());
+
         let file = self.code.bind(py).getattr("co_filename")?.to_string();
         let message = format!("{message} (acquired at {file}:{})", self.line);
         PyErr::warn_explicit(

@@ -68,12 +68,15 @@ impl Slots {
     ) -> PyResult<()> {
         let py = error.py();
         let error = Some(error).filter(|error| !error.is_none());
+
         // Release first, because a signal handler can raise in any later step.
         let ended = self.end();
         let is_our_cancel = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
+
         // Handle pending signals now, because `logging` would swallow their exceptions.
         py.check_signals()?;
         logs::flush(py);
+
         match ended {
             Some(loss) if error.is_none() || is_our_cancel => {
                 let lost = lost(py, &loss);
@@ -112,6 +115,7 @@ impl Slots {
                 None => Ok(()),
             }
         };
+
         pending(released, |py, released| {
             logs::flush(py);
             released.map_err(|error| not_released(py, &error))?;
@@ -238,6 +242,7 @@ impl Slots {
         let Some(slots) = self.held.take() else {
             return Err(self.not_held(py));
         };
+
         match slots.detach() {
             Ok(claim) => serde_json::to_string(&claim).map_err(invalid),
             Err(slots) => {

@@ -11,6 +11,7 @@ use crate::exception::invalid;
 pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
     let limits = value.py().import("sluice._limits")?;
     let text: String = limits.call_method1("spec", (value,))?.extract()?;
+
     let failed = |cause: String| invalid(format!("invalid limit {value}: {cause}"));
     let parsed = || -> serde_json::Result<_> {
         let input: Value = serde_json::from_str(&text)?;
@@ -18,6 +19,7 @@ pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
         let unknown = unknown_field(&input, &serde_json::to_value(&template)?, "");
         Ok((template, input, unknown))
     };
+
     match parsed().map_err(|error| failed(error.to_string()))? {
         (template, input, None) => {
             complete_names(template, &input).map_err(|why| failed(why.to_string()))
@@ -49,6 +51,7 @@ fn unknown_field(input: &Value, parsed: &Value, pointer: &str) -> Option<String>
     if parsed.pointer(pointer).is_none() && is_ignored(input, pointer) {
         return Some(pointer.to_owned());
     }
+
     let children: Vec<String> = match input.pointer(pointer)? {
         Value::Object(fields) => {
             let escaped = |name: &String| name.replace('~', "~0").replace('/', "~1");

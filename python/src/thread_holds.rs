@@ -23,7 +23,8 @@ static THREAD_HOLDS: Mutex<Vec<ThreadHold>> = Mutex::new(Vec::new());
 
 /// Records slots that the current thread has acquired.
 pub(crate) fn record(py: Python<'_>, slots: &Slots) -> PyResult<()> {
-    let (held, thread) = (Arc::downgrade(slots.held()), this_thread(py)?);
+    let held = Arc::downgrade(slots.held());
+    let thread = this_thread(py)?;
     let is_live = |it: &ThreadHold| it.held.strong_count() > 0;
     push_pruning(
         &mut locked(&THREAD_HOLDS),
@@ -38,10 +39,10 @@ pub(crate) fn by_this_thread(py: Python<'_>) -> PyResult<Vec<Token>> {
     let thread = this_thread(py)?;
     let acquired = locked(&THREAD_HOLDS);
     let ours = acquired.iter().filter(|it| it.thread == thread);
-    let tokens = ours.filter_map(|it| {
+    let tokens = ours.filter_map(|hold| {
         let valid =
             |slots: &client::Slots| (slots.state() != LeaseState::Lost).then(|| slots.tokens());
-        it.held.upgrade()?.read(valid)?
+        hold.held.upgrade()?.read(valid)?
     });
     Ok(tokens.flatten().collect())
 }

@@ -21,6 +21,7 @@ pub(crate) fn seconds(name: &str, value: &Bound<'_, PyAny>) -> PyResult<f64> {
         let time = parse_timeout(text).map(|it| it.as_secs_f64());
         return time.map_err(|why| invalid(format!("invalid {name} {}: {why}", quoted(text))));
     }
+
     value.extract().or_else(|error| {
         let seconds = value.call_method0("total_seconds").map_err(|_| error)?;
         seconds.extract()
@@ -32,6 +33,7 @@ pub(crate) fn bounded(name: &str, seconds: f64) -> PyResult<Option<Duration>> {
     if seconds > LONGEST.as_secs_f64() {
         return Ok(None);
     }
+
     let time = Duration::try_from_secs_f64(seconds);
     time.map(Some).map_err(|_| {
         invalid(format!(
@@ -65,7 +67,8 @@ pub(crate) fn lease(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
 /// Rounds the time up with a warning, because claims store whole seconds.
 fn round_up(py: Python<'_>, name: &str, time: Duration) -> PyResult<Duration> {
     if time.subsec_nanos() > 0 {
-        let (requested, used) = (time.as_secs_f64(), time.as_secs() + 1);
+        let requested = time.as_secs_f64();
+        let used = time.as_secs() + 1;
         let message = format!("{name}={requested} is rounded up to {used} s; pass whole seconds");
         warn(py, &message)?;
         return Ok(Duration::from_secs(used));

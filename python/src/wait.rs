@@ -64,17 +64,20 @@ where
     if let Poll::Ready(done) = poll_once(Pin::new(&mut future)) {
         return Ok(done);
     }
+
     // Greenlets no longer run during process exit.
     if !is_exiting()
         && let Some(gevent_waker) = gevent::gevent_waker(py)?
     {
         return gevent::wait(&gevent_waker, future);
     }
+
     let socket = is_main_thread(py)?.then(SocketWaker::new).transpose()?;
     let waker = match &socket {
         Some((_, socket)) => Waker::from(Arc::clone(socket)),
         None => Waker::from(Arc::new(Unpark(std::thread::current()))),
     };
+
     loop {
         let polled = py.detach(|| {
             let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
@@ -91,6 +94,7 @@ where
         if let Poll::Ready(done) = polled {
             return Ok(done);
         }
+
         py.check_signals()?;
         // Python delivers asynchronous exceptions only while a Python function is running.
         static RAISE_PENDING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();

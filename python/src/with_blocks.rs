@@ -145,12 +145,14 @@ pub(crate) fn release_any<T>(
         Ok(caller) => (caller, None),
         Err(interrupt) => (caller(owner.py())?, Some(interrupt)),
     };
+
     let address = owner.as_ptr().addr();
     let remove = |is_reserved| locked(&REGISTRY).remove_for(address, caller, is_reserved);
     let entry = remove(false).or_else(|| {
         let mut ids = enclosing(owner.py()).into_iter();
         ids.find_map(|id| remove_if(id, |entry| entry.owner.is(owner)))
     });
+
     let released = release(entry.or_else(|| remove(true)));
     interrupt.map_or(released, Err)
 }
