@@ -258,25 +258,91 @@ impl Context {
     /// Returns `true` if this shape cannot be granted until a limit changes. No other request waits
     /// behind such a shape.
     pub(crate) fn never_fits(&self, shape: &Shape) -> bool {
-        let cause = self.obstacle(shape, None);
-        matches!(
-            cause,
-            Some(
-                Cause::ExceedsLimit(_)
-                    | Cause::ExceedsShare(_)
-                    | Cause::TooManyNames(_)
-                    | Cause::NamesPaused(_)
-                    | Cause::NoDecay(_)
-                    | Cause::NotFound(_)
-            )
-        )
+        let Some(cause) = self.obstacle(shape, None) else {
+            return false;
+        };
+        match cause {
+            Cause::NotFound(_)
+            | Cause::ExceedsLimit(_)
+            | Cause::ExceedsShare(_)
+            | Cause::NoDecay(_)
+            | Cause::NamesPaused(_)
+            | Cause::TooManyNames(_) => true,
+            Cause::Unsettled
+            | Cause::NoRoom(_)
+            | Cause::Reserved(_)
+            | Cause::Paused(_)
+            | Cause::BackingOff(_)
+            | Cause::UnnamedHolders(_)
+            | Cause::NamesMissing(_)
+            | Cause::NamespaceFull(_)
+            | Cause::Forbidden(_)
+            | Cause::PodsOnly(_)
+            | Cause::NamedForPods(_)
+            | Cause::StartupForPods(_)
+            | Cause::Deleting(_)
+            | Cause::NotCounted(_)
+            | Cause::Quarantined(_)
+            | Cause::LeasesFull(_)
+            | Cause::WorkerUnknown(..)
+            | Cause::TooManyWorkers(_)
+            | Cause::ChildPending(_)
+            | Cause::ChildRefused(..)
+            | Cause::NameTaken(_)
+            | Cause::TooManyRequests
+            | Cause::ForeignGate
+            | Cause::BadAnnotation(_)
+            | Cause::RequestDeleting
+            | Cause::RevealRefused(_)
+            | Cause::TimedOut
+            | Cause::Superseded
+            | Cause::Endless => false,
+        }
     }
 
     /// Returns `true` if requests of this shape have a queue position, because they need no action
     /// from a user. A paused limit retains its positions: they are the order after it resumes.
     pub(crate) fn has_position(&self, shape: &Shape) -> bool {
-        let cause = self.obstacle(shape, None);
-        !cause.is_some_and(|it| it.needs_attention() || matches!(it, Cause::NamesPaused(_)))
+        let Some(cause) = self.obstacle(shape, None) else {
+            return true;
+        };
+        match cause {
+            Cause::NotFound(_)
+            | Cause::ExceedsLimit(_)
+            | Cause::ExceedsShare(_)
+            | Cause::NoDecay(_)
+            | Cause::NamesPaused(_)
+            | Cause::NamesMissing(_)
+            | Cause::TooManyNames(_)
+            | Cause::Forbidden(_)
+            | Cause::PodsOnly(_)
+            | Cause::NamedForPods(_)
+            | Cause::StartupForPods(_)
+            | Cause::Quarantined(_)
+            | Cause::LeasesFull(_)
+            | Cause::WorkerUnknown(..)
+            | Cause::TooManyWorkers(_)
+            | Cause::ChildRefused(..)
+            | Cause::NameTaken(_)
+            | Cause::TooManyRequests
+            | Cause::BadAnnotation(_)
+            | Cause::RevealRefused(_)
+            | Cause::Endless => false,
+            Cause::Unsettled
+            | Cause::NoRoom(_)
+            | Cause::Reserved(_)
+            | Cause::Paused(_)
+            | Cause::BackingOff(_)
+            | Cause::UnnamedHolders(_)
+            | Cause::NamespaceFull(_)
+            | Cause::Deleting(_)
+            | Cause::NotCounted(_)
+            | Cause::ChildPending(_)
+            | Cause::ForeignGate
+            | Cause::RequestDeleting
+            | Cause::TimedOut
+            | Cause::Superseded => true,
+        }
     }
 
     /// Returns the holders that a message about `cause` names to a request in `namespace`.
