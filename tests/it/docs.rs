@@ -24,27 +24,73 @@ pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns the names of all functions in the library, the tests and the test control plane.
-fn functions() -> BTreeSet<String> {
-    let mut sources = Vec::new();
-    for folder in ["src", "crates", "tests"] {
-        files(&repository().join(folder), "rs", &mut sources);
+/// The prefixes of the module paths in `tests/failures.md`, and the directories in which the rest of a path starts.
+const MODULE_ROOTS: [(&str, &str); 8] = [
+    ("", "tests/it"),
+    ("", "src"),
+    ("", "crates/core/src"),
+    ("", "crates/core/tests/histories"),
+    ("", "tests/chaos/tests"),
+    ("", "tests/workloads/tests"),
+    ("api::", "crates/api/src"),
+    ("client::", "crates/client/src"),
+];
+
+/// Returns the files that may contain the tests of a cited module. Some of them do not exist.
+fn module_files(module: &str) -> Vec<PathBuf> {
+    if module.ends_with(".rs") {
+        return vec![repository().join(module)];
     }
-    let mut names = BTreeSet::new();
-    for source in sources {
-        let text = std::fs::read_to_string(source).unwrap();
-        for line in text.lines() {
-            if let Some((_, rest)) = line.split_once("fn ") {
-                names.insert(rest.split(['(', '<']).next().unwrap_or_default().to_owned());
-            }
+
+    let mut found = Vec::new();
+    if module == "sdk::shared" {
+        // A macro generates this module's tests from the functions in that directory.
+        files(&repository().join("tests/sdk_shared"), "rs", &mut found);
+    }
+    for (prefix, root) in MODULE_ROOTS {
+        let Some(rest) = module.strip_prefix(prefix) else {
+            continue;
+        };
+        let path = rest.replace("::", "/");
+        let file = |stem: &str, suffix: &str| repository().join(format!("{root}/{stem}{suffix}"));
+        found.extend([".rs", "/mod.rs"].map(|suffix| file(&path, suffix)));
+        // Unit tests may be inline, or attached with `#[path]`.
+        if let Some(parent) = path.strip_suffix("/tests") {
+            found.extend([".rs", "/mod.rs", "_tests.rs"].map(|suffix| file(parent, suffix)));
         }
     }
-    names
+    found
+}
+
+/// Returns whether the module in a path such as `faults::crash::name` defines that function.
+fn test_exists(path: &str) -> bool {
+    let (module, test) = path.rsplit_once("::").unwrap();
+    module_files(module).iter().any(|file| defines(file, test))
+}
+
+fn defines(file: &Path, function: &str) -> bool {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    text.contains(&format!("fn {function}("))
+}
+
+#[test]
+fn test_cited_in_another_module_is_detected() {
+    let test = "termination_is_classified_by_the_truth_table";
+    assert!(test_exists(&format!("request::termination::tests::{test}")));
+    for module in [
+        "request::presence::tests",
+        "request::tests",
+        "scenarios::termination",
+        "client::request::termination::tests",
+        "sdk::shared",
+        "tests/embedded.rs",
+    ] {
+        assert!(!test_exists(&format!("{module}::{test}")), "{module}");
+    }
 }
 
 #[test]
 fn tests_cited_in_failures_md_exist() {
-    let functions = functions();
     let text = read_repository_file("tests/failures.md");
     let named: Vec<&str> = text
         .split('`')
@@ -56,11 +102,11 @@ fn tests_cited_in_failures_md_exist() {
     assert!(named.len() > 40, "only {} tests are cited", named.len());
     let missing: Vec<&str> = named
         .into_iter()
-        .filter(|path| !functions.contains(path.rsplit("::").next().unwrap_or_default()))
+        .filter(|path| !test_exists(path))
         .collect();
     assert!(
         missing.is_empty(),
-        "tests/failures.md names tests that do not exist: {missing:#?}"
+        "tests/failures.md names tests that are not in the cited module: {missing:#?}"
     );
 }
 
@@ -75,13 +121,9 @@ fn tests_by_file(text: &str) -> Vec<(&str, &str)> {
 
 /// Returns the cited tests that do not exist in the cited file.
 fn unknown_tests(text: &str, root: &Path) -> Vec<String> {
-    let is_there = |file: &str, test: &str| {
-        let text = std::fs::read_to_string(root.join(format!("{file}.rs"))).unwrap_or_default();
-        text.contains(&format!("fn {test}("))
-    };
     tests_by_file(text)
         .into_iter()
-        .filter(|(file, test)| !is_there(file, test))
+        .filter(|(file, test)| !defines(&root.join(format!("{file}.rs")), test))
         .map(|(file, test)| format!("{file}.rs::{test}"))
         .collect()
 }
