@@ -151,7 +151,7 @@ async fn measure(
     let upstream = sluice::client::configuration_of(Some(&kubeconfig), None)
         .await?
         .try_into()?;
-    let proxy = Proxy::start(upstream, counts.into(), stage.directory()).await?;
+    let proxy = Proxy::start(upstream, counts.into(), &stage.plane).await?;
     let leader = start_replica(stage, &proxy, &format!("leader-{finished}-{waiting}")).await?;
     let started = Instant::now();
     // The first streaming list started the watch.

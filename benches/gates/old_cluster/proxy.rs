@@ -4,20 +4,19 @@
 //! lists, so they cannot be read or granted.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _};
-use http::{Request, Response, header};
+use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::{Bytes, Frame, Incoming};
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
+use hyper::body::{Bytes, Frame};
 use kube::client::Body;
-use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use serde_json::Value;
+use sluice_testenv::{ControlPlane, http_proxy};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use crate::{Error, Result};
@@ -91,19 +90,9 @@ impl Proxy {
     pub(super) async fn start(
         upstream: kube::Client,
         counts: BTreeMap<&'static str, usize>,
-        directory: &Path,
+        plane: &ControlPlane,
     ) -> Result<Arc<Self>> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let address = listener.local_addr()?;
-        let kubeconfig = directory.join(format!("proxy-{}.json", address.port()));
-        let config = json!({
-            "current-context": "proxy",
-            "contexts": [{"name": "proxy", "context": {"cluster": "proxy", "user": "proxy"}}],
-            "clusters": [{"name": "proxy", "cluster": {"server": format!("http://{address}")}}],
-            "users": [{"name": "proxy", "user": {}}],
-        });
-        std::fs::write(&kubeconfig, config.to_string())?;
-
+        let (listener, kubeconfig) = http_proxy::bind(plane).await?;
         let proxy = Arc::new(Self {
             upstream,
             counts: Mutex::new(counts),
@@ -111,7 +100,11 @@ impl Proxy {
             expiry: watch::Sender::new(()),
             kubeconfig,
         });
-        tokio::spawn(Arc::clone(&proxy).serve(listener));
+
+        let shared = Arc::clone(&proxy);
+        tokio::spawn(http_proxy::accept(listener, move |client, _| {
+            Arc::clone(&shared).on_connection(client);
+        }));
         Ok(proxy)
     }
 
@@ -133,20 +126,16 @@ impl Proxy {
         self.expiry.send_replace(());
     }
 
-    async fn serve(self: Arc<Self>, listener: TcpListener) -> Result<()> {
-        loop {
-            let (socket, _) = listener.accept().await?;
-            socket.set_nodelay(true)?;
-            let proxy = Arc::clone(&self);
-            let service =
-                hyper::service::service_fn(move |request| Arc::clone(&proxy).respond(request));
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
-        }
+    fn on_connection(self: Arc<Self>, client: TcpStream) {
+        // This fails only if the client has already disconnected.
+        let _ = client.set_nodelay(true);
+        let respond = move |request| Arc::clone(&self).respond(request);
+        tokio::spawn(http_proxy::serve(client, respond));
     }
 
     async fn respond(
         self: Arc<Self>,
-        request: Request<Incoming>,
+        request: Request<Bytes>,
     ) -> Result<Response<StreamBody<BoxStream<'static, Result<Frame<Bytes>>>>>> {
         let (mut head, body) = request.into_parts();
         let uri = head.uri.clone();
@@ -173,11 +162,8 @@ impl Proxy {
                 .filter(|it| !it.starts_with("limit=") && !it.starts_with("continue="));
             head.uri = format!("{}?{}", uri.path(), Vec::from_iter(unpaged).join("&")).parse()?;
         }
-        head.headers.remove(header::ACCEPT_ENCODING);
-        let body = Body::from(body.collect().await?.to_bytes());
-        let response = self.upstream.send(Request::from_parts(head, body)).await?;
-        let (mut head, body) = response.into_parts();
-        head.headers.remove(header::CONTENT_LENGTH);
+        let response = http_proxy::forward(&self.upstream, Request::from_parts(head, body)).await?;
+        let (head, body) = response.into_parts();
 
         let chunks = if !lists_pods || !head.status.is_success() {
             body.into_data_stream().map_err(Error::from).boxed()

@@ -11,16 +11,11 @@ use std::time::Duration;
 
 use http::header::DATE;
 use http::{HeaderMap, Method, Request, Response};
-use http_body_util::{BodyExt as _, Either, Full};
+use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use jiff::SignedDuration;
 use jiff::fmt::rfc2822::{DateTimeParser, DateTimePrinter};
-use serde_json::json;
-use sluice_testenv::http_client;
-use tokio::net::TcpStream;
+use sluice_testenv::{http_client, http_proxy};
 
 use crate::support::tools::Process;
 use crate::support::{Listener, ProxyResponse, TestNamespace};
@@ -74,20 +69,16 @@ impl HttpProxy {
 
         let faults = Arc::<Mutex<Faults>>::default();
         let shared = Arc::clone(&faults);
-        let listener =
-            Listener::start(move |client| serve(client, upstream, Arc::clone(&shared))).unwrap();
-        let address = listener.address();
-        let config = json!({
-            "current-context": "proxy",
-            "contexts": [{"name": "proxy", "context": {"cluster": "proxy", "user": "proxy"}}],
-            "clusters": [{"name": "proxy", "cluster": {"server": format!("http://{address}")}}],
-            "users": [{"name": "proxy", "user": {}}],
-        });
-        let kubeconfig = namespace
-            .plane()
-            .directory()
-            .join(format!("http-{}", address.port()));
-        std::fs::write(&kubeconfig, config.to_string()).unwrap();
+        let listener = Listener::start(move |client| {
+            let faults = Arc::clone(&shared);
+            http_proxy::serve(client, move |request| {
+                respond(request, upstream, Arc::clone(&faults))
+            })
+        })
+        .unwrap();
+
+        let url = format!("http://{}", listener.address());
+        let kubeconfig = namespace.plane().kubeconfig_through(&url).unwrap();
         Self {
             faults,
             kubeconfig,
@@ -108,24 +99,17 @@ impl HttpProxy {
     }
 }
 
-async fn serve(client: TcpStream, upstream: SocketAddr, faults: Arc<Mutex<Faults>>) {
-    let service = service_fn(|request: Request<Incoming>| {
-        let faults = Arc::clone(&faults);
-        async move {
-            let (head, body) = request.into_parts();
-            let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-            if head.method != Method::GET {
-                let delay = faults.lock().unwrap().write_delay;
-                tokio::time::sleep(delay).await;
-            }
-            // hyper cancels this future if the client disconnects, but a request that was sent must still reach the server.
-            tokio::spawn(forward(Request::from_parts(head, body), upstream, faults)).await?
-        }
-    });
-    // Errors are expected: responses are dropped on purpose, and clients are killed.
-    let _ = http1::Builder::new()
-        .serve_connection(TokioIo::new(client), service)
-        .await;
+async fn respond(
+    request: Request<Bytes>,
+    upstream: SocketAddr,
+    faults: Arc<Mutex<Faults>>,
+) -> io::Result<Response<Either<Incoming, Full<Bytes>>>> {
+    if request.method() != Method::GET {
+        let delay = faults.lock().unwrap().write_delay;
+        tokio::time::sleep(delay).await;
+    }
+    // hyper cancels this future if the client disconnects, but a request that was sent must still reach the server.
+    tokio::spawn(forward(request, upstream, faults)).await?
 }
 
 /// Forwards one request. On an error, hyper closes the client's connection without a response.

@@ -62,6 +62,7 @@
 pub mod assets;
 pub mod history;
 pub mod http_client;
+pub mod http_proxy;
 pub mod kubelet;
 
 mod component;

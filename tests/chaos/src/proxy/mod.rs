@@ -13,6 +13,7 @@ mod unary;
 mod upstream;
 mod watch;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -20,11 +21,9 @@ use fastrand::Rng;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Bytes, Incoming};
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
-use sluice_testenv::{ControlPlane, Error, Result};
-use tokio::net::{TcpListener, TcpStream};
+use hyper::body::Bytes;
+use sluice_testenv::{ControlPlane, Result, http_proxy};
+use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
 pub(crate) use self::state::LinkState;
@@ -65,13 +64,14 @@ impl Proxy {
         fault_log: FaultLog,
         rng: Rng,
     ) -> Result<Self> {
-        let bind = || Error::io("listen for a proxy");
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.map_err(bind())?;
-        let address = listener.local_addr().map_err(bind())?;
+        let (listener, kubeconfig) = http_proxy::bind(plane).await?;
         let upstream = Upstream::new(plane, name)?;
         let state = Arc::new(State::new(name.to_owned(), upstream, fault_log, rng));
-        let kubeconfig = plane.kubeconfig_through(&format!("http://{address}"))?;
-        let task = tokio::spawn(accept(listener, Arc::clone(&state)));
+
+        let shared = Arc::clone(&state);
+        let task = tokio::spawn(http_proxy::accept(listener, move |stream, from| {
+            on_connection(&shared, stream, from);
+        }));
         Ok(Self {
             state,
             kubeconfig,
@@ -115,41 +115,32 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, state: Arc<State>) {
-    loop {
-        let Ok((stream, from)) = listener.accept().await else {
-            // The process is temporarily out of file descriptors. The client retries.
-            tokio::task::yield_now().await;
-            continue;
-        };
-        if *state.link.borrow() == LinkState::Cut {
-            state.record(FaultKind::CutOff, &format!("connection from {from}"));
-            continue;
-        }
-        tokio::spawn(serve(stream, Arc::clone(&state)));
+fn on_connection(state: &Arc<State>, stream: TcpStream, from: SocketAddr) {
+    if *state.link.borrow() == LinkState::Cut {
+        state.record(FaultKind::CutOff, &format!("connection from {from}"));
+        return;
     }
+    tokio::spawn(serve(stream, Arc::clone(state)));
 }
 
 async fn serve(stream: TcpStream, state: Arc<State>) {
     let mut generation = state.generation.subscribe();
-    let service = service_fn(|request| handle(Arc::clone(&state), request));
-    let server = hyper::server::conn::http1::Builder::new();
+    let respond = move |request| handle(Arc::clone(&state), request);
     tokio::select! {
         biased;
         _ = generation.changed() => {}
-        // The client observes how the connection closes.
-        _ = server.serve_connection(TokioIo::new(stream), service) => {}
+        () = http_proxy::serve(stream, respond) => {}
     }
 }
 
-async fn handle(state: Arc<State>, request: Request<Incoming>) -> Result<Response<Body>, Cut> {
+async fn handle(state: Arc<State>, request: Request<Bytes>) -> Result<Response<Body>, Cut> {
     let (head, body) = request.into_parts();
     let target = head.uri.path_and_query().map_or("/", |it| it.as_str());
     let sent = BufferedRequest {
         target: target.to_owned(),
         method: head.method,
         headers: head.headers,
-        body: body.collect().await.map_err(|_| Cut)?.to_bytes(),
+        body,
     };
     state.fault_log.request();
     check_link(&state, &sent).await?;

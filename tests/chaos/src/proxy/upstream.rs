@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use http::header::{ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Request, Response};
 use hyper::body::Bytes;
 use kube::Client;
-use sluice_testenv::{ControlPlane, Error, Result};
+use sluice_testenv::{ControlPlane, Error, Result, http_proxy};
 
 use super::Cut;
 
@@ -67,26 +66,11 @@ impl Upstream {
         &self,
         sent: &BufferedRequest,
     ) -> Result<Response<kube::client::Body>, Cut> {
-        let mut headers = sent.headers.clone();
-        // Disable compression, because the proxy must split the stream into events. The connection sets the other headers.
-        for name in [
-            HOST,
-            CONNECTION,
-            CONTENT_LENGTH,
-            TRANSFER_ENCODING,
-            ACCEPT_ENCODING,
-        ] {
-            headers.remove(name);
-        }
-        let mut request = Request::new(sent.body.clone().into());
+        let mut request = Request::new(sent.body.clone());
         *request.method_mut() = sent.method.clone();
         *request.uri_mut() = sent.target.parse().map_err(|_| Cut)?;
-        *request.headers_mut() = headers;
-        let mut response = self.0.send(request).await.map_err(|_| Cut)?;
-        for name in [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING] {
-            response.headers_mut().remove(name);
-        }
-        Ok(response)
+        *request.headers_mut() = sent.headers.clone();
+        http_proxy::forward(&self.0, request).await.map_err(|_| Cut)
     }
 
     /// Sends a request and waits for the complete response.
