@@ -8,9 +8,9 @@
 use std::sync::Arc;
 
 use super::data::{
-    Attempt, ChildOutcome, ChildWrite, ClaimAction, ClaimPhase, FamilyRef, Gates, Granted, Guard,
-    LimitKey, LimitObject, LimitSpec, Name, OpenGate, Owner, Parsed, PodPhase, RequestAction,
-    RequestText, RequestView, RevokeReason, StatusWrite, Uid, Version, WriteOutcome,
+    Attempt, ChildOutcome, ChildWrite, ClaimAction, ClaimPhase, ClaimView, FamilyRef, Gates,
+    Granted, Guard, LimitKey, LimitObject, LimitSpec, Name, OpenGate, Owner, Parsed, PodPhase,
+    RequestAction, RequestText, RequestView, RevokeReason, StatusWrite, Uid, Version, WriteOutcome,
 };
 
 /// Returns a newly created limit or lock.
@@ -41,6 +41,7 @@ pub fn write_status(
     let Some(object) = object else {
         return WriteOutcome::NotFound;
     };
+
     let is_current = match write.guard {
         Guard::Version(version) => object.version == version,
         Guard::Tested { generation, batch } => {
@@ -51,6 +52,7 @@ pub fn write_status(
     if object.uid != write.uid || !is_current {
         return WriteOutcome::Conflict;
     }
+
     object.version = version;
     object.status = Parsed::Read(write.status);
     WriteOutcome::Applied(Box::new(object.clone()))
@@ -72,6 +74,7 @@ pub fn write_child(
         manual_units: family.manual_units,
         is_overridden: Some(family.is_overridden),
     };
+
     match (write, object) {
         (ChildWrite::Create { .. }, Some(_)) => rejected("the object already exists"),
         (
@@ -111,12 +114,14 @@ pub fn write_child(
         }
         (
             ChildWrite::Delete {
-                uid, version: read, ..
+                uid,
+                version: expected,
+                ..
             },
             object,
         ) if object
             .as_ref()
-            .is_some_and(|it| it.uid == uid && it.version == read) =>
+            .is_some_and(|it| it.uid == uid && it.version == expected) =>
         {
             *object = None;
             ChildOutcome::Deleted
@@ -156,6 +161,7 @@ fn open_gate(view: &mut RequestView, opening: OpenGate) -> bool {
     if view.text != opening.text || !opening.labels.iter().all(same) || view.gates != alone {
         return false;
     }
+
     view.gates.ours = None;
     if let Some(job) = &mut view.job {
         job.suspended = false;
@@ -186,6 +192,7 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
     };
     let attempt = view.attempt;
     let is_pending = |from: Attempt| claim.phase == ClaimPhase::Pending && attempt == Some(from);
+
     match action {
         ClaimAction::Grant {
             attempt,
@@ -220,17 +227,7 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
             claim.phase = phase;
             view.attempt = Some(Attempt::TimedOut);
         }
-        ClaimAction::Recall { allowed } => {
-            let reuse = claim.reuse.as_mut();
-            let Some(reuse) = reuse.filter(|_| claim.phase == ClaimPhase::Granted) else {
-                return false;
-            };
-            if allowed > reuse.allowed {
-                return false;
-            }
-            reuse.allowed = allowed;
-            return true;
-        }
+        ClaimAction::Recall { allowed } => return recall(claim, allowed),
         ClaimAction::Revoke { seq, reason, .. }
             if claim.phase == ClaimPhase::Granted && claim.seq == seq =>
         {
@@ -250,7 +247,20 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
         | ClaimAction::Revoke { .. }
         | ClaimAction::Finish { .. } => return false,
     }
+
     view.gates.ours = None;
     view.deleting = false;
+    true
+}
+
+fn recall(claim: &mut ClaimView, allowed: u32) -> bool {
+    let Some(reuse) = &mut claim.reuse else {
+        return false;
+    };
+    if claim.phase != ClaimPhase::Granted || allowed > reuse.allowed {
+        return false;
+    }
+
+    reuse.allowed = allowed;
     true
 }

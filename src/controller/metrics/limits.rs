@@ -62,8 +62,9 @@ impl GaugeSnapshot {
             .map(|(key, wait)| (key.clone(), ledger.missing_slots(key, wait)))
             .collect();
         // Each lock on demand has a new name, so only a paused or disabled one gets series.
-        let modes = ledger.modes().filter(|it| {
-            it.mode != Mode::Active || matches!(ledger.limit_group(&it.key), LimitGroup::Limit(_))
+        let modes = ledger.modes().filter(|limit| {
+            limit.mode != Mode::Active
+                || matches!(ledger.limit_group(&limit.key), LimitGroup::Limit(_))
         });
 
         let held = ledger.held_by_namespace().into_iter();
@@ -298,11 +299,11 @@ impl Scrape<'_, '_> {
 
     /// Encodes the mode of each limit, lock and family, and since when it has had that mode.
     fn modes(&mut self) -> fmt::Result {
-        let modes = self.snapshot.modes.iter().map(|it| {
-            let [kind, namespace, name] = limit_labels(&it.key);
+        let modes = self.snapshot.modes.iter().map(|limit| {
+            let [kind, namespace, name] = limit_labels(&limit.key);
             (
-                [kind, namespace, name, ("mode", it.mode.as_str())],
-                it.since,
+                [kind, namespace, name, ("mode", limit.mode.as_str())],
+                limit.since,
             )
         });
         self.series(

@@ -23,6 +23,7 @@ fn doubled(failures: u32, name: &str, max: Span) -> Span {
         .0
         .saturating_mul(1_u64.checked_shl(failures.min(20)).unwrap_or(u64::MAX));
     let base = doubled.min(max.0);
+
     let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });

@@ -110,10 +110,9 @@ impl LimitKey {
         let separator = SEGMENT_SEPARATOR.as_bytes();
         let mut pairs = name.as_bytes().windows(separator.len());
         let at = pairs.rposition(|pair| pair == separator)?;
-        let (parent, worker) = (
-            name.get(..at)?,
-            name.get(at.saturating_add(separator.len())..)?,
-        );
+
+        let parent = name.get(..at)?;
+        let worker = name.get(at.saturating_add(separator.len())..)?;
         let key = Self::new(self.kind, self.namespace.clone(), parent.into());
         Some((key, worker.into()))
     }
@@ -124,12 +123,14 @@ impl LimitKey {
         if self.kind == LimitKind::Lock {
             return None;
         }
+
         if is_number(&self.name) {
             let slots = &self.name;
             return Some(format!(
                 "a slot count requires a limit name: write NAME={slots}"
             ));
         }
+
         let (family, slots) = self.parent().filter(|(_, slots)| is_number(slots))?;
         let name = family.text();
         Some(format!("for {slots} slots of {name} write {name}={slots}"))

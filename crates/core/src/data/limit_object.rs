@@ -70,9 +70,11 @@ impl LimitObject {
     /// named limit, because a report does not say which names are in use.
     pub fn counted_outside(&self) -> Option<ExternalUsage> {
         let spec = self.spec.read()?;
-        let counts = self.key.kind == LimitKind::Limit && spec.family.is_none();
-        self.outside
-            .filter(|_| counts && spec.decay.is_none() && spec.names.is_none())
+        let counts = self.key.kind == LimitKind::Limit
+            && spec.family.is_none()
+            && spec.decay.is_none()
+            && spec.names.is_none();
+        if counts { self.outside } else { None }
     }
 
     /// Returns when a controller first observed the current mode, by the server's clock.

@@ -27,15 +27,18 @@ fn adds_prefix(written: &str, meant: &str) -> bool {
 
 fn differs_slightly(written: &str, meant: &str) -> bool {
     let same = |pair: &(u8, u8)| pair.0 == pair.1;
-    let (left, right) = (written.as_bytes(), meant.as_bytes());
+    let left = written.as_bytes();
+    let right = meant.as_bytes();
     let pairs = left.iter().copied().zip(right.iter().copied());
     let prefix_len = pairs.take_while(same).count();
+
     let left = left.get(prefix_len..).unwrap_or_default();
     let right = right.get(prefix_len..).unwrap_or_default();
     let pairs = left.iter().rev().copied().zip(right.iter().rev().copied());
     let suffix_len = pairs.take_while(same).count();
-    let middles = [left, right].map(|it| {
-        it.get(..it.len().saturating_sub(suffix_len))
+
+    let middles = [left, right].map(|rest| {
+        rest.get(..rest.len().saturating_sub(suffix_len))
             .unwrap_or_default()
     });
     let is_number = |middle: &[u8]| middle.iter().all(u8::is_ascii_digit);

@@ -28,7 +28,8 @@ impl NamedSlots {
     /// Creates the list, with no paused names. A repeated name is dropped, so that it can never be
     /// assigned twice.
     pub fn new(names: impl IntoIterator<Item = Name>) -> Self {
-        let (mut list, mut positions) = (Vec::new(), BTreeMap::new());
+        let mut list = Vec::new();
+        let mut positions = BTreeMap::new();
         for name in names {
             positions.entry(name.clone()).or_insert_with(|| {
                 let position = list.len();
@@ -36,6 +37,7 @@ impl NamedSlots {
                 position
             });
         }
+
         Self {
             list: list.into(),
             positions: Arc::new(positions),
@@ -99,6 +101,7 @@ impl NamedSlots {
             }
         }
         paused.retain(|name, _| self.positions.contains_key(name));
+
         Self {
             list: Arc::clone(&self.list),
             positions: Arc::clone(&self.positions),
@@ -163,6 +166,7 @@ impl LimitSpec {
                 holders.entry(name).or_default().push(lease.uid.clone());
             }
         }
+
         let names = self.names.as_deref();
         let slot = |name: &Name, holders: Vec<Uid>| NamedSlot {
             name: name.clone(),
@@ -170,6 +174,7 @@ impl LimitSpec {
             paused: names.and_then(|it| it.paused.get(name).cloned()),
             holders,
         };
+
         let listed = names.into_iter().flat_map(NamedSlots::list);
         let listed = listed.map(|name| slot(name, holders.remove(name).unwrap_or_default()));
         let mut slots: Vec<NamedSlot> = listed.collect();

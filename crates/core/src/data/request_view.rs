@@ -272,6 +272,7 @@ impl RequestView {
         static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Arc::default);
         static LABELS: LazyLock<Arc<Labels>> = LazyLock::new(Arc::default);
         static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(Arc::default);
+
         Self {
             uid,
             namespace,
@@ -312,9 +313,11 @@ impl RequestView {
     /// Discards the request's contents to save memory, and marks it invalid with `message`.
     pub(crate) fn discard_contents(&mut self, message: String) {
         self.ask = Ask::Bad(message.into());
-        (self.labels, self.worker_labels) = (Arc::default(), None);
+        self.labels = Arc::default();
+        self.worker_labels = None;
         if let Some(claim) = &mut self.claim {
-            (claim.description, claim.user) = (None, None);
+            claim.description = None;
+            claim.user = None;
         }
         self.text = Arc::new(RequestText {
             attempt: self.text.attempt.clone(),

@@ -49,6 +49,7 @@ impl Admits {
         if own == from {
             return true;
         }
+
         match self {
             Self::Same => false,
             Self::All => true,

@@ -75,6 +75,7 @@ impl Stall {
         if let Some(lost) = stalls.iter().flatten().find(|it| it.0 == Self::NodeLost) {
             return Some(*lost);
         }
+
         let stalls: Vec<(Self, Micros)> = stalls.into_iter().collect::<Option<_>>()?;
         let from = stalls.iter().map(|it| it.1).max()?;
         let stalls = stalls.iter().map(|it| it.0);
@@ -97,7 +98,9 @@ impl RequestView {
         if self.job.is_some_and(|job| job.suspended) && self.end() == End::Live {
             return Some((Stall::Suspended, Micros(0)));
         }
-        let (stall, from) = (self.progress.stall?, self.progress.stall_from);
+
+        let stall = self.progress.stall?;
+        let from = self.progress.stall_from;
         // `PodScheduled` is already false while a pod is gated.
         Some(if stall == Stall::Unschedulable {
             (stall, from.max(granted_at.after(PROGRESS_WITHIN)))

@@ -77,7 +77,7 @@ impl StatusDiff {
 /// Returns `true` if the conditions are equal, ignoring the one derived from the level.
 fn conditions_match(base: &LimitState, next: &LimitState) -> bool {
     let is_derived = |kind: &str| next.taken.is_some() && kind == SATURATED;
-    let [base, next] = [base, next].map(|it| it.conditions.iter());
-    let [base, next] = [base, next].map(|all| all.filter(|(kind, _)| !is_derived(kind)));
+    let base = base.conditions.iter().filter(|(kind, _)| !is_derived(kind));
+    let next = next.conditions.iter().filter(|(kind, _)| !is_derived(kind));
     base.eq(next)
 }

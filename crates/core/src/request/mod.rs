@@ -6,19 +6,26 @@
 //! | file | contents |
 //! |---|---|
 //! | `reconcile.rs` | the recovery table of docs/internals/design.md 5.1 |
+//! | `values.rs` | the actions and other values that a request returns |
 //! | `resolve.rs` | the amounts that a request takes from each limit |
+//! | `membership.rs` | the family membership of a holder |
+//! | `plan.rs` | the plan of a grant in progress, and whether it is still valid |
 //! | `grant.rs` | writing leases and opening the gate |
 //! | `abort.rs` | rolling back a grant |
+//! | `patch_retry.rs` | retries of the patches that open a gate or raise an attempt |
 //! | `timeout.rs` | wait timeouts |
 //! | `wait_report.rs` | what events have reported about the wait |
 //! | `only_latest.rs` | superseded requests |
 //! | `observe.rs` | watch events, live reads and patch responses |
+//! | `live_read.rs` | the pacing of live reads |
 //! | `presence.rs` | whether the object still exists |
 //! | `termination.rs` | whether the holder has terminated |
 //! | `terminating.rs` | pods that stay terminating |
 //! | `startup.rs` | pods that release their slots once they are Ready |
 //! | `release.rs` | freeing the slots of a terminated holder |
+//! | `linger.rs` | what happens to a lease whose holder vanishes |
 //! | `adopt.rs` | counting running holders that have no lease |
+//! | `uncounted.rs` | which limits will adopt such a holder |
 //! | `claim.rs` | admission and deletion of claims |
 //! | `claim_expiry.rs` | lease expiry and revocation of claims |
 //! | `hold.rs` | claims that end at a given time |
@@ -30,6 +37,7 @@
 //! | `job.rs` | whole Jobs |
 //! | `stuck.rs` | holders that make no progress |
 //! | `footprint.rs` | the memory that a request needs |
+//! | `audit.rs` | invariant checks |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
