@@ -11,7 +11,7 @@ use super::ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, Name, Token, Uid, Units, Version, sum,
 };
 use super::limit_key::{LimitKey, LimitKind};
-use super::named_slots::{LeaseSlotNames, NamedSlots};
+use super::named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};
 use super::selector::Admits;
 use super::time::{Micros, Span};
 
@@ -264,6 +264,64 @@ impl LimitSpec {
     /// would count them again after a failed probe.
     pub fn adopts(&self, kind: HolderKind) -> bool {
         self.startup_timeout.is_none() || kind != HolderKind::Pod
+    }
+
+    /// Returns the spec of a worker's limit: this family's spec with the worker's slots and paused
+    /// names, and without the family section.
+    #[must_use]
+    pub fn for_worker(&self, worker: &Name) -> Self {
+        let overrides = self.family.as_ref().map(|family| &family.overrides);
+        let slots = overrides.and_then(|overrides| overrides.get(worker));
+        let names = self.names.as_ref().map(|names| names.for_worker(worker));
+        Self {
+            capacity: slots.map_or(self.capacity, |slots| Units::from(*slots)),
+            family: None,
+            names: names.map(Arc::new),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the number of names that are listed but not in service. For a family, these are the
+    /// names that no override puts in service either.
+    pub fn unused_names(&self) -> Units {
+        let overrides = self.family.iter().flat_map(|it| it.overrides.values());
+        let overrides = overrides.map(|slots| Units::from(*slots));
+        let used = overrides.fold(self.capacity, Units::max);
+        let listed = self.names.as_ref().map_or(0, |names| names.count());
+        listed.saturating_sub(used)
+    }
+
+    /// Iterates over the paused names that are in service, with their reasons.
+    pub fn paused_names(&self) -> impl Iterator<Item = (&Name, &Arc<str>)> {
+        self.names.iter().flat_map(|names| {
+            let paused = names.paused().iter();
+            paused.filter(|(name, _)| names.is_in_service(name, self.capacity))
+        })
+    }
+
+    /// Returns the state of every listed name in list order, followed by the names that were
+    /// removed from the list but are still held. The result is empty for an unnamed limit.
+    pub fn named_slots(&self, status: &LimitState) -> Vec<NamedSlot> {
+        let mut holders: BTreeMap<&Name, Vec<Uid>> = BTreeMap::new();
+        for lease in status.entries() {
+            for name in lease.names() {
+                holders.entry(name).or_default().push(lease.uid.clone());
+            }
+        }
+
+        let names = self.names.as_deref();
+        let slot = |name: &Name, holders: Vec<Uid>| NamedSlot {
+            name: name.clone(),
+            in_service: names.is_some_and(|it| it.is_in_service(name, self.capacity)),
+            paused: names.and_then(|it| it.paused().get(name).cloned()),
+            holders,
+        };
+
+        let listed = names.into_iter().flat_map(NamedSlots::list);
+        let listed = listed.map(|name| slot(name, holders.remove(name).unwrap_or_default()));
+        let mut slots: Vec<NamedSlot> = listed.collect();
+        slots.extend(holders.into_iter().map(|(name, uids)| slot(name, uids)));
+        slots
     }
 }
 

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ids::{Name, Uid, Units};
-use super::limit_object::{LimitSpec, LimitState};
 
 /// The names of the slots in one lease, in the order of the limit's list at grant time.
 pub type LeaseSlotNames = Arc<[Name]>;
@@ -87,7 +86,7 @@ impl NamedSlots {
 
     /// Returns the names of a family's worker. A pause for that worker alone takes precedence over
     /// a pause for all workers.
-    fn for_worker(&self, worker: &Name) -> Self {
+    pub(super) fn for_worker(&self, worker: &Name) -> Self {
         let mut paused = BTreeMap::new();
         for (key, reason) in &self.paused {
             match key.as_str().rsplit_once(WORKER_SEPARATOR) {
@@ -121,64 +120,4 @@ pub struct NamedSlot {
     pub paused: Option<Arc<str>>,
     /// The holders of the name. There are several only after a conflicting adoption.
     pub holders: Vec<Uid>,
-}
-
-impl LimitSpec {
-    /// Returns the spec of a worker's limit: this family's spec with the worker's slots and paused
-    /// names, and without the family section.
-    #[must_use]
-    pub fn for_worker(&self, worker: &Name) -> Self {
-        let overrides = self.family.as_ref().map(|family| &family.overrides);
-        let slots = overrides.and_then(|overrides| overrides.get(worker));
-        let names = self.names.as_ref().map(|names| names.for_worker(worker));
-        Self {
-            capacity: slots.map_or(self.capacity, |slots| Units::from(*slots)),
-            family: None,
-            names: names.map(Arc::new),
-            ..self.clone()
-        }
-    }
-
-    /// Returns the number of names that are listed but not in service. For a family, these are the
-    /// names that no override puts in service either.
-    pub fn unused_names(&self) -> Units {
-        let overrides = self.family.iter().flat_map(|it| it.overrides.values());
-        let overrides = overrides.map(|slots| Units::from(*slots));
-        let used = overrides.fold(self.capacity, Units::max);
-        let listed = self.names.as_ref().map_or(0, |names| names.count());
-        listed.saturating_sub(used)
-    }
-
-    /// Iterates over the paused names that are in service, with their reasons.
-    pub fn paused_names(&self) -> impl Iterator<Item = (&Name, &Arc<str>)> {
-        self.names.iter().flat_map(|names| {
-            let paused = names.paused.iter();
-            paused.filter(|(name, _)| names.is_in_service(name, self.capacity))
-        })
-    }
-
-    /// Returns the state of every listed name in list order, followed by the names that were
-    /// removed from the list but are still held. The result is empty for an unnamed limit.
-    pub fn named_slots(&self, status: &LimitState) -> Vec<NamedSlot> {
-        let mut holders: BTreeMap<&Name, Vec<Uid>> = BTreeMap::new();
-        for lease in status.entries() {
-            for name in lease.names() {
-                holders.entry(name).or_default().push(lease.uid.clone());
-            }
-        }
-
-        let names = self.names.as_deref();
-        let slot = |name: &Name, holders: Vec<Uid>| NamedSlot {
-            name: name.clone(),
-            in_service: names.is_some_and(|it| it.is_in_service(name, self.capacity)),
-            paused: names.and_then(|it| it.paused.get(name).cloned()),
-            holders,
-        };
-
-        let listed = names.into_iter().flat_map(NamedSlots::list);
-        let listed = listed.map(|name| slot(name, holders.remove(name).unwrap_or_default()));
-        let mut slots: Vec<NamedSlot> = listed.collect();
-        slots.extend(holders.into_iter().map(|(name, uids)| slot(name, uids)));
-        slots
-    }
 }

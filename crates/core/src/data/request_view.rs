@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use super::bounds::REQUEST_NAMES_MAX;
+use super::bounds::{PROGRESS_WITHIN, REQUEST_NAMES_MAX};
 use super::claim_view::{ClaimPhase, ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
@@ -349,6 +349,51 @@ impl RequestView {
             (None, Some(_)) => HolderKind::Job,
             (None, None) => HolderKind::Pod,
         }
+    }
+
+    /// Returns why this holder makes no progress, according to this version alone.
+    pub fn stall(&self, now: Micros) -> Option<Stall> {
+        let (stall, from) = self.stall_after_grant(Micros(0))?;
+        (from <= now).then_some(stall)
+    }
+
+    /// Returns the state of a holder that was granted at this time, and the time from which it counts as a stall.
+    pub fn stall_after_grant(&self, granted_at: Micros) -> Option<(Stall, Micros)> {
+        if !self.is_gate_open() {
+            return None;
+        }
+        if self.job.is_some_and(|job| job.suspended) && self.end() == End::Live {
+            return Some((Stall::Suspended, Micros(0)));
+        }
+
+        let stall = self.progress.stall?;
+        let from = self.progress.stall_from;
+        // `PodScheduled` is already false while a pod is gated.
+        Some(if stall == Stall::Unschedulable {
+            (stall, from.max(granted_at.after(PROGRESS_WITHIN)))
+        } else {
+            (stall, from)
+        })
+    }
+}
+
+impl Stall {
+    /// Returns the stall of a whole Job with these pods, and the time from which it applies.
+    ///
+    /// A Job makes progress as long as any of its live pods does, but it cannot finish while one is on
+    /// a lost node.
+    pub fn of_pods<'a>(pods: impl Iterator<Item = &'a RequestView>) -> Option<(Self, Micros)> {
+        let live = pods.filter(|pod| pod.end() == End::Live);
+        let stalls = live.map(|pod| Some((pod.progress.stall?, pod.progress.stall_from)));
+        let stalls: Vec<Option<(Self, Micros)>> = stalls.collect();
+        if let Some(lost) = stalls.iter().flatten().find(|it| it.0 == Self::NodeLost) {
+            return Some(*lost);
+        }
+
+        let stalls: Vec<(Self, Micros)> = stalls.into_iter().collect::<Option<_>>()?;
+        let from = stalls.iter().map(|it| it.1).max()?;
+        let stalls = stalls.iter().map(|it| it.0);
+        Some((stalls.min_by_key(|it| (!it.is_unreachable(), *it))?, from))
     }
 }
 

@@ -1,11 +1,7 @@
 //! The causes for which a holder retains its slots without doing its work.
 //!
-//! Events, metrics and the CLI all classify holders through [`RequestView::stall`], and take the
+//! Events, metrics and the CLI all classify holders through `RequestView::stall`, and take the
 //! wording from `messages/stall.rs`. No decision about slots depends on a stall.
-
-use super::bounds::PROGRESS_WITHIN;
-use super::request_view::{End, RequestView};
-use super::time::Micros;
 
 /// The reason that a holder makes no progress.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -62,50 +58,5 @@ impl Stall {
             self,
             Self::NodeLost | Self::NotTerminating | Self::Unconfirmed
         )
-    }
-
-    /// Returns the stall of a whole Job with these pods, and the time from which it applies.
-    ///
-    /// A Job makes progress as long as any of its live pods does, but it cannot finish while one is on
-    /// a lost node.
-    pub fn of_pods<'a>(pods: impl Iterator<Item = &'a RequestView>) -> Option<(Self, Micros)> {
-        let live = pods.filter(|pod| pod.end() == End::Live);
-        let stalls = live.map(|pod| Some((pod.progress.stall?, pod.progress.stall_from)));
-        let stalls: Vec<Option<(Self, Micros)>> = stalls.collect();
-        if let Some(lost) = stalls.iter().flatten().find(|it| it.0 == Self::NodeLost) {
-            return Some(*lost);
-        }
-
-        let stalls: Vec<(Self, Micros)> = stalls.into_iter().collect::<Option<_>>()?;
-        let from = stalls.iter().map(|it| it.1).max()?;
-        let stalls = stalls.iter().map(|it| it.0);
-        Some((stalls.min_by_key(|it| (!it.is_unreachable(), *it))?, from))
-    }
-}
-
-impl RequestView {
-    /// Returns why this holder makes no progress, according to this version alone.
-    pub fn stall(&self, now: Micros) -> Option<Stall> {
-        let (stall, from) = self.stall_after_grant(Micros(0))?;
-        (from <= now).then_some(stall)
-    }
-
-    /// Returns the state of a holder that was granted at this time, and the time from which it counts as a stall.
-    pub fn stall_after_grant(&self, granted_at: Micros) -> Option<(Stall, Micros)> {
-        if !self.is_gate_open() {
-            return None;
-        }
-        if self.job.is_some_and(|job| job.suspended) && self.end() == End::Live {
-            return Some((Stall::Suspended, Micros(0)));
-        }
-
-        let stall = self.progress.stall?;
-        let from = self.progress.stall_from;
-        // `PodScheduled` is already false while a pod is gated.
-        Some(if stall == Stall::Unschedulable {
-            (stall, from.max(granted_at.after(PROGRESS_WITHIN)))
-        } else {
-            (stall, from)
-        })
     }
 }

@@ -3,7 +3,7 @@
 //! This module is read-only. An obstacle is any cause other than insufficient capacity. A request
 //! with an obstacle reserves nothing and blocks no other request.
 
-use super::pass::effective_demand;
+use super::context::effective_demand;
 use super::{Context, QueueState, Shape, ShapeId};
 use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{Amount, LimitKey, Mode, Name, Uid, Units, is_misspelt};

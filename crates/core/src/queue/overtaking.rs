@@ -4,7 +4,7 @@
 //! pass recorded. Tested in `ledger/tests/priority.rs` and `ledger/tests/overtakers.rs`.
 
 use super::blockers::Blockers;
-use super::pass::effective_demand;
+use super::context::effective_demand;
 use super::reservation::{Reservation, ReservationState};
 use super::{Context, QueueState, Rank, Shape, ShapeId, SortKey};
 use crate::data::LimitKey;
