@@ -10,7 +10,7 @@ use tracing::{debug, info, warn};
 
 use super::config::{CRD_CHECK_INTERVAL, OUTDATED_CRD_CHECK_INTERVAL};
 use super::kube_transport::SharedTransport;
-use super::watches::ReconcilerMessage;
+use super::watch_context::ReconcilerMessage;
 use crate::ledger::Command;
 
 /// Checks the CRDs periodically and reports missing fields to the ledger.

@@ -19,7 +19,7 @@ use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
-use super::watches::ReconcilerMessage;
+use super::watch_context::ReconcilerMessage;
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
     LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall, StatusWrite,

@@ -20,7 +20,8 @@ use super::policy_check::Admission;
 use super::reinstall::ReinstallCheck;
 use super::sweep::Sweeper;
 use super::transport::{Address, Kind};
-use super::watches::{self, ReconcilerMessage, WatchContext};
+use super::watch_context::{ReconcilerMessage, WatchContext};
+use super::watches;
 use crate::ledger::{Command, Uid};
 
 const MINUTE: Duration = Duration::from_secs(60);

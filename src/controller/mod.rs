@@ -48,6 +48,7 @@ pub mod transport;
 mod unlabelled;
 mod watch_audit;
 mod watch_backoff;
+mod watch_context;
 mod watch_pacing;
 mod watches;
 mod wire;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::config::RELIST_INTERVAL;
 use super::list_budget::{BudgetedList, time_to_afford};
 use super::transport::{ByteCount, Kind, ObjectStream, Watched};
-use super::watches::WatchContext;
+use super::watch_context::WatchContext;
 use crate::backoff::Backoff;
 use crate::ledger::Name;
 

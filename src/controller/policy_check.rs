@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::config::{POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
 use super::kube_transport::SharedTransport;
 use super::transport::{Failure, Kind, Object, Policy};
-use super::watches::ReconcilerMessage;
+use super::watch_context::ReconcilerMessage;
 use crate::ledger::{Command, Name};
 
 /// Grace period after startup during which missing policies cause no warning: an install creates

@@ -32,7 +32,7 @@ use super::faults;
 use super::history::HistorySender;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
-use super::watches::ReconcilerMessage;
+use super::watch_context::ReconcilerMessage;
 use crate::election::{Heartbeat, MandateSeen};
 use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
 

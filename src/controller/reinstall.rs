@@ -17,7 +17,7 @@ use super::kube_transport::SharedTransport;
 use super::policy_check::expected_policies;
 use super::transport::{Address, ByteCount, Failure, Installation, Kind, PodMetadata};
 use super::unlabelled::{Search, Target};
-use super::watches::ReconcilerMessage;
+use super::watch_context::ReconcilerMessage;
 use crate::ledger::{Command, Micros, Name};
 
 /// How long to retry reading the Lease and the policies. After that, a reinstall is assumed.

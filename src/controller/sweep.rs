@@ -18,7 +18,7 @@ use super::policy_check::Admission;
 use super::translate;
 use super::transport::{Address, ByteCount, Failure, PodMetadata};
 use super::unlabelled::{Search, Target};
-use super::watches::ReconcilerMessage;
+use super::watch_context::ReconcilerMessage;
 use crate::election::changed;
 use crate::ledger::{Command, HolderKind, Name, RequestAction, RequestPatch, Uid};
 use schedule::{Extent, Schedule};

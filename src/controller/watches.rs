@@ -6,46 +6,16 @@
 //!
 //! Periodic lists run beside the watch, which is restarted only if it differs from such a list.
 
-use std::sync::Arc;
-
 use futures::{StreamExt as _, stream};
-use tokio::sync::mpsc::Sender;
-use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 use tracing::warn;
 
-use super::kube_transport::SharedTransport;
-use super::list_budget::ListBudget;
-use super::metrics::Metrics;
 use super::periodic_list;
 use super::relist::Relist;
 use super::transport::{Kind, Object, Watched};
 use super::watch_audit::{Finding, WatchAudit};
+use super::watch_context::{ReconcilerMessage, WatchContext};
 use super::wire::limit_kind;
 use crate::ledger::{Command, HolderKind, LimitObject, Name};
-
-/// A message to the reconciler.
-#[derive(Debug)]
-pub(super) enum ReconcilerMessage {
-    /// A command for the ledger.
-    Command(Command),
-    /// One watch has completed its initial list, or the check for a reinstall has finished.
-    InitialListDone,
-}
-
-/// The state that all watches share.
-#[derive(Clone)]
-pub(super) struct WatchContext {
-    pub(super) transport: SharedTransport,
-    pub(super) reconciler: Sender<ReconcilerMessage>,
-    pub(super) metrics: Metrics,
-    pub(super) budget: ListBudget,
-    /// When this process became the leader.
-    pub(super) leader_since: watch::Receiver<Option<Instant>>,
-    /// Restarts every watch. After a restore, a watch waits silently for a version that does not
-    /// exist yet.
-    pub(super) rollback: Arc<Notify>,
-}
 
 /// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped.
 pub(super) async fn watch(context: WatchContext, kind: Kind, scope: Option<Name>) {

@@ -3,6 +3,7 @@
 //! A parse failure becomes a message for the user, never an error that stops the controller.
 //! Covered by round-trip tests here, and against real API server output in `tests/it`.
 
+mod action;
 mod claim;
 mod job;
 mod limit;
@@ -16,6 +17,7 @@ mod pod_wire;
 mod status;
 mod worker_limit;
 
+pub use action::request_patch;
 pub(crate) use claim::ahead_operation;
 pub use claim::claim;
 #[cfg(feature = "cli")]
@@ -29,7 +31,6 @@ pub(crate) use limit::{LimitWire, limit_of};
 #[cfg(feature = "cli")]
 pub(crate) use parse_guard::MetaWire;
 pub(crate) use parse_guard::{MetaOnly, ParseGuard, Wire};
-pub use patch::request_patch;
 pub(crate) use patch::{add, metadata_path, remove};
 pub use pod::pod;
 pub(crate) use pod::{has_request, is_managed};
