@@ -83,9 +83,12 @@ pub(in crate::cli) fn diagnose(
     let Some(holder) = holder else {
         return Some(Problem::stuck(Stall::Unconfirmed, "no longer exists"));
     };
-    let (view, phase) = (&holder.view, &holder.phase);
+
+    let view = &holder.view;
+    let phase = &holder.phase;
     let pending = view.stall_after_grant(granted_at);
     let stall = pending.filter(|it| it.1 <= now).map(|it| it.0);
+
     let state = match is_node_ready {
         Some(false) => Some("is not ready"),
         None if stall == Some(Stall::NodeLost) => Some("appears not to be ready"),
@@ -97,12 +100,14 @@ pub(in crate::cli) fn diagnose(
         pod: view.job.is_none().then(|| view.name.clone()),
         lost_node: state.and(view.node.clone()),
     };
+
     let detail = holder
         .health
         .waiting_reason
         .as_ref()
         .or(holder.unscheduled.as_ref());
     let detail = detail.map_or_else(String::new, |it| format!(" ({it})"));
+
     let (stall, description) = match (stall, lost_node) {
         (Some(Stall::Unconfirmed), node) => {
             let node = node.map_or_else(String::new, |it| format!(" {it},"));

@@ -23,8 +23,8 @@ pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
     let status = limit.status.read();
     match limit.key.kind {
         LimitKind::Limit => status.map_or(0, |it| it.units()),
-        LimitKind::Lock => status.map_or(0, |it| {
-            u64::try_from(it.entries().count()).unwrap_or(u64::MAX)
+        LimitKind::Lock => status.map_or(0, |status| {
+            u64::try_from(status.entries().count()).unwrap_or(u64::MAX)
         }),
     }
 }
@@ -32,7 +32,11 @@ pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
 /// Like [`held`], but includes the used slots of a rate limit that have not been refilled yet.
 pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
     let decays = limit.spec.read().is_some_and(|spec| spec.decay.is_some());
+    if !decays {
+        return held(limit);
+    }
+
     let level = limit.status.read().and_then(|status| status.level);
-    let level = level.filter(|_| decays).map_or(0, Level::slots);
+    let level = level.map_or(0, Level::slots);
     held(limit).saturating_add(level)
 }

@@ -78,14 +78,15 @@ impl Health {
     /// its field manager last wrote.
     pub(in crate::cli) fn of_claim(claim: &DynamicObject) -> Self {
         let managers = claim.metadata.managed_fields.iter().flatten();
-        let renewals = managers.filter(|it| {
-            let fields = it.fields_v1.as_ref();
+        let renewals = managers.filter(|manager| {
+            let fields = manager.fields_v1.as_ref();
             fields.is_some_and(|fields| !fields.0["f:spec"]["f:renew"].is_null())
         });
         let latest = renewals
             .filter_map(|it| it.time.as_ref())
             .map(|it| it.0)
             .max();
+
         let micros = latest.and_then(|it| u64::try_from(it.as_microsecond()).ok());
         Self {
             waiting_reason: None,
@@ -125,6 +126,7 @@ pub(in crate::cli) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str
     let Some((kind, name)) = text.split_once('/') else {
         return (!text.is_empty()).then_some((None, text));
     };
+
     let kinds = [
         ("Pod", "", "po", HolderKind::Pod),
         ("SlotClaim", names::GROUP, "sclaim", HolderKind::Claim),

@@ -92,6 +92,7 @@ impl Workload {
         let mut kinds = KINDS.iter();
         let (kind, ..) =
             kinds.find(|(name, group, short)| matches_kind(kind, name, group, short))?;
+
         let plain = !name.is_empty() && !name.contains('/');
         plain.then(|| Self {
             kind,
