@@ -20,10 +20,12 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
         let text = object.data[part][field].as_str().unwrap_or_default();
         printable(text)
     };
-    let (reason, message) = (text("status", "reason"), text("status", "message"));
+    let reason = text("status", "reason");
+    let message = text("status", "message");
     let holder = Some(text("spec", "holder")).filter(|it| !it.is_empty());
     let requested = object.data["spec"]["priority"].as_i64();
     let health = Health::of_claim(&object);
+
     let view = translate::claim(object, priority_max);
     RequestInfo {
         phase: phase(&view),

@@ -68,9 +68,10 @@ impl Controllers {
                 is_complete: false,
             };
         }
-        let releases = found.iter().map(|it| async {
-            let health = it.health(client, clock).await;
-            (it.namespaces(), health.unwrap_or_default())
+
+        let releases = found.iter().map(|release| async {
+            let health = release.health(client, clock).await;
+            (release.namespaces(), health.unwrap_or_default())
         });
         Self {
             releases: join_all(releases).await,
@@ -100,7 +101,8 @@ impl Controllers {
         namespaces: impl IntoIterator<Item = &'a str>,
     ) -> Vec<String> {
         let namespaces: BTreeSet<&str> = namespaces.into_iter().collect();
-        let (mut leaderless, mut unserved) = (BTreeSet::new(), Vec::new());
+        let mut leaderless = BTreeSet::new();
+        let mut unserved = Vec::new();
         for namespace in namespaces {
             match self.health_of(namespace) {
                 ControllerHealth::NoLeader(since) => _ = leaderless.insert(since),
@@ -108,6 +110,7 @@ impl Controllers {
                 ControllerHealth::Leader(..) | ControllerHealth::Unknown => {}
             }
         }
+
         let mut warnings: Vec<String> = leaderless.into_iter().map(no_leader_message).collect();
         if !unserved.is_empty() {
             warnings.push(format!(
@@ -190,6 +193,7 @@ async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Opt
     let resource = ApiResource::from_gvk(&kind);
     let leases: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
     let lease = apiserver::get_opt(&leases, name).await?;
+
     let lease = lease.and_then(|it| serde_json::to_value(it).ok());
     Ok(lease
         .and_then(|it| election::read(it).ok())
@@ -201,6 +205,7 @@ fn evaluate_lease(record: Option<&Record>, now: Micros) -> ControllerHealth {
     let Some(record) = record else {
         return ControllerHealth::NoLeader(None);
     };
+
     let renewed = Micros(u64::try_from(record.renewed_micros).unwrap_or(0));
     let allowed_seconds = u64::from(record.duration_seconds).saturating_add(CLOCK_SKEW_SECONDS);
     if record.holder.is_empty() || now.since(renewed).0 / 1_000 > allowed_seconds {
@@ -246,6 +251,7 @@ impl Release {
         if self.argument("--leader-elect") == Some("false") {
             return Ok(ControllerHealth::Unknown);
         }
+
         let (namespace, name) = self.lease();
         let record = lease(client, namespace, name).await?;
         Ok(evaluate_lease(record.as_ref(), Micros(clock.micros())))
@@ -255,11 +261,10 @@ impl Release {
     /// the controller.
     pub(in crate::cli) fn argument(&self, flag: &str) -> Option<&str> {
         let next = self.arguments.iter().skip(1).map(Some).chain([None]);
-        let values = self.arguments.iter().zip(next).filter_map(|(it, next)| {
-            match it.strip_prefix(flag)? {
-                "" => next.map(String::as_str),
-                value => value.strip_prefix('='),
-            }
+        let pairs = self.arguments.iter().zip(next);
+        let values = pairs.filter_map(|(argument, next)| match argument.strip_prefix(flag)? {
+            "" => next.map(String::as_str),
+            value => value.strip_prefix('='),
         });
         values.last()
     }

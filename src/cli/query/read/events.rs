@@ -39,11 +39,12 @@ pub(in crate::cli) async fn last(
         let found = api.list(&params).await.ok()?;
         Some((uid, newest(found.items)?))
     });
-    let read: Vec<Option<(Uid, EventSummary)>> = stream::iter(reads)
+
+    let summaries: Vec<Option<(Uid, EventSummary)>> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
-    read.into_iter().flatten().collect()
+    summaries.into_iter().flatten().collect()
 }
 
 /// Returns the pods with a rejected-write event, in `namespace` or cluster-wide. Returns `None` if
@@ -63,12 +64,14 @@ pub(in crate::cli) async fn rejected(
         async move { api.list(&params).await.map(|found| found.items) }
     });
     let found = futures::future::try_join_all(lists).await.ok()?;
+
     let mut by_pod: BTreeMap<Uid, Vec<Event>> = BTreeMap::new();
     for event in found.into_iter().flatten() {
         if let Some(uid) = event.involved_object.uid.as_deref() {
             by_pod.entry(uid.into()).or_default().push(event);
         }
     }
+
     let summaries = by_pod.into_iter();
     let summaries = summaries.filter_map(|(uid, events)| Some((uid, newest(events)?)));
     Some(summaries.collect())
@@ -80,10 +83,11 @@ fn newest(events: Vec<Event>) -> Option<EventSummary> {
         .into_iter()
         .filter(|it| it.reporting_component.as_deref() == Some(names::REPORTER))
         .filter(|it| it.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
-    let last = ours.max_by_key(|it| {
-        let precise = it.event_time.as_ref().map(|at| at.0);
-        precise.or_else(|| it.last_timestamp.as_ref().map(|at| at.0))
+    let last = ours.max_by_key(|event| {
+        let precise = event.event_time.as_ref().map(|at| at.0);
+        precise.or_else(|| event.last_timestamp.as_ref().map(|at| at.0))
     })?;
+
     let message = printable(&last.message.unwrap_or_default());
     Some((last.reason?, message))
 }

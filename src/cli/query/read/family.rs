@@ -25,10 +25,13 @@ pub(in crate::cli) async fn family(
     limit: &LimitKey,
     object: Option<&DynamicObject>,
 ) -> Result<Option<Family>, CliError> {
-    let parent = limit.parent().filter(|_| limit.kind == LimitKind::Limit);
-    let Some((target, worker)) = parent else {
+    if limit.kind != LimitKind::Limit {
+        return Ok(None);
+    }
+    let Some((target, worker)) = limit.parent() else {
         return Ok(None);
     };
+
     let family = limits::find(server, &target).await?;
     let owns = |family: &DynamicObject| {
         let owners = object.map(|it| it.metadata.owner_references.iter().flatten());

@@ -30,6 +30,7 @@ pub(super) async fn inspect(
         Some((uid, namespace, job))
     });
     let jobs: Vec<(Uid, Name, Option<RequestInfo>)> = jobs.collect();
+
     let reads = jobs.into_iter().map(|(uid, namespace, job)| async move {
         let problem = match &job {
             Some(job) if job.view.stall(Micros::NEVER).is_some() => {
@@ -59,15 +60,17 @@ async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> O
         }
     });
     listed.await.ok()?;
+
     let (stall, from) = Stall::of_pods(all.iter().map(|it| &it.view))?;
     // Until the Job is stuck, describe the pod that has the most time left.
-    let pod = all.iter().find(|it| {
+    let pod = all.iter().find(|pod| {
         if from <= now {
-            it.view.stall(now) == Some(stall)
+            pod.view.stall(now) == Some(stall)
         } else {
-            it.view.progress.stall_from == from
+            pod.view.progress.stall_from == from
         }
     })?;
+
     let problem = health::diagnose(Some(pod), None, Micros(0), now)?;
     Some(Problem {
         description: format!("its pod {} {}", pod.view.name, problem.description),

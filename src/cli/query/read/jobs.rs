@@ -28,6 +28,7 @@ pub(in crate::cli) type PriorityValues = BTreeMap<String, i32>;
 pub(in crate::cli) async fn classes(client: &Client) -> PriorityValues {
     let api: Api<PriorityClass> = Api::all(client.clone());
     let listed = api.list(&ListParams::default()).await;
+
     let mut classes = PriorityValues::new();
     for class in listed.into_iter().flatten() {
         if class.global_default == Some(true) {
@@ -65,9 +66,11 @@ pub(in crate::cli) fn read(
     let own = classes.get(class.as_str().unwrap_or_default());
     let has_request = wire.left_alone().is_none();
     let view = translate::job(wire, own.copied().unwrap_or(0), priority_max);
+
     let annotations = object.metadata.annotations.clone().unwrap_or_default();
     let spec = api::request::parse(&annotations).ok().flatten();
     let requested = spec.and_then(|spec| spec.priority);
+
     Ok(RequestInfo {
         phase: phase(object, &view).to_owned(),
         raises_priority: priority_max.is_none()
@@ -115,6 +118,7 @@ fn failure(object: &DynamicObject, view: &RequestView) -> Option<EventSummary> {
         let (reason, message) = abandon_reason(view);
         return Some((reason.to_string(), message.to_owned()));
     }
+
     let text = |field: &str| printable(failed[field].as_str().unwrap_or_default());
     Some((text("reason"), text("message")))
 }
@@ -126,6 +130,7 @@ fn abandon_reason(view: &RequestView) -> (Reason, &'static str) {
         Ask::Wants(wants) => (wants.fail_on_timeout, wants.only_latest.is_some()),
         Ask::Bad(_) => (true, false),
     };
+
     match (fails, latest) {
         (_, false) => (
             Reason::SlotTimeout,

@@ -77,14 +77,15 @@ pub(in crate::cli) async fn list_named(
     let resource = kind::resource(kind);
     let api = connection::api(client, &resource, namespace);
     let objects = list_all(&api, &resource.plural, |_| true).await?;
+
     let now = Micros(clock.micros());
-    let read = objects.into_iter().map(|object: DynamicObject| {
+    let limits = objects.into_iter().map(|object: DynamicObject| {
         let annotations = object.metadata.annotations.clone().unwrap_or_default();
         let limit = read(kind, object, now);
         names.record(&limit.key, &annotations);
         limit
     });
-    Ok(read.collect())
+    Ok(limits.collect())
 }
 
 /// Lists both limits and locks in a namespace, or cluster-wide.
@@ -186,6 +187,7 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             "run `sluice limits -n {namespace}` to list limits and locks, or `{create}` to create it"
         )
     };
+
     let written = worker::with_names(&target.to_string());
     CliError::Missing(format!("{written} does not exist; {remedy}"))
 }
@@ -195,6 +197,7 @@ async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String
     let (parent, name) = target.parent()?;
     let object = find(server, &parent).await.ok()??;
     let names = typed_spec(&parent, &object).ok()?.checked_names().ok()??;
+
     let is_name = !is_family(&object) && names.names().iter().any(|it| it == name.as_str());
     is_name.then(|| {
         format!(
@@ -208,6 +211,7 @@ async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String
 async fn meant_as_worker(server: &Server, target: &LimitKey) -> Option<String> {
     let parent = target.intended_family()?;
     let object = find(server, &parent).await.ok()??;
+
     if is_family(&object) {
         return Some(format!(
             "{parent} creates a worker's limit when a request first needs it"
@@ -224,9 +228,12 @@ async fn meant_as_worker(server: &Server, target: &LimitKey) -> Option<String> {
 
 /// Returns the key of a limit with its namespace, if that is the name of an existing lock.
 async fn find_as_lock_name(server: &Server, target: &LimitKey) -> Option<String> {
+    if target.kind != LimitKind::Limit {
+        return None;
+    }
+
     let name = format!("{}/{}", target.namespace, target.text());
-    let lock = lock_name::hashed(&name, &server.namespace);
-    let lock = lock.filter(|_| target.kind == LimitKind::Limit)?;
+    let lock = lock_name::hashed(&name, &server.namespace)?;
     find(server, &lock).await.ok()?.map(|_| name)
 }
 
@@ -242,17 +249,23 @@ async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<L
         .await
         .ok()?;
     found.retain(|it| it.key.namespace != target.namespace);
+
     let own = server.namespace.as_str();
     let mut labels = BTreeMap::new();
     if found.iter().any(has_namespace_selector) {
         let namespaces: Api<Namespace> = Api::all(server.client.clone());
         let namespace = apiserver::get_opt(&namespaces, own).await.ok().flatten();
-        let read = namespace.map(|it| translate::label_map(it.metadata.labels));
-        labels.extend(read.map(|read| (own.into(), read)));
+        if let Some(namespace) = namespace {
+            labels.insert(own.into(), translate::label_map(namespace.metadata.labels));
+        }
     }
-    let serves = |it: &LimitObject| {
-        let spec = it.spec.read();
-        spec.is_some_and(|spec| spec.admits.admits(&it.key.namespace, &own.into(), &labels))
+
+    let serves = |limit: &LimitObject| {
+        let spec = limit.spec.read();
+        spec.is_some_and(|spec| {
+            spec.admits
+                .admits(&limit.key.namespace, &own.into(), &labels)
+        })
     };
     found.into_iter().find(serves).map(|it| it.key)
 }
@@ -262,6 +275,7 @@ async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
     let namespace = Some(target.namespace.as_str());
     let all = list(&server.client, &server.clock, target.kind, namespace);
     let all = all.await.ok()?;
+
     let mut keys = all.into_iter().map(|it| it.key);
     let candidate = keys.find(|it| is_misspelt(target.name.as_str(), it.name.as_str()))?;
     Some(candidate.short())
@@ -363,6 +377,7 @@ pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
 pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
     object.data["spec"]["perWorker"].is_object()
 }
+
 /// Lists the limits and locks of all namespaces, or else of the user's own. For callers that are
 /// already reporting an error, so a second failure is ignored.
 pub(in crate::cli) async fn list_visible(server: &Server) -> Vec<LimitObject> {

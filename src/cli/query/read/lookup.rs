@@ -64,6 +64,7 @@ pub(in crate::cli) async fn by_uid_with_failure(
         HolderKind::Pod => pods::listed(client, keys).await,
         HolderKind::Claim | HolderKind::Job => HolderInfo::new(),
     };
+
     let rest = keys.iter().filter(|it| !found.contains_key(it.0));
     // Clone the keys so that the future is `Send`.
     let rest = rest.map(|(uid, key)| (uid.clone(), key.clone()));
@@ -71,15 +72,16 @@ pub(in crate::cli) async fn by_uid_with_failure(
     let reads = rest.into_iter().map(|(uid, (namespace, name))| async move {
         let api = requests::api(client, kind, Some(namespace.as_str()));
         let object = apiserver::get_opt(&api, name.as_str()).await?;
-        let read = object.and_then(|it| read(kind, &it).ok());
-        let read = read.filter(|it| it.view.uid == uid);
-        Ok::<_, ReadFailure>((uid, read))
+        let request = object.and_then(|it| read(kind, &it).ok());
+        let request = request.filter(|it| it.view.uid == uid);
+        Ok::<_, ReadFailure>((uid, request))
     });
-    let read: Vec<_> = stream::iter(reads)
+    let results: Vec<_> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
-    let failure = read.iter().find_map(|it| it.as_ref().err().cloned());
-    found.extend(read.into_iter().flatten());
+
+    let failure = results.iter().find_map(|it| it.as_ref().err().cloned());
+    found.extend(results.into_iter().flatten());
     (found, failure)
 }

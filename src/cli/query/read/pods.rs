@@ -36,7 +36,7 @@ pub(in crate::cli) fn read(
 
 /// Like [`read`], but for an already deserialized pod. Used by callers that read thousands of pods.
 pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestInfo {
-    let (meta, status) = (&wire.metadata, &wire.status);
+    let meta = &wire.metadata;
     let has_request = names::ASKING_ANNOTATIONS
         .iter()
         .any(|name| meta.annotations.contains_key(*name));
@@ -48,16 +48,19 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
     let unknown_annotation =
         api::request::unknown_annotation(&meta.annotations).map(|it| it.to_string());
     let rules = meta.annotations.get(names::RULES).map(|it| printable(it));
+
     let owner_info = OwnerInfo::new(&meta.owner_references, Some(&meta.labels));
-    let (workload, owner) = (
-        Workload::of(owner_info),
-        workload::display_owner(owner_info),
-    );
+    let workload = Workload::of(owner_info);
+    let owner = workload::display_owner(owner_info);
     let template = workload::template(owner_info);
-    let (reported, unscheduled) = (failure(status), unscheduled(status));
+
+    let status = &wire.status;
+    let reported = failure(status);
+    let unscheduled = unscheduled(status);
     let phase = status.phase.clone();
     let other_gates = wire.other_gates().map(str::to_owned).collect();
     let health = Health::of(&wire);
+
     let view = translate::pod(wire, priority_max);
     let requested = requested.and_then(|spec| spec.priority);
     RequestInfo {
@@ -131,18 +134,17 @@ pub(in crate::cli) async fn list_relevant(
     let params = ListParams::default()
         .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
         .fields("status.phase!=Succeeded,status.phase!=Failed");
+
     let mut found = Vec::new();
     let api = requests::api(client, HolderKind::Pod, namespace);
-    list_as(
-        &api,
-        "pods",
-        params,
-        |object: ParseGuard<PodWire>| match object.read().map(|wire| read_wire(wire, priority_max))
-        {
-            Ok(pod) => found.extend(request::affects_order(&pod.view).then_some(pod)),
+    list_as(&api, "pods", params, |object: ParseGuard<PodWire>| {
+        let pod = object.read().map(|wire| read_wire(wire, priority_max));
+        match pod {
+            Ok(pod) if request::affects_order(&pod.view) => found.push(pod),
+            Ok(_) => {}
             Err(message) => notes.push(message),
-        },
-    )
+        }
+    })
     .await?;
     Ok(found)
 }
@@ -156,6 +158,7 @@ pub(super) async fn listed(client: &Client, keys: &ObjectKeys) -> HolderInfo {
         let count = by_namespace.entry(namespace).or_default();
         *count = count.saturating_add(1);
     }
+
     for (namespace, _) in by_namespace.iter().filter(|it| *it.1 > GETS_MAX) {
         found.extend(list_holders(client, Some(namespace.as_str()), keys).await);
     }
@@ -172,6 +175,7 @@ pub(super) async fn list_holders(
     let mut found = HolderInfo::new();
     let params = ListParams::default().labels(names::MANAGED);
     let api = requests::api(client, HolderKind::Pod, namespace);
+
     let listed = list_as(&api, "pods", params, |object: ParseGuard<PodWire>| {
         if let Ok(wire) = object.read()
             && keys.contains_key(wire.metadata.uid.as_str())

@@ -34,21 +34,20 @@ pub(in crate::cli) async fn running(
     namespace: Option<&str>,
 ) -> Result<Vec<(String, String)>, CliError> {
     let limits: Vec<_> = limits.iter().filter(|it| !it.released.is_empty()).collect();
+    if limits.is_empty() {
+        return Ok(Vec::new());
+    }
+
     let is_released = |object: &MetaWire| {
         let mut released = limits.iter().flat_map(|limit| &limit.released);
         released.any(|uid| uid.as_str() == object.uid)
     };
     let mut found = Vec::new();
-    for (kind, plural) in [(HolderKind::Pod, "pods"), (HolderKind::Job, "jobs")]
-        .into_iter()
-        .filter(|_| !limits.is_empty())
-    {
+    for (kind, plural) in [(HolderKind::Pod, "pods"), (HolderKind::Job, "jobs")] {
         let mut list =
             async |namespace| {
-                let (api, managed) = (
-                    requests::api(client, kind, namespace),
-                    ListParams::default().labels(names::MANAGED),
-                );
+                let api = requests::api(client, kind, namespace);
+                let managed = ListParams::default().labels(names::MANAGED);
                 list_matching(&api, plural, managed, is_released, |object| {
                     let uid = Uid::from(object.uid().unwrap_or_default().as_str());
                     let releasing = limits.iter().filter(|it| it.released.contains(&uid));
@@ -58,6 +57,7 @@ pub(in crate::cli) async fn running(
                 })
                 .await
             };
+
         match list(None).await {
             Err(error) if error.is_forbidden() && namespace.is_some() => list(namespace).await?,
             listed => listed?,
@@ -67,7 +67,9 @@ pub(in crate::cli) async fn running(
 }
 
 fn describe(limit: &LimitObject, holder: &RequestView) -> Option<(String, String)> {
-    let (kind, namespace, name) = (holder.kind().word(), &holder.namespace, &holder.name);
+    let kind = holder.kind().word();
+    let namespace = &holder.namespace;
+    let name = &holder.name;
     let problem = format!(
         "{kind} {namespace}/{name} was released from {}, and is still running without being counted",
         limit.key

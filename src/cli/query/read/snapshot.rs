@@ -82,6 +82,7 @@ impl Snapshot {
     async fn read_with(mut reader: Reader<'_>, extra: Vec<RequestInfo>) -> Result<Self, CliError> {
         let server = reader.server;
         let namespaces = reader.namespaces;
+
         let mut visibility = Visibility::default();
         let mut lock_names = LockNames::default();
         let found = read_limits(server, namespaces, &mut visibility, &mut lock_names).await?;
@@ -90,11 +91,13 @@ impl Snapshot {
         } else {
             Labels::new()
         };
+
         reader.cluster_wide |= found.iter().any(serves_others);
         let controllers = Controllers::read(&server.client, &server.clock);
         let (requests, controllers) = tokio::join!(reader.all(&mut visibility), controllers);
         let mut requests = requests?;
         requests.extend(extra);
+
         let is_uncertain = |it: &RequestInfo| it.raises_priority && !it.view.is_gate_open();
         if requests.iter().any(is_uncertain) {
             visibility.notes.push(
@@ -104,6 +107,7 @@ impl Snapshot {
                     .to_owned(),
             );
         }
+
         let now = Micros(server.clock.micros());
         let views = requests.iter().map(|it| it.view.clone()).collect();
         let requests = requests.into_iter().map(Arc::new);
@@ -144,11 +148,13 @@ impl Snapshot {
             tick: Tick(0),
             server: now,
         };
+
         let mut send = |command| ledger.handle(at, command);
         for (name, labels) in labels {
             let labels = Some(labels);
             send(Command::NamespaceSeen { name, labels });
         }
+
         let limits: BTreeMap<LimitKey, LimitObject> = found
             .into_iter()
             .map(|limit| (limit.key.clone(), limit))
@@ -161,6 +167,7 @@ impl Snapshot {
                 objects: of_kind.cloned().collect(),
             });
         }
+
         for mut view in requests {
             // Only some holders are loaded, so `unhealthy` reports the problems of all of them.
             view.progress.stall = None;
@@ -169,9 +176,11 @@ impl Snapshot {
             }
             send(Command::RequestSeen(Box::new(view)));
         }
+
         let epoch = ledger.epoch_needed();
         ledger.handle(at, Command::Lead { epoch });
         while ledger.poll_effect().is_some() {}
+
         Self {
             ledger,
             limits,
@@ -200,6 +209,7 @@ impl Snapshot {
     ) -> Option<&str> {
         self.visibility.readable_namespaces.as_ref()?;
         let (reason, message) = self.reported_status(uid)?;
+
         // The report may predate an edit of the request. Neither events nor claim statuses have a
         // field for the limit, but every `LimitNotFound` message starts with it.
         let is_match = Reason::parse(reason) == Reason::LimitNotFound
@@ -257,7 +267,9 @@ async fn read_limits(
         Err(error) if error.is_forbidden() => {}
         found => return found,
     }
-    let (mut found, mut readable_namespaces) = (Vec::new(), BTreeSet::new());
+
+    let mut found = Vec::new();
+    let mut readable_namespaces = BTreeSet::new();
     for namespace in namespaces {
         match limits::list_both_named(&server.client, &server.clock, Some(namespace), names).await {
             Ok(more) => {
@@ -271,6 +283,7 @@ async fn read_limits(
             Err(error) => return Err(error),
         }
     }
+
     visibility.readable_namespaces = Some(readable_namespaces);
     Ok(found)
 }
@@ -280,8 +293,9 @@ pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> 
     let resource = ApiResource::erase::<Namespace>(&());
     let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
     let objects = list_all(&api, "namespaces", |_| true).await?;
-    let labels = objects.into_iter().map(|it| {
-        let meta = it.metadata;
+
+    let labels = objects.into_iter().map(|namespace| {
+        let meta = namespace.metadata;
         (meta.name.unwrap_or_default().into(), label_map(meta.labels))
     });
     Ok(labels.collect())
@@ -296,8 +310,9 @@ async fn read_labels(
 ) -> Result<Labels, CliError> {
     match labels(&server.client).await {
         Err(error) if error.is_forbidden() => {}
-        read => return read,
+        found => return found,
     }
+
     let api: Api<Namespace> = Api::all(server.client.clone());
     let mut found = Labels::new();
     for name in namespaces {
@@ -307,6 +322,7 @@ async fn read_labels(
             found.push((name.as_str().into(), labels));
         }
     }
+
     visibility.lacks_labels = found.len() < namespaces.len();
     visibility.notes.push(
         "you do not have permission to read the labels of all namespaces, so requests from \

@@ -55,9 +55,12 @@ pub(in crate::cli) struct Unhealthy {
 impl Unhealthy {
     /// Returns the problem as a sentence that starts with the holder's name.
     pub(in crate::cli) fn summary(&self) -> String {
-        let (lease, description) = (&self.lease, &self.problem.description);
-        let (namespace, name) = (&lease.namespace, &lease.name);
+        let lease = &self.lease;
+        let description = &self.problem.description;
+        let namespace = &lease.namespace;
+        let name = &lease.name;
         let limit = &self.limit;
+
         let mut text = match &self.pod_ref {
             Some(pod) => {
                 format!("claim {namespace}/{name} holds {limit} for pod {pod}, which {description}")
@@ -67,6 +70,7 @@ impl Unhealthy {
                 format!("{kind} {namespace}/{name} holds {limit} and {description}")
             }
         };
+
         if let Some(timeout) = self.timeout {
             let seconds = timeout.0 / 1000;
             text.push_str(&format!(
@@ -105,12 +109,14 @@ impl Unhealthy {
     /// Creates the report of a holder that has a problem of its own.
     pub(in crate::cli) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
         let is_unreachable = matches!(problem.stall, Some(Stall::NodeLost | Stall::NotTerminating));
-        let spec = limit
-            .spec
-            .read()
-            .filter(|_| is_unreachable && lease.kind == HolderKind::Pod);
+        let timeout = if is_unreachable && lease.kind == HolderKind::Pod {
+            limit.spec.read().and_then(|it| it.terminating_timeout)
+        } else {
+            None
+        };
+
         Self {
-            timeout: spec.and_then(|it| it.terminating_timeout),
+            timeout,
             limit: limit.key.clone(),
             lease: lease.clone(),
             pod_ref: None,
@@ -130,10 +136,14 @@ fn deleted_claim(lease: &Lease) -> Problem {
 
 /// Returns a message for each of the first [`DESCRIBED_MAX`] holders, and one that counts the others.
 pub(in crate::cli) fn messages(holders: &[Unhealthy]) -> Vec<String> {
-    let described = holders.iter().take(DESCRIBED_MAX).map(Unhealthy::message);
+    let described = holders.iter().take(DESCRIBED_MAX);
+    let mut messages: Vec<String> = described.map(Unhealthy::message).collect();
+
     let more = holders.len().saturating_sub(DESCRIBED_MAX);
-    let more = (more > 0).then(|| format!("and {more} more with a problem"));
-    described.chain(more).collect()
+    if more > 0 {
+        messages.push(format!("and {more} more with a problem"));
+    }
+    messages
 }
 
 /// The result of an inspection.
@@ -175,20 +185,17 @@ pub(in crate::cli) async fn inspect_where(
         let held = held.filter(|it| !it.amount.is_rate() && is_selected(it));
         leases.extend(held.map(|lease| (*limit, lease)));
     }
+
     let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
-    let (mut keys, claims) = (of_kind(HolderKind::Pod), of_kind(HolderKind::Claim));
+    let mut keys = of_kind(HolderKind::Pod);
+    let claims = of_kind(HolderKind::Claim);
     let jobs = job_health::inspect(client, of_kind(HolderKind::Job), now).await;
     let claims: ObjectKeys = claims.into_iter().take(CLAIMS_MAX).collect();
     let claims = lookup::by_uid(client, HolderKind::Claim, &claims).await;
+
     let pod_of = |claim: &Uid| {
-        claims
-            .get(claim)?
-            .as_ref()?
-            .view
-            .claim
-            .as_ref()?
-            .pod
-            .clone()
+        let request = claims.get(claim)?.as_ref()?;
+        request.view.claim.as_ref()?.pod.clone()
     };
     for (_, lease) in &leases {
         let pod = pod_of(&lease.uid);
@@ -196,6 +203,7 @@ pub(in crate::cli) async fn inspect_where(
     }
     let (holder_info, failure) = read_pods(client, &keys).await;
     let nodes = read_nodes(client, &holder_info).await;
+
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
         if let Some(problem) = jobs.get(&lease.uid) {
             return Some(Unhealthy::new(limit, lease, problem.clone()));
@@ -203,6 +211,7 @@ pub(in crate::cli) async fn inspect_where(
         if let Some(None) = claims.get(&lease.uid) {
             return Some(Unhealthy::new(limit, lease, deleted_claim(lease)));
         }
+
         let pod_ref = pod_of(&lease.uid);
         let pod = holder_info
             .get(pod_ref.as_ref().map_or(&lease.uid, |it| &it.0))?
@@ -211,6 +220,7 @@ pub(in crate::cli) async fn inspect_where(
         if pod_ref.is_some() && pod.is_none_or(|it| it.view.end() != End::Live) {
             return None;
         }
+
         let is_node_ready = pod.and_then(|it| nodes.get(it.view.node.as_ref()?).copied());
         let problem = health::diagnose(pod, is_node_ready, lease.granted_at, now)?;
         Some(Unhealthy {
@@ -219,6 +229,7 @@ pub(in crate::cli) async fn inspect_where(
         })
     });
     let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
+
     remove_released(client, &holder_info, &mut unhealthy).await;
     unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
     let unread = keys.len().saturating_sub(holder_info.len());
@@ -234,6 +245,7 @@ async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<Re
     if keys.len() > LOOKUPS_MAX {
         holder_info = pods::list_holders(client, None, keys).await;
     }
+
     let mut rest = keys.clone();
     rest.retain(|uid, _| !holder_info.contains_key(uid));
     let rest: ObjectKeys = rest.into_iter().take(LOOKUPS_MAX).collect();
@@ -252,6 +264,7 @@ async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name,
             names.insert(node);
         }
     }
+
     let resource = ApiResource::erase::<Node>(&());
     let api: &Api<DynamicObject> = &Api::all_with(client.clone(), &resource);
     let reads = names.into_iter().map(|name| async move {
@@ -278,6 +291,7 @@ async fn remove_released(
         .filter(|it| it.needs_proof && is_gone(it) || it.stall() == Some(Stall::ClaimDeleted))
         .map(|it| it.limit.clone())
         .collect();
+
     if !keys.is_empty() {
         tokio::time::sleep(RELEASED_WITHIN).await;
     }
@@ -286,6 +300,7 @@ async fn remove_released(
         else {
             continue;
         };
+
         let limit = object.map(|it| translate::limit(key.kind, it));
         let held = request::keys(limit.iter().flat_map(leases::entries).map(|it| it.0));
         unhealthy.retain(|it| it.limit != key || held.contains_key(&it.lease.uid));

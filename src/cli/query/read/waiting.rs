@@ -27,6 +27,7 @@ impl Reader<'_> {
         visibility: &mut Visibility,
     ) -> Result<Vec<RequestInfo>, CliError> {
         let mut found = self.read(HolderKind::Pod, "pods", visibility).await?;
+
         for (kind, plural, not_found_note) in [
             (
                 HolderKind::Claim,
@@ -68,6 +69,7 @@ impl Reader<'_> {
                 "you do not have permission to read {plural} in {of}; any that are waiting are not shown or counted"
             )
         };
+
         if self.cluster_wide {
             match self.list(kind, None, &mut visibility.notes).await {
                 Err(error) if error.is_forbidden() => {
@@ -77,6 +79,7 @@ impl Reader<'_> {
                 found => return found,
             }
         }
+
         let mut found = Vec::new();
         for namespace in self.namespaces {
             match self
@@ -102,7 +105,8 @@ impl Reader<'_> {
         namespace: Option<&str>,
         notes: &mut Vec<String>,
     ) -> Result<Vec<RequestInfo>, CliError> {
-        let (client, priority_max) = (&self.server.client, self.priority_max);
+        let client = &self.server.client;
+        let priority_max = self.priority_max;
         match kind {
             HolderKind::Pod => pods::list_relevant(client, namespace, priority_max, notes).await,
             HolderKind::Claim => claims::list_relevant(client, namespace, priority_max).await,
