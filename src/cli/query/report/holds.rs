@@ -64,8 +64,8 @@ impl Hold {
 
 /// Returns a holder description as a suffix for a name: ` ("demo")`. Empty if there is none.
 pub(in crate::cli) fn quoted(description: Option<&str>) -> String {
-    description.map_or_else(String::new, |it| {
-        format!(" (\"{}\")", it.replace('"', "\\\""))
+    description.map_or_else(String::new, |text| {
+        format!(" (\"{}\")", text.replace('"', "\\\""))
     })
 }
 
@@ -111,10 +111,13 @@ pub(in crate::cli) fn of_limit(snapshot: &Snapshot, key: &LimitKey) -> Vec<Hold>
 /// Returns a line for each of the first [`DESCRIBED_MAX`] holds, and one that counts the others.
 pub(in crate::cli) fn lines(holds: &[Hold], now: Micros) -> Vec<String> {
     let line = |it: &Hold| format!("claim {}/{} is {}", it.namespace, it.name, it.summary(now));
+    let mut lines: Vec<String> = holds.iter().take(DESCRIBED_MAX).map(line).collect();
+
     let more = holds.len().saturating_sub(DESCRIBED_MAX);
-    let more = (more > 0).then(|| format!("and {more} more with a later end time"));
-    let described = holds.iter().take(DESCRIBED_MAX).map(line);
-    described.chain(more).collect()
+    if more > 0 {
+        lines.push(format!("and {more} more with a later end time"));
+    }
+    lines
 }
 
 #[cfg(test)]

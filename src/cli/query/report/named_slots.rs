@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::api::slot_names::{compact, split_paused_key};
 use crate::cli::args::target::qualified_args;
 use crate::cli::output::format;
-use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::output::table::{Cell, Columns, Tone};
 use crate::cli::query::model::{command_line, leases};
 use crate::ledger::{Lease, LimitObject, Name, NamedSlot, NamedSlots};
 
@@ -89,6 +89,7 @@ fn partition_paused(limit: &LimitObject) -> (Vec<PausedName>, Vec<PausedName>) {
     let Some(names) = of(limit) else {
         return Default::default();
     };
+
     let entries = names.paused().iter().map(|(key, reason)| {
         let (worker, name) = split_paused_key(key.as_str());
         PausedName {
@@ -108,6 +109,7 @@ pub(in crate::cli) fn summary(names: &[String]) -> String {
     };
     let omitted = entries.len().saturating_sub(LISTED_MAX);
     entries.truncate(LISTED_MAX);
+
     match omitted {
         0 => entries.join(", "),
         _ => format!("{} and {omitted} more", entries.join(", ")),
@@ -117,16 +119,17 @@ pub(in crate::cli) fn summary(names: &[String]) -> String {
 /// Returns the notes about names that are never granted, and about pauses that have no effect.
 pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
     let unlisted = partition_paused(limit).1.into_iter().take(LISTED_MAX);
-    let unlisted = unlisted.map(|it| {
-        let (key, name) = (&limit.key, &it.name);
-        let cli_target = match &it.worker {
+    let unlisted = unlisted.map(|pause| {
+        let key = &limit.key;
+        let name = &pause.name;
+        let cli_target = match &pause.worker {
             Some(worker) => format!("{}:{worker} -n {}", key.short(), key.namespace),
             None => qualified_args(key),
         };
         format!(
             "{key} pauses {}, which is not one of its names; to remove the entry, run `sluice \
              resume {cli_target} --name {name}`",
-            it.label()
+            pause.label()
         )
     });
     unused_note(limit).into_iter().chain(unlisted).collect()
@@ -135,13 +138,19 @@ pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
 /// Returns a note about the names that are not in service. A worker's limit has none, because its
 /// family may list more names for larger workers.
 pub(in crate::cli) fn unused_note(limit: &LimitObject) -> Option<String> {
-    let spec = limit.spec.read().filter(|_| limit.owner.is_none())?;
-    let (count, unused) = (of(limit)?.list().len(), unused(limit));
+    if limit.owner.is_some() {
+        return None;
+    }
+
+    let spec = limit.spec.read()?;
+    let count = of(limit)?.list().len();
+    let unused = unused(limit);
     let (verb, pronoun) = match unused.len() {
         0 => return None,
         1 => ("is", "it"),
         _ => ("are", "them"),
     };
+
     Some(format!(
         "{} has {} but {}, so {} {verb} unused; to use {pronoun}, run `{}`",
         limit.key,
@@ -176,15 +185,16 @@ pub(in crate::cli) fn paused_table(paused: &[PausedName]) -> String {
     if paused.is_empty() {
         return String::new();
     }
-    let mut table = Table::new("PAUSED WORKER REASON");
-    for it in paused {
-        table.row([
-            Cell::toned(it.name.as_str(), Tone::Notable),
-            it.worker.as_deref().unwrap_or("(all)").into(),
-            it.reason.as_str().into(),
-        ]);
-    }
-    table.keep_if(paused.iter().any(|it| it.worker.is_some()), "WORKER");
+
+    let has_workers = paused.iter().any(|it| it.worker.is_some());
+    let table = Columns::new(paused)
+        .column("PAUSED", |row| {
+            Cell::toned(row.name.as_str(), Tone::Notable)
+        })
+        .column_if(has_workers, "WORKER", |row| {
+            row.worker.as_deref().unwrap_or("(all)")
+        })
+        .column("REASON", |row| row.reason.as_str());
     format!("\n{}", table.render())
 }
 
@@ -199,24 +209,27 @@ pub(in crate::cli) fn state_table(limit: &LimitObject) -> String {
     if slots.is_empty() {
         return String::new();
     }
+
     let is_unknown = unnamed_holders(limit) > 0;
     let is_alike = |a: &NamedSlot, b: &NamedSlot| {
         (a.in_service, &a.paused, &a.holders) == (b.in_service, &b.paused, &b.holders)
     };
-    let mut table = Table::new("SLOT STATE HOLDER REASON");
+    let mut rows = Vec::new();
     for run in slots.chunk_by(is_alike) {
         let [slot, ..] = run else { continue };
         let names: Vec<String> = run.iter().map(|it| it.name.to_string()).collect();
-        let leases = leases::entries(limit).filter(|(lease, _)| slot.holders.contains(&lease.uid));
-        let holders: Vec<String> = leases.map(|(lease, _)| holder(lease)).collect();
-        table.row([
-            summary(&names).into(),
-            state_cell(slot, is_unknown),
-            holders.join(", ").into(),
-            slot.paused.as_deref().unwrap_or_default().into(),
-        ]);
+        rows.push((names, slot));
     }
-    table.keep_if(slots.iter().any(|it| it.paused.is_some()), "REASON");
+
+    let holders = |slot: &NamedSlot| {
+        let leases = leases::entries(limit).filter(|(lease, _)| slot.holders.contains(&lease.uid));
+        leases.map(|(lease, _)| holder(lease)).collect::<Vec<_>>()
+    };
+    let table = Columns::new(&rows)
+        .column("SLOT", |(names, _)| summary(names))
+        .column("STATE", |(_, slot)| state_cell(slot, is_unknown))
+        .column("HOLDER", |(_, slot)| holders(slot).join(", "))
+        .optional_column("REASON", |(_, slot)| slot.paused.as_deref());
     format!("\n{}", table.render())
 }
 
@@ -244,7 +257,8 @@ pub(in crate::cli) fn range_warning(names: &crate::api::slot_names::SlotNames) -
         return None;
     };
     let (first, last) = name.split_once('-')?;
-    let (first, last): (u32, u32) = (first.parse().ok()?, last.parse().ok()?);
+    let first: u32 = first.parse().ok()?;
+    let last: u32 = last.parse().ok()?;
     (first < last).then(|| format!("{name} is a single name; for a range, write {first}..{last}"))
 }
 

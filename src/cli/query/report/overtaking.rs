@@ -50,9 +50,10 @@ impl Overtakable {
         if !is_blocked_by_holders(reason) {
             return Self::default();
         }
-        overtaking.map_or_else(Self::default, |it| Self {
-            by: Some(By(it.by)),
-            until: it.until.map(Time),
+
+        overtaking.map_or_else(Self::default, |overtaking| Self {
+            by: Some(By(overtaking.by)),
+            until: overtaking.until.map(Time),
         })
     }
 

@@ -28,6 +28,7 @@ pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<R
             RequestPhase::Granting | RequestPhase::Aborting
         )
     };
+
     Some(match controller_health {
         _ if status.phase() == RequestPhase::Held => status,
         ControllerHealth::Unserved => with_reason(
@@ -85,13 +86,14 @@ fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealt
     let named = snapshot.ledger.names(uid).into_iter();
     let all = own.into_iter().chain(named.map(|it| it.namespace.clone()));
     let mut healths = all.map(|it| (it.to_string(), snapshot.controllers.health_of(it.as_str())));
+
     let first = healths.next().unwrap_or_default();
     match first.1 {
         ControllerHealth::NoLeader(_) | ControllerHealth::Unserved => first,
         ControllerHealth::Leader(..) | ControllerHealth::Unknown => {
-            let is_absent = |it: &(String, ControllerHealth)| {
+            let is_absent = |(_, health): &(String, ControllerHealth)| {
                 matches!(
-                    it.1,
+                    health,
                     ControllerHealth::NoLeader(_) | ControllerHealth::Unserved
                 )
             };
@@ -119,6 +121,7 @@ fn observed_status(
     let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
     let status = snapshot.ledger.told(uid, knows_all)?;
     let reported = snapshot.reported_status(uid).filter(|it| !it.0.is_empty());
+
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
     if status.phase() == RequestPhase::Waiting
         && status.limit.is_none()
@@ -126,17 +129,8 @@ fn observed_status(
     {
         return Some(status);
     }
-    let selects = |limit: &LimitKey| {
-        snapshot
-            .limits
-            .get(limit)
-            .is_some_and(limits::has_namespace_selector)
-    };
-    let unlabelled = status.limit.clone().filter(|limit| {
-        snapshot.visibility.lacks_labels
-            && status.reason() == Reason::NamespaceNotAllowed
-            && selects(limit)
-    });
+
+    let unlabelled = limit_lacking_labels(snapshot, &status);
     if let Some(unreadable_limit) = unreadable_limit(snapshot, uid).or(unlabelled) {
         return Some(match reported {
             Some((reason, message)) => with_reason(&status, reason, message),
@@ -147,6 +141,7 @@ fn observed_status(
             ),
         });
     }
+
     // No limit counts a request whose updates the API server rejects, so this must precede the
     // check for an unresponsive controller.
     if let Some((reason, message)) = reported
@@ -154,6 +149,7 @@ fn observed_status(
     {
         return Some(with_reason(&status, reason, message));
     }
+
     // The claim of a back-off may be in a namespace that the user cannot read.
     if let Some((reason, message)) = reported
         && Reason::parse(reason) == Reason::BackingOff
@@ -161,6 +157,7 @@ fn observed_status(
     {
         return Some(with_reason(&status, reason, message));
     }
+
     if status.reason() == Reason::LimitNotFound
         && let Some(missing) = &status.limit
         && let Some(message) = snapshot.missing_limit_message(uid, missing)
@@ -171,20 +168,24 @@ fn observed_status(
             ..status
         });
     }
+
     if is_unresponsive(snapshot, uid, &status) {
-        let message = match controller_health {
-            ControllerHealth::Leader(..) => {
-                "a leader is elected, but has not counted this request; check the controller log"
-            }
-            ControllerHealth::Unknown
-            | ControllerHealth::NoLeader(_)
-            | ControllerHealth::Unserved => {
-                "no controller is responding, so nothing is being granted; run `sluice check` to diagnose"
-            }
-        };
+        let message = unresponsive_message(controller_health);
         return Some(with_reason(&status, Reason::NoController.as_str(), message));
     }
+
     Some(with_pause_time(snapshot, status))
+}
+
+/// Returns the limit that appears not to serve a request's namespace, if the user cannot read the
+/// labels that its namespace selector needs.
+fn limit_lacking_labels(snapshot: &Snapshot, status: &RequestStatus) -> Option<LimitKey> {
+    if !snapshot.visibility.lacks_labels || status.reason() != Reason::NamespaceNotAllowed {
+        return None;
+    }
+
+    let key = status.limit.as_ref()?;
+    limits::has_namespace_selector(snapshot.limits.get(key)?).then(|| key.clone())
 }
 
 /// Adds the time of the pause to the message of a request that a paused limit or lock blocks.
@@ -219,6 +220,17 @@ fn with_reason(status: &RequestStatus, reason: &str, message: &str) -> RequestSt
     }
 }
 
+fn unresponsive_message(controller_health: &ControllerHealth) -> &'static str {
+    match controller_health {
+        ControllerHealth::Leader(..) => {
+            "a leader is elected, but has not counted this request; check the controller log"
+        }
+        ControllerHealth::Unknown | ControllerHealth::NoLeader(_) | ControllerHealth::Unserved => {
+            "no controller is responding, so nothing is being granted; run `sluice check` to diagnose"
+        }
+    }
+}
+
 /// Returns whether the controller appears unresponsive.
 ///
 /// That is the case if the request has waited longer than [`COUNTED_WITHIN`], but the status of its
@@ -229,6 +241,7 @@ fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bo
         let stored = limit.status.read();
         stored.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))
     };
+
     let demand = snapshot.ledger.demand(uid);
     let waits_for = |key: &LimitKey| status.limit.as_ref().is_none_or(|it| it == key);
     let keys = demand.iter().map(|(key, _)| key);
@@ -236,6 +249,7 @@ fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bo
         .filter(|key| waits_for(key))
         .filter_map(|key| snapshot.limits.get(key))
         .peekable();
+
     let arrival = snapshot.ledger.arrival(uid);
     arrival.is_some_and(|it| snapshot.now.since(it) >= COUNTED_WITHIN)
         && limits.peek().is_some()

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::holds;
 use super::named_slots::{self, PausedName};
 use crate::cli::output::format::{self, Time};
-use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::output::table::{Cell, Columns, Tone};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{self, HolderInfo, RequestInfo};
@@ -143,7 +143,12 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         (_, Parsed::Broken(error)) => format!("status: {error}"),
         _ => "no controller has reconciled it yet".to_owned(),
     };
-    let parent = limit.key.parent().filter(|_| limit.owner.is_some());
+    let parent = if limit.owner.is_some() {
+        limit.key.parent()
+    } else {
+        None
+    };
+
     LimitRow {
         kind: limit.key.kind.word(),
         namespace: limit.key.namespace.to_string(),
@@ -151,9 +156,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         name: limit.key.name.to_string(),
         lock_name: None,
         worker: parent.map(|(_, it)| crate::api::worker::name(it.as_str()).into_owned()),
-        slots: spec
-            .filter(|_| limit.key.kind == LimitKind::Limit)
-            .map(|spec| spec.capacity),
+        slots: slots(limit),
         rate: spec
             .and_then(|spec| spec.decay)
             .map(|decay| format!("{}/{}s", decay.slots, decay.period.0 / 1000)),
@@ -168,6 +171,14 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         ready: ready.map(|it| it.holds),
         reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
         message: ready.map_or(broken, |it| it.message.to_string()),
+    }
+}
+
+/// Returns the total slots of a limit, or `None` for a lock or an invalid spec.
+pub(super) fn slots(limit: &LimitObject) -> Option<u64> {
+    match limit.key.kind {
+        LimitKind::Limit => limit.spec.read().map(|spec| spec.capacity),
+        LimitKind::Lock => None,
     }
 }
 
@@ -188,23 +199,20 @@ pub(in crate::cli) fn named_limit(object: &LimitObject, names: &LockNames) -> Li
 
 /// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
 pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
-    let mut table = Table::new("NAMESPACE KEY SLOTS RATE IN-USE WAITING MODE READY REASON");
-    for row in rows {
-        table.row([
-            row.namespace.as_str().into(),
-            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key)).into(),
-            row.slots_text().into(),
-            row.rate.as_deref().unwrap_or("-").into(),
-            Cell::toned(row.in_use_text(), row.load()),
-            row.waiting.to_string().into(),
-            mode_cell(row.mode),
-            ready_cell(row.ready),
-            row.reason.as_str().into(),
-        ]);
-    }
-    table.keep_if(namespaces, "NAMESPACE");
-    table.keep_if(rows.iter().any(|it| it.rate.is_some()), "RATE");
-    table.render()
+    let has_rates = rows.iter().any(|it| it.rate.is_some());
+    Columns::new(rows)
+        .column_if(namespaces, "NAMESPACE", |row| row.namespace.as_str())
+        .column("KEY", |row| {
+            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key))
+        })
+        .column("SLOTS", LimitRow::slots_text)
+        .column_if(has_rates, "RATE", |row| row.rate.as_deref().unwrap_or("-"))
+        .column("IN-USE", |row| Cell::toned(row.in_use_text(), row.load()))
+        .column("WAITING", |row| row.waiting.to_string())
+        .column("MODE", |row| mode_cell(row.mode))
+        .column("READY", |row| ready_cell(row.ready))
+        .column("REASON", |row| row.reason.as_str())
+        .render()
 }
 
 impl LimitRow {
@@ -216,7 +224,9 @@ impl LimitRow {
             ControllerHealth::NoLeader(_) => Reason::NoController,
             ControllerHealth::Unserved => Reason::NamespaceNotServed,
         };
-        (self.ready, self.reason) = (None, reason.to_string());
+
+        self.ready = None;
+        self.reason = reason.to_string();
         self
     }
 
@@ -273,8 +283,12 @@ impl LimitRow {
     /// Returns a short description of any unusual state, and its tone. The description is empty if
     /// there is none.
     pub(in crate::cli) fn state(&self) -> (String, Tone) {
-        let more = self.slots.and_then(|slots| self.in_use.checked_sub(slots));
-        let more = more.filter(|_| !self.per_worker);
+        let more = if self.per_worker {
+            None
+        } else {
+            self.slots.and_then(|slots| self.in_use.checked_sub(slots))
+        };
+
         match (self.mode, self.ready) {
             (Some("Paused"), _) => ("Paused".to_owned(), Tone::Notable),
             (Some("Disabled"), _) => ("Disabled: pods start immediately".to_owned(), Tone::Faint),
@@ -319,9 +333,10 @@ pub(in crate::cli) fn holders(
     let row = |(lease, adopted): (&Lease, bool)| {
         let (slots, mode) = format::parts(lease.amount);
         let lookup = holder_info.get(&lease.uid);
-        let read = lookup.and_then(Option::as_ref);
-        let (user, until) = holds::user_and_end(read, now);
-        let renewal = read.and_then(|it| renewal(it, lease));
+        let request = lookup.and_then(Option::as_ref);
+        let (user, until) = holds::user_and_end(request, now);
+        let renewal = request.and_then(|it| renewal(it, lease));
+
         HolderRow {
             renewed: renewal.map(|it| Time(it.0)),
             expires: renewal.map(|it| Time(it.1)),
@@ -337,11 +352,11 @@ pub(in crate::cli) fn holders(
             token: lease.token.0,
             attempt: lease.attempt.to_string(),
             adopted,
-            phase: lookup.map(|_| read.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
-            holder: read.and_then(|it| it.holder.clone()),
+            phase: lookup.map(|_| request.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
+            holder: request.and_then(|it| it.holder.clone()),
             user,
             until,
-            owner: read.and_then(|it| it.owner.clone()),
+            owner: request.and_then(|it| it.owner.clone()),
         }
     };
     leases::oldest_first(limit).into_iter().map(row).collect()
@@ -351,6 +366,7 @@ pub(in crate::cli) fn holders(
 fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
     let claim = holder.view.claim.as_ref();
     let claim = claim.filter(|it| it.until.is_none() && it.pod.is_none())?;
+
     let renewed = holder
         .health
         .renewed_at
@@ -370,53 +386,54 @@ pub(in crate::cli) fn holder_table(
         LimitKind::Limit => "SLOTS",
         LimitKind::Lock => "MODE",
     };
-    let mut table = Table::new(&format!(
-        "NAMESPACE NAME WORKER {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE RENEWED EXPIRES USER UNTIL HOLDER"
-    ));
-    let leases = std::iter::once(limit)
-        .chain(workers)
-        .flat_map(leases::oldest_first);
-    for (row, (lease, _)) in rows.iter().zip(leases) {
-        table.row([
-            row.namespace.as_str().into(),
-            request::short(lease.kind, &row.name).into(),
-            row.worker.as_deref().unwrap_or_default().into(),
-            format::amount(lease.amount).into(),
-            format::slot_names(&row.slot_names).into(),
-            format::age(now, lease.granted_at).into(),
-            row.token.to_string().into(),
-            row.attempt.as_str().into(),
-            if row.adopted {
-                Cell::toned("yes", Tone::Bad)
-            } else {
-                "no".into()
-            },
-            match row.phase.as_deref() {
-                Some("Gone") => Cell::toned("Gone", Tone::Notable),
-                Some(phase) => phase.into(),
-                None => Cell::toned("?", Tone::Faint),
-            },
-            row.renewed
-                .map(|it| format::age(now, it.0))
-                .unwrap_or_default()
-                .into(),
+    let has_names =
+        rows.iter().any(|it| !it.slot_names.is_empty()) || named_slots::of(limit).is_some();
+    let has_holds = rows.iter().any(|it| it.until.is_some());
+
+    let limits = std::iter::once(limit).chain(workers);
+    let leases = limits.flat_map(leases::oldest_first).map(|it| it.0);
+    let holders: Vec<(&HolderRow, &Lease)> = rows.iter().zip(leases).collect();
+
+    Columns::new(&holders)
+        .column("NAMESPACE", |(row, _)| row.namespace.as_str())
+        .column("NAME", |(row, lease)| request::short(lease.kind, &row.name))
+        .optional_column("WORKER", |(row, _)| row.worker.as_deref())
+        .column(amount, |(_, lease)| format::amount(lease.amount))
+        .column_if(has_names, "SLOT", |(row, _)| {
+            format::slot_names(&row.slot_names)
+        })
+        .column("SINCE", |(_, lease)| format::age(now, lease.granted_at))
+        .column("TOKEN", |(row, _)| row.token.to_string())
+        .column("ATTEMPT", |(row, _)| row.attempt.as_str())
+        .column("ADOPTED", |(row, _)| adopted_cell(row.adopted))
+        .column("PHASE", |(row, _)| phase_cell(row.phase.as_deref()))
+        .optional_column("RENEWED", |(row, _)| {
+            row.renewed.map(|it| format::age(now, it.0))
+        })
+        .optional_column("EXPIRES", |(row, _)| {
             row.expires
                 .map(|it| format!("in {}", format::age(it.0, now)))
-                .unwrap_or_default()
-                .into(),
-            row.user.as_deref().unwrap_or_default().into(),
-            holds::end_cell(row.until, now).into(),
-            row.holder.as_deref().unwrap_or_default().into(),
-        ]);
+        })
+        .optional_column("USER", |(row, _)| row.user.as_deref())
+        .column_if(has_holds, "UNTIL", |(row, _)| {
+            holds::end_cell(row.until, now)
+        })
+        .optional_column("HOLDER", |(row, _)| row.holder.as_deref())
+        .render()
+}
+
+fn adopted_cell(adopted: bool) -> Cell {
+    if adopted {
+        Cell::toned("yes", Tone::Bad)
+    } else {
+        "no".into()
     }
-    let has_names = rows.iter().any(|it| !it.slot_names.is_empty());
-    table.keep_if(has_names || named_slots::of(limit).is_some(), "SLOT");
-    for column in ["RENEWED", "EXPIRES"] {
-        table.keep_if(rows.iter().any(|it| it.renewed.is_some()), column);
+}
+
+fn phase_cell(phase: Option<&str>) -> Cell {
+    match phase {
+        Some("Gone") => Cell::toned("Gone", Tone::Notable),
+        Some(phase) => phase.into(),
+        None => Cell::toned("?", Tone::Faint),
     }
-    table.keep_if(rows.iter().any(|it| it.worker.is_some()), "WORKER");
-    table.keep_if(rows.iter().any(|it| it.user.is_some()), "USER");
-    table.keep_if(rows.iter().any(|it| it.until.is_some()), "UNTIL");
-    table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");
-    table.render()
 }

@@ -19,13 +19,15 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
         let waits = view.filter(|it| !it.is_gate_open() && it.kind() != HolderKind::Claim)?;
         return Some(ungate_command(waits.namespace.as_str()));
     }
+
     let status = snapshot.ledger.told(uid, |_| true)?;
-    let key = status
-        .limit
-        .as_ref()
-        .filter(|_| status.reason() == reason)?;
+    if status.reason() != reason {
+        return None;
+    }
+    let key = status.limit.as_ref()?;
     let limit = snapshot.limits.get(key);
     let namespace = view.map_or(&key.namespace, |it| &it.namespace);
+
     match reason {
         Reason::LimitNotFound if snapshot.ledger.is_mistaken(key, namespace) => None,
         Reason::LimitNotFound if has_controller_hint(snapshot, uid, key, &status.message) => None,
@@ -50,8 +52,8 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
         Reason::NamesPaused => {
             let (name, _) = limit?.spec.read()?.paused_names().next()?;
             // A pause for all workers can only be resumed in the family.
-            let pauses = |it: &&LimitObject| {
-                named_slots::of(it).is_some_and(|it| it.paused().contains_key(name))
+            let pauses = |family: &&LimitObject| {
+                named_slots::of(family).is_some_and(|it| it.paused().contains_key(name))
             };
             let family = snapshot.family_of(key).filter(pauses);
             Some(resume_name(family.map_or(key, |it| &it.key), name.as_str()))

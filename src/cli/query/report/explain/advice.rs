@@ -26,6 +26,7 @@ impl Advice {
             rollout::advice(server, request, snapshot),
             holders::blocking(server, request, snapshot),
         );
+
         let (outdated, command) = outdated.map(|it| (it.message, it.command)).unzip();
         let clauses = outdated.into_iter().chain(rollout).chain(blocking);
         Self {

@@ -41,6 +41,7 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         }
         return (State::NotOurs, "AsksForNothing".into(), text);
     }
+
     if request::is_terminal(&pod.phase) {
         return match view.claim {
             Some(_) => ended_claim(pod, snapshot),
@@ -50,6 +51,7 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     if view.is_gate_open() {
         return held(pod, snapshot);
     }
+
     if !view.managed && view.job.is_some() {
         return (
             State::Waiting,
@@ -70,6 +72,7 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
                 .to_owned(),
         );
     }
+
     waiting(pod, snapshot)
 }
 
@@ -100,6 +103,7 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
                 .to_owned(),
         );
     }
+
     let counted = |key: &LimitKey| entries.iter().any(|(limit, ..)| limit.key == *key);
     let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
     let missing = granted
@@ -114,61 +118,12 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
             format!("{key} counts pods only during startup, and does not count this pod")
         }),
     );
-    for key in &lost {
-        text.push(match snapshot.limits.get(*key) {
-            _ if !snapshot.has_read(key) => {
-                format!(
-                    "you do not have permission to read {key}, so it is unknown whether \
-                     this holder is counted there"
-                )
-            }
-            None => {
-                format!("{key} no longer exists; if it is recreated, this holder will be counted")
-            }
-            Some(limit) if limit.released.contains(&pod.view.uid) => {
-                format!("an administrator released its slots of {key} (sluice.dev/release)")
-            }
-            Some(limit) if is_disabled(limit) => format!("{key} is disabled and counts no holders"),
-            Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
-                "{key} does not count it, because it does not serve this namespace \
-                 (spec.allowedNamespaces)"
-            ),
-            Some(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
-                format!("{key} does not count it, and will not: {cause}")
-            }
-            Some(_) => format!(
-                "{key} does not count it yet; a controller will count it within ten minutes, \
-                 or later on a large cluster"
-            ),
-        });
+    text.extend(lost.iter().map(|key| missing_lease(pod, key, snapshot)));
+
+    if let Some(status) = empty_or_released(pod, &text, snapshot) {
+        return status;
     }
-    if text.is_empty()
-        && view.granted.is_some()
-        && let Some(cause) = unserved(snapshot, view.namespace.as_str())
-    {
-        return (
-            State::Held,
-            "NotCounted".into(),
-            format!("it is not counted: {cause}"),
-        );
-    }
-    if let Some(claim) = &view.claim
-        && (claim.release || text.is_empty())
-    {
-        return held_by_claim(claim, &text.join("; "));
-    }
-    if text.is_empty() && view.granted.is_some() {
-        return (
-            State::Held,
-            "LimitIgnored".into(),
-            "it holds nothing: the limits and locks that it requests did not exist when it \
-             started (sluice.dev/if-missing: Ignore)"
-                .to_owned(),
-        );
-    }
-    if text.is_empty() {
-        return (State::Held, "NotCounted".into(), uncounted(pod, snapshot));
-    }
+
     if view.job.is_some_and(|job| job.suspended) {
         text.push(
             "it was suspended after it started, and keeps its slots until it finishes".to_owned(),
@@ -180,6 +135,7 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     if let Some(cause) = &pod.unscheduled {
         text.push(format!("the pod is unschedulable: {cause}"));
     }
+
     let is_counted = !lost.iter().any(|key| snapshot.has_read(key));
     let reason = match (adopted, is_counted) {
         (true, _) => "Adopted",
@@ -187,6 +143,79 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         (false, false) => "NotCounted",
     };
     (State::Held, reason.into(), text.join("; "))
+}
+
+/// Explains why a limit or lock that granted a request has no lease for it.
+fn missing_lease(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> String {
+    let view = &pod.view;
+    match snapshot.limits.get(key) {
+        _ if !snapshot.has_read(key) => {
+            format!(
+                "you do not have permission to read {key}, so it is unknown whether \
+                 this holder is counted there"
+            )
+        }
+        None => {
+            format!("{key} no longer exists; if it is recreated, this holder will be counted")
+        }
+        Some(limit) if limit.released.contains(&pod.view.uid) => {
+            format!("an administrator released its slots of {key} (sluice.dev/release)")
+        }
+        Some(limit) if is_disabled(limit) => format!("{key} is disabled and counts no holders"),
+        Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
+            "{key} does not count it, because it does not serve this namespace \
+             (spec.allowedNamespaces)"
+        ),
+        Some(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
+            format!("{key} does not count it, and will not: {cause}")
+        }
+        Some(_) => format!(
+            "{key} does not count it yet; a controller will count it within ten minutes, \
+             or later on a large cluster"
+        ),
+    }
+}
+
+/// Describes a holder that holds nothing, or a claim that its holder has released. `clauses`
+/// describe its leases.
+fn empty_or_released(
+    pod: &RequestInfo,
+    clauses: &[String],
+    snapshot: &Snapshot,
+) -> Option<StatusParts> {
+    let view = &pod.view;
+    if clauses.is_empty()
+        && view.granted.is_some()
+        && let Some(cause) = unserved(snapshot, view.namespace.as_str())
+    {
+        return Some((
+            State::Held,
+            "NotCounted".into(),
+            format!("it is not counted: {cause}"),
+        ));
+    }
+
+    if let Some(claim) = &view.claim
+        && (claim.release || clauses.is_empty())
+    {
+        return Some(held_by_claim(claim, &clauses.join("; ")));
+    }
+
+    if clauses.is_empty() && view.granted.is_some() {
+        return Some((
+            State::Held,
+            "LimitIgnored".into(),
+            "it holds nothing: the limits and locks that it requests did not exist when it \
+             started (sluice.dev/if-missing: Ignore)"
+                .to_owned(),
+        ));
+    }
+
+    if clauses.is_empty() {
+        return Some((State::Held, "NotCounted".into(), uncounted(pod, snapshot)));
+    }
+
+    None
 }
 
 /// Returns the warning for a namespace that is known to be unserved.
@@ -206,6 +235,7 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
          it was created while the admission policies were missing, or its gate was removed \
          manually"
     };
+
     let uid = &pod.view.uid;
     if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {
         return format!("it did not wait for its slots, and is not counted: {why}");
@@ -216,6 +246,7 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
              it is counted there"
         );
     }
+
     let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
@@ -263,19 +294,20 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
 }
 
 /// Describes a finished claim: its status message, and any slots that are still lingering.
-fn ended_claim(read: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
-    let (reason, message) = read.reported.clone().unwrap_or_default();
+fn ended_claim(request: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let (reason, message) = request.reported.clone().unwrap_or_default();
     let reason = Some(reason).filter(|it| !it.is_empty());
-    let mut text = format!("it has finished ({})", read.phase);
+    let mut text = format!("it has finished ({})", request.phase);
     if !message.is_empty() {
         text.push_str(&format!(": {message}"));
     }
-    let lingering: Vec<String> = entries(snapshot, &read.view.uid)
+
+    let lingering: Vec<String> = entries(snapshot, &request.view.uid)
         .iter()
         .map(|(limit, ..)| limit.key.to_string())
         .collect();
     if !lingering.is_empty() {
-        let terms = read.view.claim.as_ref().and_then(|claim| claim.terms);
+        let terms = request.view.claim.as_ref().and_then(|claim| claim.terms);
         let bound = terms.map_or_else(String::new, |terms| {
             format!(" (at most {} s)", terms.linger().0 / 1_000)
         });
@@ -284,7 +316,8 @@ fn ended_claim(read: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
             lingering.join(", ")
         ));
     }
-    let reason = reason.unwrap_or_else(|| read.phase.clone());
+
+    let reason = reason.unwrap_or_else(|| request.phase.clone());
     (State::Ended, reason.into(), text)
 }
 
@@ -328,6 +361,7 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
             format!("{} keeps its slots {duration}", limit.key)
         })
         .collect();
+
     if lingering.is_empty() {
         let mut text = match unreadable_limit(snapshot, &pod.view.uid) {
             Some(limit) => format!(
@@ -336,6 +370,7 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
             ),
             None => format!("it has terminated ({phase}) and holds nothing"),
         };
+
         let mut reason = "Ended";
         let event = snapshot.events.get(&pod.view.uid);
         let event = event.filter(|it| ABANDON_REASONS.contains(&Reason::parse(&it.0)));
@@ -354,6 +389,7 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         }
         return (State::Ended, reason.into(), text);
     }
+
     let text = format!("it has terminated ({phase}); {}", lingering.join("; "));
     (State::Ended, Reason::AwaitingProof.as_str().into(), text)
 }

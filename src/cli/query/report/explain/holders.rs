@@ -27,6 +27,7 @@ pub(super) async fn blocking(
     // A holder that needs proof will also block the request, even at a limit that is not the
     // current cause.
     limits.retain(|it| is_full(&it.key) || unhealthy::requires_proof(it));
+
     let mut found = inspect(server, &limits, None).await;
     found.retain(|it| it.lease.uid != *uid && (it.needs_proof || is_full(&it.limit)));
     unhealthy::messages(&found)
@@ -46,10 +47,12 @@ pub(in crate::cli) async fn add_to_holder(
     let mut keys: BTreeSet<LimitKey> = granted.map(|it| it.limit.clone()).collect();
     let held = super::classify::entries(snapshot, uid);
     keys.extend(held.into_iter().map(|it| it.0.key.clone()));
+
     let only = (!is_workload).then_some(uid);
     let mut found = inspect(server, &existing(snapshot, &keys), only).await;
     let is_own = |it: &Unhealthy| it.lease.uid == *uid;
     found.retain(|it| it.needs_proof || is_own(it) && explanation.state == State::Held);
+
     let is_unconfirmed = |it: &Unhealthy| it.problem.severity == Severity::Unconfirmed;
     if found
         .iter()
@@ -69,6 +72,7 @@ pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<S
     let Some(uid) = lease.map(|it| it.uid.clone()) else {
         return Vec::new();
     };
+
     let all: Vec<&LimitObject> = all.iter().collect();
     unhealthy::messages(&inspect(server, &all, Some(&uid)).await)
 }

@@ -20,8 +20,8 @@ use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::holds::{self, Hold};
 use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
-use crate::cli::query::report::{named_slots, suggest};
-use crate::ledger::{Amount, Ask, HolderKind, LimitKey, LimitKind, Micros, Reason};
+use crate::cli::query::report::{named_slots, rows, suggest};
+use crate::ledger::{Amount, Ask, HolderKind, LimitKey, Micros, Reason};
 use classify::{classify, entries};
 pub(in crate::cli) use state::State;
 
@@ -164,6 +164,7 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
     if let Some(unknown) = &pod.unknown_annotation {
         message = format!("{message}; {unknown}");
     }
+
     let view = &pod.view;
     let (user, until) = holds::user_and_end(Some(pod), snapshot.now);
     let status = snapshot.ledger.told(&view.uid, |_| true);
@@ -205,11 +206,12 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
 fn own_job_holds(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Option<String> {
     let job = pod.workload.as_ref().filter(|it| it.kind == "Job")?;
     let mut leases = snapshot.limits.get(key)?.status.read()?.entries();
-    leases.find(|it| {
-        it.kind == HolderKind::Job
-            && it.name.as_str() == job.name
-            && it.namespace == pod.view.namespace
+    leases.find(|lease| {
+        lease.kind == HolderKind::Job
+            && lease.name.as_str() == job.name
+            && lease.namespace == pod.view.namespace
     })?;
+
     Some(format!(
         "the pod's own {job} is a holder until its pods finish, which can deadlock: use \
          separate limits for the Job and its pods"
@@ -236,12 +238,14 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             requested.push((limit.key.clone(), lease.amount));
         }
     }
+
     let detail = |(key, amount): (LimitKey, Amount)| {
         let limit = snapshot.limits.get(&key);
         let lease = held.iter().find(|it| it.0.key == key).map(|it| it.1);
         let waiters = snapshot.ledger.waiters(&key);
         let own = waiters.iter().find(|it| it.uid == *uid);
         let (slots, mode) = format::parts(amount);
+
         LimitDetail {
             kind: key.kind.word(),
             namespace: key.namespace.to_string(),
@@ -253,16 +257,15 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             held: lease.is_some(),
             token: lease.map(|it| it.token.0),
             since: lease.map(|it| format::time(it.granted_at)),
-            of: limit
-                .filter(|_| key.kind == LimitKind::Limit)
-                .and_then(|it| it.spec.read())
-                .map(|it| it.capacity),
+            of: limit.and_then(rows::slots),
             in_use: snapshot
                 .has_read(&key)
                 .then(|| limit.map_or(0, leases::used)),
-            position: own
-                .filter(|_| !snapshot.is_partly_read(&key))
-                .and_then(|it| it.position),
+            position: if snapshot.is_partly_read(&key) {
+                None
+            } else {
+                own.and_then(|it| it.position)
+            },
         }
     };
     requested.into_iter().map(detail).collect()

@@ -33,6 +33,7 @@ pub(super) async fn advice(
     else {
         return None;
     };
+
     let limit = snapshot.limits.get(&full)?;
     let status = limit.status.read()?;
     // Ready pods hold no slots of a startup limit, so every replica gets its turn.
@@ -40,6 +41,7 @@ pub(super) async fn advice(
     if is_startup || status.entries().any(|it| it.kind != HolderKind::Pod) {
         return None;
     }
+
     let keys = request::keys(status.entries());
     let holder_info = lookup::by_uid(&server.client, HolderKind::Pod, &keys).await;
     let holders: Vec<RequestInfo> = holder_info.into_values().flatten().collect();
@@ -47,6 +49,7 @@ pub(super) async fn advice(
     if holders.is_empty() || holders.len() != keys.len() || !holders.iter().all(is_own) {
         return None;
     }
+
     let demand = snapshot.ledger.demand(&pod.view.uid);
     let slots_per_pod = demand.iter().find(|it| it.0 == full)?.1.units();
     let (is_current, rollout) = match workload.kind {
@@ -61,6 +64,7 @@ pub(super) async fn advice(
         slots_per_pod,
         ..rollout
     };
+
     match rollout.remedy(workload, pod.view.namespace.as_str(), &full) {
         Some(remedy) => Some(format!(
             "all holders are pods of the same {workload}, {remedy}"
@@ -82,12 +86,14 @@ async fn read_deployment(
     let namespace = pod.view.namespace.as_str();
     let deployments: Api<Deployment> = Api::namespaced(server.client.clone(), namespace);
     let deployment = deployments.get(&workload.name).await.ok()?;
+
     let template = pod.template.as_deref()?;
     let sets: Api<ReplicaSet> = Api::namespaced(server.client.clone(), namespace);
     let set = sets.get(&format!("{}-{template}", workload.name)).await;
     let revision = set.ok()?.metadata.annotations?.remove(REVISION);
     let current = deployment.metadata.annotations.as_ref()?.get(REVISION);
     let is_current = revision.as_ref() == current;
+
     let has_template = |it: &RequestInfo| it.template.as_deref() == Some(template);
     let rollout = Rollout {
         is_same_template: is_current && holders.iter().all(has_template),
@@ -107,6 +113,7 @@ async fn read_stateful_set(
     let namespace = pod.view.namespace.as_str();
     let sets: Api<StatefulSet> = Api::namespaced(server.client.clone(), namespace);
     let spec = sets.get(&workload.name).await.ok()?.spec?;
+
     let start = spec.ordinals.and_then(|it| it.start).unwrap_or(0);
     let end = usize::try_from(start).ok()?.saturating_add(holders.len());
     let is_surplus = |name: &&str| {
@@ -116,6 +123,7 @@ async fn read_stateful_set(
     let names = holders.iter().map(|it| it.view.name.as_str());
     let is_ordered = spec.pod_management_policy.as_deref() != Some("Parallel");
     let surplus = names.filter(|name| is_ordered && is_surplus(name));
+
     Some(Rollout {
         replicas: u64::try_from(spec.replicas.unwrap_or(1)).ok()?,
         surplus: surplus.map(str::to_owned).collect(),
@@ -149,6 +157,7 @@ impl Rollout {
         let replicas = u64::try_from(spec.replicas.unwrap_or(1)).ok()?;
         let strategy = spec.strategy.as_ref();
         let rolls = strategy.is_none_or(|it| it.type_.as_deref() != Some("Recreate"));
+
         let rolling = strategy.and_then(|it| it.rolling_update.as_ref());
         let surge = rolling.and_then(|it| it.max_surge.as_ref());
         let surge = resolve_pod_count(surge, replicas, u64::div_ceil);
@@ -158,6 +167,7 @@ impl Rollout {
         });
         // As in Kubernetes: without surge, at least one pod may be unavailable.
         let unavailable = unavailable.max(u64::from(surge == 0));
+
         Some(Self {
             replicas,
             rolling: rolls.then_some((surge, unavailable)),
@@ -175,21 +185,25 @@ impl Rollout {
                 set_slots(limit, pods.saturating_mul(self.slots_per_pod))
             ),
         };
+
         if self.is_same_template {
-            let (replicas, running) = (self.replicas, self.running);
-            let delete = match self.surplus.join(" ") {
-                pods if !pods.is_empty() && replicas <= running => {
-                    return Some(format!(
-                        "which is deadlocked, because Kubernetes removes no surplus pod while \
-                         an earlier one is waiting: run `kubectl delete pod {pods} -n \
-                         {namespace}`"
-                    ));
-                }
-                pods if pods.is_empty() => pods,
-                pods => format!(
+            let replicas = self.replicas;
+            let running = self.running;
+            let pods = self.surplus.join(" ");
+            if !pods.is_empty() && replicas <= running {
+                return Some(format!(
+                    "which is deadlocked, because Kubernetes removes no surplus pod while an \
+                     earlier one is waiting: run `kubectl delete pod {pods} -n {namespace}`"
+                ));
+            }
+
+            let delete = if pods.is_empty() {
+                String::new()
+            } else {
+                format!(
                     " and then, because Kubernetes removes no pod while an earlier one is \
                      waiting, `kubectl delete pod {pods} -n {namespace}`"
-                ),
+                )
             };
             return (replicas > running).then(|| {
                 format!(
@@ -201,12 +215,14 @@ impl Rollout {
                 )
             });
         }
+
         let (surge, unavailable) = self.rolling?;
         // The Deployment stops an old pod only while more than the minimum number are available.
         let min_available = self.replicas.saturating_sub(unavailable);
         if self.running > min_available {
             return None;
         }
+
         let needed = self.replicas.saturating_sub(self.running).saturating_add(1);
         let (settings, patch) = match surge {
             0 => (

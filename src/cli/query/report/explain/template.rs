@@ -54,12 +54,14 @@ pub(super) async fn outdated(server: &Server, waiting: &RequestInfo) -> Option<O
     let api = requests::api(&server.client, view.kind(), Some(view.namespace.as_str()));
     let object = api.get(view.name.as_str()).await.ok()?;
     let owner = Owner::of(server, &object).await?;
+
     if view.kind() == HolderKind::Job {
         return of_run(&object, &object, &owner, "/spec/jobTemplate");
     }
     if owner.workload.kind != "Job" {
         return of_pod(&object, &owner);
     }
+
     let cron = Owner::of(server, &owner.object).await?;
     let template = "/spec/jobTemplate/spec/template";
     of_run(&object, &owner.object, &cron, template)
@@ -68,8 +70,11 @@ pub(super) async fn outdated(server: &Server, waiting: &RequestInfo) -> Option<O
 /// Compares a pod with the template of its Deployment, StatefulSet, DaemonSet or ReplicaSet.
 fn of_pod(pod: &DynamicObject, owner: &Owner) -> Option<Outdated> {
     let difference = difference(pod, owner, "/spec/template")?;
-    let (workload, spec) = (&owner.workload, &owner.object.data["spec"]);
-    let (name, namespace) = (pod.name_any(), pod.namespace()?);
+    let workload = &owner.workload;
+    let spec = &owner.object.data["spec"];
+    let name = pod.name_any();
+    let namespace = pod.namespace()?;
+
     let delete = (
         "which does not replace a waiting pod: delete the pod",
         format!("kubectl delete pod {name} -n {namespace}"),
@@ -84,6 +89,7 @@ fn of_pod(pod: &DynamicObject, owner: &Owner) -> Option<Outdated> {
         "ReplicaSet" => delete,
         _ => return None,
     };
+
     Some(Outdated {
         message: format!("the pod has {difference} in the current template of {workload}, {fix}"),
         command,
@@ -108,9 +114,15 @@ fn of_run(
     cron: &Owner,
     template: &str,
 ) -> Option<Outdated> {
-    let workload = Some(&cron.workload).filter(|it| it.kind == CRON_JOB)?;
+    let workload = &cron.workload;
+    if workload.kind != CRON_JOB {
+        return None;
+    }
+
     let difference = difference(waiting, cron, template)?;
-    let (name, namespace) = (job.name_any(), job.namespace()?);
+    let name = job.name_any();
+    let namespace = job.namespace()?;
+
     Some(Outdated {
         message: format!(
             "this run has {difference} in the current template of {workload}, which applies \
@@ -123,8 +135,11 @@ fn of_run(
 /// Describes the first part of a request that differs from the template at the pointer `template`.
 fn difference(waiting: &DynamicObject, owner: &Owner, template: &str) -> Option<String> {
     // If the template has never changed, a user or a mutating webhook edited the request.
-    owner.object.metadata.generation.filter(|it| *it > 1)?;
+    if owner.object.metadata.generation? <= 1 {
+        return None;
+    }
     let metadata: &Value = &owner.object.data.pointer(template)?["metadata"];
+
     let annotations = names::REQUEST_ANNOTATIONS.into_iter();
     let annotations = annotations.map(|key| (key, waiting.annotations(), "annotations"));
     let mut parts = annotations.chain([(names::WORKER, waiting.labels(), "labels")]);
@@ -142,9 +157,13 @@ fn difference(waiting: &DynamicObject, owner: &Owner, template: &str) -> Option<
 
 /// Returns the entries of an annotation, except those that pod rules requested for `waiting`.
 fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>) -> Vec<&'a str> {
-    let record = waiting.annotations().get(names::RULES);
-    let record = record.filter(|_| names::ASKING_ANNOTATIONS.contains(&key));
+    let record = if names::ASKING_ANNOTATIONS.contains(&key) {
+        waiting.annotations().get(names::RULES)
+    } else {
+        None
+    };
     let is_added = |entry: &str| record.is_some_and(|it| recorded(it).any(|pair| pair.1 == entry));
+
     let entries = value
         .into_iter()
         .flat_map(|it| it.split(','))
@@ -156,10 +175,12 @@ fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>)
 pub(in crate::cli) async fn misplaced(server: &Server, pod: &RequestInfo) -> Option<String> {
     let namespace = pod.view.namespace.as_str();
     let owner = Owner::read(server, pod.workload.clone()?, namespace).await?;
-    let (workload, annotations) = (&owner.workload, owner.object.annotations());
+    let workload = &owner.workload;
+    let annotations = owner.object.annotations();
     if let Some(unknown) = api::request::unknown_annotation(annotations) {
         return Some(format!("on {workload}, {unknown}"));
     }
+
     let template = &owner.object.data["spec"]["template"]["metadata"]["annotations"];
     let mut keys = names::ASKING_ANNOTATIONS.into_iter();
     let key = keys.find(|key| annotations.contains_key(*key) && template[*key].is_null())?;
