@@ -101,6 +101,7 @@ pub(crate) fn describe(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     let decays = inputs.spec.is_some_and(|spec| spec.decay.is_some());
     next.taken = decays.then(|| next.units().saturating_add(inputs.consumed));
     next.waiting = i64::try_from(inputs.waiting).unwrap_or(i64::MAX);
+
     let (ready, reason, message) = readiness(inputs, next);
     inputs.condition(next, READY, ready, reason, &message);
     describe_capacity(inputs, next);
@@ -145,6 +146,7 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     let taken = next.taken.unwrap_or_else(|| next.held());
     let paused = inputs.spec.map_or(0, |spec| idle_paused_names(spec, next));
     let full = counts && taken.saturating_add(inputs.external).saturating_add(paused) >= capacity;
+
     let (reason, message) = match (counts, full) {
         (true, true) if next.taken.is_some() => (
             "Full",
@@ -163,6 +165,7 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
         (false, _) => ("NotCounted", "this limit does not count holders"),
     };
     inputs.condition(next, SATURATED, full, reason, message);
+
     let over = counts && next.held() > capacity;
     let (reason, message) = if over {
         (
@@ -203,6 +206,7 @@ fn describe_guards(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     fn named(names: Option<&Arc<str>>) -> Option<&str> {
         names.map(|it| &**it).filter(|it| !it.is_empty())
     }
+
     let policies = named(inputs.guards_missing).map(|missing| {
         format!(
             "admission policies are not in force: {missing}; pods may run without their slots, \
@@ -217,6 +221,7 @@ fn describe_guards(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
              version"
         )
     });
+
     let (unguarded, reason, message) = match (policies, crds) {
         (Some(policies), None) => (true, "PoliciesMissing", policies.into()),
         (None, Some(crds)) => (true, "CrdsOutdated", crds.into()),
@@ -269,6 +274,7 @@ fn readiness<'a>(
         (Some(_), Some(why)) => return (false, "Quarantined", why.message()),
         (Some(spec), None) => spec,
     };
+
     if inputs.deleting {
         return (
             false,
@@ -286,6 +292,7 @@ fn readiness<'a>(
     if spec.family.is_some() {
         return (true, "Family", "each worker has its own limit".into());
     }
+
     match spec.mode {
         Mode::Disabled => (true, "Disabled", mode_effect(Mode::Disabled).into()),
         _ if !next.fenced => match inputs.rejection {
@@ -347,6 +354,7 @@ fn set(
     if same {
         return;
     }
+
     let since = match before {
         Some(before) if before.holds == holds => before.since,
         _ => now,

@@ -44,6 +44,7 @@ impl HolderDetails {
         let hold_end = claim.and_then(|claim| claim.hold_end(now));
         let hold_end = hold_end.filter(|end| *end > now);
         let stuck = stall.map(HolderNotice::Stuck);
+
         let details = Self {
             description: claim.and_then(|claim| claim.description.clone()),
             notice: stuck.or(hold_end.map(HolderNotice::HoldEnds)),
@@ -65,7 +66,9 @@ impl<'a> Holders<'a> {
             let notice = details.and_then(|details| details.notice);
             (notice.is_none(), notice)
         };
-        let (mut listed, mut more) = (Vec::new(), 0_usize);
+
+        let mut listed = Vec::new();
+        let mut more = 0_usize;
         for holder in leases.map(|it| (it, details.get(&it.uid))) {
             let position = listed.partition_point(|it| urgency(it) <= urgency(&holder));
             listed.insert(position, holder);
@@ -88,6 +91,7 @@ impl<'a> Holders<'a> {
         let Some((first, details)) = self.listed.first() else {
             return String::new();
         };
+
         // One command is enough to make progress, and the length of an event is limited.
         let remedy = match (details.and_then(|it| it.notice), limit) {
             (Some(HolderNotice::Stuck(stall)), Some(limit)) => {
@@ -95,10 +99,14 @@ impl<'a> Holders<'a> {
             }
             _ => String::new(),
         };
+
         let listed = self.listed.iter();
-        let names = listed.map(|(lease, details)| holder(lease, *details));
-        let more = (self.more > 0).then(|| format!("{} more", self.more));
-        let names: Vec<String> = names.chain(more).collect();
+        let mut names: Vec<String> = listed
+            .map(|(lease, details)| holder(lease, *details))
+            .collect();
+        if self.more > 0 {
+            names.push(format!("{} more", self.more));
+        }
         format!("; held in this namespace by {}{remedy}", names.join(", "))
     }
 }
@@ -111,20 +119,22 @@ fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
         (None, HolderKind::Job) => format!("job/{}", lease.name),
         (None, HolderKind::Pod | HolderKind::Claim) => lease.name.to_string(),
     };
+
     let amount = match lease.amount {
         Amount::Slots(1) | Amount::Exclusive => None,
         Amount::Slots(slots) | Amount::Rate(slots) => Some(slots.to_string()),
         Amount::Shared => Some("shared".to_owned()),
     };
     let notice = details.and_then(|it| it.notice).map(|notice| match notice {
-        HolderNotice::Stuck(stall) => {
-            let expiry = lease.describe_expiry();
-            let expiry = expiry.filter(|_| stall == Stall::ClaimDeleted);
-            let expiry = expiry.map_or_else(String::new, |it| format!(", {it}"));
-            format!("stuck: {}{expiry}", stall.describe())
-        }
+        HolderNotice::Stuck(stall) => match lease.describe_expiry() {
+            Some(expiry) if stall == Stall::ClaimDeleted => {
+                format!("stuck: {}, {expiry}", stall.describe())
+            }
+            _ => format!("stuck: {}", stall.describe()),
+        },
         HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
     });
+
     let remarks: Vec<String> = amount.into_iter().chain(notice).collect();
     if remarks.is_empty() {
         name

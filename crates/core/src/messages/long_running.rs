@@ -44,10 +44,15 @@ impl BlockingServices {
 impl fmt::Display for BlockingServices {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let listed = self.workloads.iter().take(HOLDERS_LISTED_MAX);
-        let listed = listed.map(|it| format!("{} {}/{}", it.kind, it.namespace, it.name));
+        let mut names: Vec<String> = listed
+            .map(|it| format!("{} {}/{}", it.kind, it.namespace, it.name))
+            .collect();
         let more = self.workloads.len().saturating_sub(HOLDERS_LISTED_MAX);
-        let more = (more > 0).then(|| format!("{more} more"));
-        let names = listed.chain(more).collect::<Vec<_>>().join(", ");
+        if more > 0 {
+            names.push(format!("{more} more"));
+        }
+
+        let names = names.join(", ");
         let limit = &self.limit;
         write!(
             formatter,

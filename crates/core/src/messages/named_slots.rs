@@ -34,7 +34,8 @@ impl NameConflict {
 
 impl fmt::Display for NameConflict {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, [first, second]) = (&self.name, &self.holders);
+        let name = &self.name;
+        let [first, second] = &self.holders;
         write!(
             formatter,
             "slot {name} is held by both {first} and {second}. Neither is evicted, and the slot \
@@ -57,6 +58,7 @@ pub(crate) fn names_suffix(spec: &LimitSpec, listing: &LimitSpec) -> String {
     if !paused.is_empty() {
         suffix.push_str(&format!("; paused: {}", paused.join(", ")));
     }
+
     let unused = listing.unused_names();
     if unused > 0 {
         let all: Units = listing.names.as_ref().map_or(0, |names| names.count());

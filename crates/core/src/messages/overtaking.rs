@@ -56,9 +56,11 @@ impl fmt::Display for Overtaking {
                 )
             }
         }?;
+
         if let Some(until) = self.until {
             write!(formatter, " until {}", timestamp(until))?;
         }
+
         formatter.write_str(match (self.by, self.until) {
             (Overtakers::SamePriority, _) => "",
             (Overtakers::OtherNamespaces, _) => " for as long as its namespace's share blocks it",

@@ -41,7 +41,10 @@ impl Stall {
         at: &StallLocation,
     ) -> (&'static str, String) {
         const STOPPED: &str = "make sure that its containers have stopped, then";
-        let (kind, name, namespace) = (lease.kind.word(), &lease.name, &lease.namespace);
+
+        let kind = lease.kind.word();
+        let name = &lease.name;
+        let namespace = &lease.namespace;
         let target = format!("{} -n {}", limit.short(), limit.namespace);
         // A StatefulSet reuses pod names, so a name could select the successor by the time the
         // command runs.
@@ -51,7 +54,7 @@ impl Stall {
                 lease.uid
             )
         };
-        let is_unconfirmed = self.is_unreachable() && self != Self::NodeLost;
+
         if let Some(node) = &at.lost_node {
             let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
             return (
@@ -59,6 +62,8 @@ impl Stall {
                 format!("kubectl taint node {node} {taint}"),
             );
         }
+
+        let is_unconfirmed = self.is_unreachable() && self != Self::NodeLost;
         match (lease.kind, &at.pod) {
             _ if self == Self::ClaimDeleted => (
                 "make sure that its work has stopped, then",

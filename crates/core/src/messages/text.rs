@@ -25,20 +25,28 @@ pub(super) fn quoted(input: &str, bytes_max: usize) -> String {
 /// Formats a time as RFC 3339, in UTC and whole seconds.
 pub(super) fn timestamp(at: Micros) -> String {
     let seconds = (at.0 / 1_000_000).min(SECONDS_MAX);
-    let (mut year, mut days) = (1970_u64, seconds / SECONDS_PER_DAY);
+
+    let mut year = 1970_u64;
+    let mut days = seconds / SECONDS_PER_DAY;
     while let Some(rest) = days.checked_sub(if is_leap(year) { 366 } else { 365 }) {
-        (year, days) = (year.saturating_add(1), rest);
+        year = year.saturating_add(1);
+        days = rest;
     }
+
     let february = if is_leap(year) { 29 } else { 28 };
     let mut month = 1_u8;
     for length in [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30] {
         let Some(rest) = days.checked_sub(length) else {
             break;
         };
-        (month, days) = (month.saturating_add(1), rest);
+        month = month.saturating_add(1);
+        days = rest;
     }
+
     let day = days.saturating_add(1);
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    let hour = seconds / 3600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 

@@ -76,6 +76,7 @@ impl From<String> for WaitMessage {
 pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
     let (summary, usage) = summary_and_usage(cause, context);
     let mut text = format!("{summary}{usage}");
+
     let is_used_outside = context
         .outside
         .is_some_and(|(outside, _)| outside.units > 0);
@@ -84,6 +85,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
         text.push_str(&format!(", {own} by this namespace"));
         separator = "; ";
     }
+
     if let Some(Ahead {
         requests,
         hold_fewer,
@@ -101,12 +103,14 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
             ));
         }
     }
+
     if let Some(timeout) = context.startup_timeout {
         let timeout = duration(timeout);
         text.push_str(&format!(
             "; a pod releases its slots when it is Ready, or after {timeout}"
         ));
     }
+
     WaitMessage {
         text,
         summary: Some(summary),
@@ -161,7 +165,8 @@ pub(crate) fn how_to_resume(paused: &LimitKey) -> String {
 /// Returns the hint for a limit or lock of the same name in another namespace that the request may
 /// use. Creating a second one would count its holders separately.
 pub(crate) fn in_namespace(existing: &LimitKey) -> String {
-    let (namespace, name) = (&existing.namespace, existing.text());
+    let namespace = &existing.namespace;
+    let name = existing.text();
     format!("{existing} exists and serves this namespace: write {namespace}/{name} to use it")
 }
 
@@ -186,6 +191,7 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
     } else {
         None
     };
+
     match (context.kind, context.decay, exhausted) {
         (LimitKind::Lock, ..) => {
             let holders = context.status.map_or(0, |status| status.entries().count());
@@ -199,14 +205,10 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
             let used = used.saturating_add(context.paused);
             let summary = match exhausted {
                 Some(limit) if used >= context.capacity => format!("{limit} is full"),
-                Some(limit) => {
-                    format!(
-                        "{limit} has insufficient capacity for {} more",
-                        context.requested
-                    )
-                }
+                Some(limit) => insufficient_capacity(limit, context.requested),
                 None => reserved(cause, context),
             };
+
             let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
             let mut holders = context.status.into_iter().flat_map(LimitState::entries);
             let are_starting =
@@ -225,15 +227,10 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
         }
         (LimitKind::Limit, Some(decay), exhausted) => {
             let (summary, separator) = match exhausted {
-                Some(limit) => (
-                    format!(
-                        "{limit} has insufficient capacity for {} more",
-                        context.requested
-                    ),
-                    ':',
-                ),
+                Some(limit) => (insufficient_capacity(limit, context.requested), ':'),
                 None => (reserved(cause, context), ';'),
             };
+
             let usage = format!(
                 "{separator} {} of {} used, refilling {} {}",
                 held.saturating_add(context.consumed),
@@ -244,6 +241,10 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
             (summary, usage)
         }
     }
+}
+
+fn insufficient_capacity(limit: &LimitKey, requested: Units) -> String {
+    format!("{limit} has insufficient capacity for {requested} more")
 }
 
 /// Returns the message for a cause, naming the beneficiary of a reservation.
