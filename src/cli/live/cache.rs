@@ -2,18 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use kube::runtime::watcher::{self, Event};
+use tokio::time::Instant;
 
-use super::detail_loader::DetailCache;
 use super::history::History;
 use super::rates::ObservedLimit;
 use crate::cli::api_error;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::request::{EventSummary, RequestInfo};
 use crate::cli::query::read::controller_health::Controllers;
+use crate::cli::query::read::unhealthy::Unhealthy;
+use crate::cli::query::report::explain::advice::Advice;
 use crate::controller::lists::Listable;
-use crate::ledger::{LimitObject, Micros, Name};
+use crate::ledger::{LimitObject, Micros, Name, Uid};
+
+/// How long an unmanaged pod stays visible after it was read.
+const UNMANAGED_TTL: Duration = Duration::from_secs(25);
+/// The maximum number of entries in each map of a [`DetailCache`].
+const ENTRIES_MAX: usize = 1_000;
 
 /// The namespace and name of an object.
 pub(in crate::cli) type ObjectKey = (Name, Name);
@@ -71,7 +79,9 @@ impl ObjectCache {
     /// Returns the names of all hashed locks.
     pub(super) fn lock_names(&self) -> LockNames {
         let mut names = LockNames::default();
-        self.locks.values().for_each(|it| names.extend(&it.name));
+        for lock in self.locks.values() {
+            names.extend(&lock.name);
+        }
         names
     }
 
@@ -81,6 +91,50 @@ impl ObjectCache {
             Some(message) => Some(format!("the API server is not responding: {message}")),
             None if self.unlisted.is_empty() => None,
             None => Some("the API server is responding again; reloading all objects".to_owned()),
+        }
+    }
+}
+
+/// Cached details of individual objects.
+#[derive(Default)]
+pub(super) struct DetailCache {
+    /// The latest event of each pod or Job.
+    pub(super) events: BTreeMap<Uid, EventSummary>,
+    /// Advice to append to the message of each pod.
+    pub(super) advice: BTreeMap<Uid, Advice>,
+    /// The inspected holders that have a problem.
+    pub(super) stuck: Vec<Unhealthy>,
+    /// Unmanaged pods, with the time at which they were read.
+    pub(super) unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
+}
+
+impl DetailCache {
+    /// Returns the unmanaged pods that were read recently.
+    pub(super) fn unmanaged(&self) -> impl Iterator<Item = &Arc<RequestInfo>> {
+        let recent = self.unmanaged.values();
+        let recent = recent.filter(|it| it.0.elapsed() < UNMANAGED_TTL);
+        recent.map(|it| &it.1)
+    }
+
+    /// Stores the latest events. Returns whether any of them changed.
+    pub(super) fn update_events(&mut self, latest: BTreeMap<Uid, EventSummary>) -> bool {
+        let is_new = latest
+            .iter()
+            .any(|(uid, summary)| self.events.get(uid) != Some(summary));
+        self.events.extend(latest);
+        is_new
+    }
+
+    /// Clears the cache if it is full. Open views reload the details that they need.
+    pub(super) fn clear_if_full(&mut self) {
+        if self
+            .events
+            .len()
+            .max(self.advice.len())
+            .max(self.unmanaged.len())
+            >= ENTRIES_MAX
+        {
+            *self = Self::default();
         }
     }
 }
@@ -129,6 +183,7 @@ impl<T> Reflector<T> {
     ) -> bool {
         cache.broken.remove(self.plural);
         let objects = (self.objects)(cache);
+
         match event {
             Ok(Event::Init) => {
                 self.listed.clear();
@@ -182,6 +237,7 @@ pub(super) fn map_event<K: Listable, T>(
         let key = (text(&object.meta().namespace), text(&object.meta().name));
         (key, read(object))
     };
+
     match event {
         Event::Init => Event::Init,
         Event::InitDone => Event::InitDone,

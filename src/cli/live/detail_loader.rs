@@ -20,63 +20,14 @@ use super::watches::Live;
 use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::query::model::leases;
-use crate::cli::query::model::request::{self, EventSummary, RequestInfo};
+use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::visibility::HiddenRequests;
-use crate::cli::query::read::unhealthy::{self, Unhealthy};
-use crate::cli::query::read::{events, pods, requests};
+use crate::cli::query::read::{events, pods, requests, unhealthy};
 use crate::cli::query::report::explain::advice::Advice;
 use crate::ledger::{HolderKind, Lease, LimitObject, Name, Uid};
 
 /// The interval at which the details of an open view are reloaded.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
-/// How long an unmanaged pod stays visible after it was read.
-const UNMANAGED_TTL: Duration = Duration::from_secs(25);
-/// The maximum number of entries in each map of the cache.
-const ENTRIES_MAX: usize = 1_000;
-
-/// Cached details of individual objects.
-#[derive(Default)]
-pub(super) struct DetailCache {
-    /// The latest event of each pod or Job.
-    pub(super) events: BTreeMap<Uid, EventSummary>,
-    /// Advice to append to the message of each pod.
-    pub(super) advice: BTreeMap<Uid, Advice>,
-    /// The inspected holders that have a problem.
-    pub(super) stuck: Vec<Unhealthy>,
-    /// Unmanaged pods, with the time at which they were read.
-    unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
-}
-
-impl DetailCache {
-    /// Returns the unmanaged pods that were read recently.
-    pub(super) fn unmanaged(&self) -> impl Iterator<Item = &Arc<RequestInfo>> {
-        let recent = self.unmanaged.values();
-        let recent = recent.filter(|it| it.0.elapsed() < UNMANAGED_TTL);
-        recent.map(|it| &it.1)
-    }
-
-    /// Stores the latest events. Returns whether any of them changed.
-    fn update_events(&mut self, latest: BTreeMap<Uid, EventSummary>) -> bool {
-        let is_new = latest
-            .iter()
-            .any(|(uid, summary)| self.events.get(uid) != Some(summary));
-        self.events.extend(latest);
-        is_new
-    }
-
-    /// Clears the cache if it is full. Open views reload the details that they need.
-    fn clear_if_full(&mut self) {
-        if self
-            .events
-            .len()
-            .max(self.advice.len())
-            .max(self.unmanaged.len())
-            >= ENTRIES_MAX
-        {
-            *self = Self::default();
-        }
-    }
-}
 
 /// Loads the details for one open view.
 pub(in crate::cli) struct DetailLoader {
@@ -100,9 +51,12 @@ impl DetailLoader {
         if self.route == *route && Instant::now() < self.next {
             return;
         }
+
         self.route.clone_from(route);
         self.next = Instant::now() + RELOAD_INTERVAL;
-        let (live, snapshot) = (Arc::clone(&self.live), Arc::clone(snapshot));
+
+        let live = Arc::clone(&self.live);
+        let snapshot = Arc::clone(snapshot);
         match route.clone() {
             Route::Request(kind @ (HolderKind::Pod | HolderKind::Job), namespace, name) => {
                 tokio::spawn(
@@ -124,7 +78,7 @@ impl DetailLoader {
 
 impl Live {
     async fn load_request(&self, kind: HolderKind, key: ObjectKey, snapshot: &LiveSnapshot) {
-        let cache = {
+        let cached = {
             let cache = self.cache.lock();
             let objects = match kind {
                 HolderKind::Job => &cache.jobs,
@@ -132,16 +86,17 @@ impl Live {
             };
             objects.get(&key).cloned()
         };
-        let Some(read) = cache else {
+        let Some(request) = cached else {
             if kind == HolderKind::Pod {
                 self.read_unmanaged(&key).await;
             }
             return;
         };
-        if read.view.is_gate_open() {
+        if request.view.is_gate_open() {
             return;
         }
-        let uid = &read.view.uid;
+
+        let uid = &request.view.uid;
         let target = (uid.clone(), key.0.clone());
         let server = Server {
             client: self.client.clone(),
@@ -150,8 +105,9 @@ impl Live {
         };
         let (latest, advice) = tokio::join!(
             events::last(&self.client, [target]),
-            Advice::for_waiting(&server, &read, &snapshot.cluster),
+            Advice::for_waiting(&server, &request, &snapshot.cluster),
         );
+
         let advice = Some(advice).filter(|it| !it.clauses.is_empty());
         self.update_cache(|cache| {
             let is_new = cache.details.advice.get(uid) != advice.as_ref();
@@ -172,6 +128,7 @@ impl Live {
                 own.unwrap_or_default()
             }
         };
+
         let waiting: BTreeMap<Uid, Name> = {
             let cache = self.cache.lock();
             let requests = cache.pods.values().chain(cache.jobs.values());
@@ -181,6 +138,7 @@ impl Live {
                 .collect()
         };
         latest.retain(|uid, _| waiting.contains_key(uid));
+
         // A newer event may show that the rejection is over and the pod is waiting for slots again.
         let rejected = waiting.into_iter().filter(|it| latest.contains_key(&it.0));
         let last = events::last(&self.client, rejected).await;
@@ -207,6 +165,7 @@ impl Live {
             let claim = holder.and_then(|it| it.view.claim.as_ref());
             claim.is_none_or(|it| it.pod.is_some())
         };
+
         let report = unhealthy::inspect_where(&self.client, &limits, &needs_reads, self.now());
         let stuck = report.await.unhealthy;
         self.update_cache(|cache| {
@@ -234,6 +193,7 @@ impl Live {
         let Some((Some(HolderKind::Pod) | None, name)) = request::parse_name(text) else {
             return;
         };
+
         // The API server's watch cache is fresh enough for a search, and cheaper than a consistent
         // read.
         let params = ListParams::default()
@@ -248,11 +208,12 @@ impl Live {
     }
 
     fn store_unmanaged(&self, pods: Vec<DynamicObject>) {
-        let read = pods.iter().filter_map(|pod| pods::read(pod, None).ok());
-        let read: Vec<RequestInfo> = read.collect();
+        let requests = pods.iter().filter_map(|pod| pods::read(pod, None).ok());
+        let requests: Vec<RequestInfo> = requests.collect();
+
         self.update_cache(|cache| {
             let mut is_new = false;
-            for pod in read {
+            for pod in requests {
                 let key: ObjectKey = (pod.view.namespace.clone(), pod.view.name.clone());
                 is_new |= !cache.pods.contains_key(&key);
                 let other = (Instant::now(), Arc::new(pod));

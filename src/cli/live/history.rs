@@ -28,8 +28,8 @@ pub(in crate::cli) struct Sample {
 
 /// Samples are numerous, so they are serialized as arrays to save space.
 impl From<Sample> for [u64; 4] {
-    fn from(it: Sample) -> Self {
-        [it.at, it.in_use, it.slots, it.waiting]
+    fn from(sample: Sample) -> Self {
+        [sample.at, sample.in_use, sample.slots, sample.waiting]
     }
 }
 
@@ -64,6 +64,7 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
     let mut samples: BTreeMap<LimitKey, Sample> = all.collect();
     let families = limits.iter().filter(|it| is_family(it));
     let families: BTreeSet<&LimitKey> = families.map(|it| &it.key).collect();
+
     let mut waiting: BTreeMap<LimitKey, u64> = BTreeMap::new();
     for worker in limits {
         let family = worker.key.parent().map(|it| it.0);
@@ -71,6 +72,7 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
         let Some((sum, family)) = family.and_then(|it| Some((samples.get_mut(&it)?, it))) else {
             continue;
         };
+
         let one = sample(worker, now);
         sum.in_use = sum.in_use.saturating_add(one.in_use);
         sum.slots = sum.slots.saturating_add(one.slots);

@@ -95,8 +95,10 @@ pub(super) fn limit_row(
         .controllers
         .health_of(object.key.namespace.as_str());
     let row = rows::limit(object).with_health(&health);
+
     let (mut state, tone) = row.state();
-    let (mut slots, mut in_use) = (row.slots, unavailable(object));
+    let mut slots = row.slots;
+    let mut in_use = unavailable(object);
     if row.per_worker {
         let each = workers.iter().filter_map(|it| rows::limit(it).slots);
         slots = Some(each.sum());
@@ -105,6 +107,7 @@ pub(super) fn limit_row(
             state = format::counted(workers.len(), "worker");
         }
     }
+
     let keys = workers.iter().map(|it| &it.key).chain([&object.key]);
     let waits: Vec<_> = keys.filter_map(|key| snapshot.waits.get(key)).collect();
     LiveLimitRow {

@@ -88,12 +88,14 @@ async fn publish(live: Arc<Live>, latest: watch::Sender<Option<Arc<LiveSnapshot>
     live.listed().await;
     let mut changed = live.changed.subscribe();
     changed.mark_changed();
+
     loop {
         // `changed` fails only after the watches have stopped.
         let change = tokio::time::timeout(INTERVAL_MAX, changed.changed()).await;
         if let Ok(Err(_)) = change {
             return;
         }
+
         let idle_since = Instant::now();
         while latest.receiver_count() == 0 {
             tokio::time::sleep(INTERVAL_MIN / 10).await;
@@ -102,13 +104,16 @@ async fn publish(live: Arc<Live>, latest: watch::Sender<Option<Arc<LiveSnapshot>
                 latest.send_replace(None);
             }
         }
+
         changed.mark_unchanged();
-        let (live, latest) = (Arc::clone(&live), latest.clone());
+        let live = Arc::clone(&live);
+        let latest = latest.clone();
         let built = tokio::task::spawn_blocking(move || {
             let before = cpu_time();
             latest.send_replace(Some(Arc::new(LiveSnapshot::capture(&live))));
             cpu_time().saturating_sub(before)
         });
+
         let Ok(took) = built.await else { return };
         tokio::time::sleep(INTERVAL_MIN.max(took * DELAY_FACTOR)).await;
     }
@@ -131,6 +136,7 @@ impl LiveSnapshot {
             Some(Staleness::Stale(_)) => cache.fresh_at,
             Some(Staleness::Partial(_)) | None => live.now(),
         };
+
         let mut notes = match &staleness {
             Some(Staleness::Stale(reason)) => vec![reason.clone()],
             Some(Staleness::Partial(_)) => cache.broken.values().cloned().collect(),
@@ -138,15 +144,20 @@ impl LiveSnapshot {
         };
         notes.append(&mut visibility.notes);
         visibility.notes = notes;
-        let (limits, lock_names) = (cache.limits_at(now), cache.lock_names());
+
+        let limits = cache.limits_at(now);
+        let lock_names = cache.lock_names();
         let labels = cache.labels.iter();
         let labels = labels.map(|((_, name), labels)| (name.clone(), labels.clone()));
         let labels = labels.collect();
         let requests = requests(&cache);
-        let (history, events) = (cache.history.clone(), cache.details.events.clone());
-        let (advice, stuck) = (cache.details.advice.clone(), cache.details.stuck.clone());
+        let history = cache.history.clone();
+        let events = cache.details.events.clone();
+        let advice = cache.details.advice.clone();
+        let stuck = cache.details.stuck.clone();
         let controllers = cache.controllers.clone();
         drop(cache);
+
         if visibility.lacks_labels && limits.iter().any(has_namespace_selector) {
             visibility.notes.push(
                 "you do not have permission to read namespace labels, so requests from other \
@@ -154,6 +165,7 @@ impl LiveSnapshot {
                     .to_owned(),
             );
         }
+
         // A finished holder counts by its lease, until the controller has removed that.
         let statuses = limits.iter().filter_map(|limit| limit.status.read());
         let leases = statuses.flat_map(|status| status.entries());
@@ -162,6 +174,7 @@ impl LiveSnapshot {
             |it: &&Arc<RequestInfo>| affects_order(&it.view) || !counted.contains(&it.view.uid);
         let views = requests.values().filter(matters);
         let views = views.map(|it| it.view.clone()).collect();
+
         let cluster = Snapshot {
             lock_names,
             controllers,
@@ -199,6 +212,7 @@ impl LiveSnapshot {
         if let Some(selected) = selected {
             return BTreeSet::from([selected]);
         }
+
         let limits = self.cluster.limits.keys();
         let requests = self.cluster.requests.values().map(|it| &it.view);
         let waiting = requests.filter(|it| !it.is_gate_open());
@@ -224,6 +238,7 @@ fn staleness(cache: &ObjectCache) -> Option<Staleness> {
     if let Some(reason) = cache.stale_reason() {
         return Some(Staleness::Stale(reason));
     }
+
     let broken: Vec<&str> = cache.broken.keys().copied().collect();
     (!broken.is_empty())
         .then(|| Staleness::Partial(format!("{} may be out of date", broken.join(", "))))

@@ -115,6 +115,7 @@ pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
             if inspected.is_some() {
                 return inspected.cloned();
             }
+
             let holder = cluster.requests.get(&lease.uid)?;
             let problem = health::diagnose(Some(holder), None, lease.granted_at, cluster.now)?;
             Some(Unhealthy::new(object, lease, problem))
@@ -213,6 +214,7 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
         if views.len() > 1 {
             who.push_str(&format!(" and {} more", views.len().saturating_sub(1)));
         }
+
         let remedy = workloads.remedy().to_owned();
         Some(ProblemRow {
             kind: ProblemKind::Services,
@@ -239,6 +241,7 @@ fn rejected(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
         let Some(reason) = reason.filter(|it| REJECTION_REASONS.contains(it)) else {
             continue;
         };
+
         let group = groups.entry((&view.namespace, reason));
         let group = group.or_insert_with(|| BlockedRequests::of(view, reason.as_str(), None));
         group.add(view);
@@ -262,7 +265,11 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
             command,
         ));
     }
-    let full = condition(object, "OverCommitted").filter(|_| snapshot.waits.contains_key(key))?;
+
+    if !snapshot.waits.contains_key(key) {
+        return None;
+    }
+    let full = condition(object, "OverCommitted")?;
     let command = format!("sluice holders {}", qualified_args(key));
     Some(of_limit(ProblemKind::Overcommitted, object, full, command))
 }
@@ -292,6 +299,7 @@ fn stuck_holder(snapshot: &LiveSnapshot, unhealthy: &Unhealthy) -> Option<Proble
             ..RequestRow::default()
         },
     };
+
     let (_, command) = stall.steps(key, lease, &unhealthy.problem.location);
     Some(ProblemRow {
         kind: ProblemKind::Holder,
@@ -371,6 +379,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         // This affects every request, so it is reported only once.
         return None;
     }
+
     let row = request_row::found(snapshot, first);
     let who = match group.requests {
         1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
@@ -382,6 +391,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         Reason::NamesPaused => ProblemKind::Pause,
         _ => ProblemKind::Requests,
     };
+
     Some(ProblemRow {
         kind,
         summary: format!("{who} cannot start: {}", status.message),
@@ -400,12 +410,13 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
 /// A known outage is displayed as a warning above every view instead ([`LiveSnapshot::warnings`]).
 fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Option<ProblemRow> {
     let cluster = &live.cluster;
-    let waiting = cluster.requests.values().filter(|read| {
-        let of = read.view.namespace.as_str();
-        !read.view.is_gate_open()
-            && namespace.is_none_or(|it| it == of)
-            && cluster.controllers.health_of(of) == ControllerHealth::Unknown
+    let waiting = cluster.requests.values().filter(|request| {
+        let request_namespace = request.view.namespace.as_str();
+        !request.view.is_gate_open()
+            && namespace.is_none_or(|it| it == request_namespace)
+            && cluster.controllers.health_of(request_namespace) == ControllerHealth::Unknown
     });
+
     let first = waiting.min_by_key(|it| it.view.arrival)?;
     let status = request_status(cluster, &first.view.uid)?;
     (status.reason() == Reason::NoController).then(|| ProblemRow {

@@ -44,23 +44,29 @@ impl RequestDetail {
     }
 }
 
-pub(super) fn request_detail(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestDetail {
-    let mut answer = explain::explain(read, &snapshot.cluster);
-    let (how, _) = explain::describe_state(&answer, snapshot.cluster.now, read);
-    let shortfall = shortfall(snapshot, read, answer.reason());
+pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestDetail {
+    let mut answer = explain::explain(request, &snapshot.cluster);
+    let (how, _) = explain::describe_state(&answer, snapshot.cluster.now, request);
+    let shortfall = shortfall(snapshot, request, answer.reason());
     let (brief, holders) = shortfall.unwrap_or_default();
-    let advice = snapshot.advice.get(&read.view.uid);
-    let advice = advice.filter(|_| answer.state == State::Waiting);
+
+    let advice = if answer.state == State::Waiting {
+        snapshot.advice.get(&request.view.uid)
+    } else {
+        None
+    };
     if let Some(advice) = advice {
         advice.add_to(&mut answer);
     }
-    let overtaking = snapshot.cluster.ledger.overtaking(&read.view.uid);
+
+    let overtaking = snapshot.cluster.ledger.overtaking(&request.view.uid);
     let omitted = overtaking.iter().map(ToString::to_string);
-    let omitted = omitted.chain(read.unknown_annotation.clone());
+    let omitted = omitted.chain(request.unknown_annotation.clone());
     let omitted = omitted.chain(advice.into_iter().flat_map(|it| it.clauses.clone()));
+
     RequestDetail {
         how,
-        owner: read.owner.clone().or_else(|| read.holder.clone()),
+        owner: request.owner.clone().or_else(|| request.holder.clone()),
         brief,
         advice: omitted.reduce(|all, clause| format!("{all}; {clause}")),
         holders,
@@ -72,23 +78,29 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, read: &RequestInfo) -> Req
 /// Returns `None` for other wait reasons and for rate limits.
 fn shortfall(
     snapshot: &LiveSnapshot,
-    read: &RequestInfo,
+    request: &RequestInfo,
     reason: Reason,
 ) -> Option<(Vec<String>, Vec<RequestRow>)> {
-    let (ledger, uid) = (&snapshot.cluster.ledger, &read.view.uid);
+    let ledger = &snapshot.cluster.ledger;
+    let uid = &request.view.uid;
     let status = ledger.told(uid, |limit| !snapshot.cluster.is_partly_read(limit))?;
-    let is_shortfall = status.reason() == reason && reason.is_capacity();
-    let key = status.limit.filter(|_| is_shortfall)?;
+    if status.reason() != reason || !reason.is_capacity() {
+        return None;
+    }
+
+    let key = status.limit?;
     let limit = snapshot.cluster.limits.get(&key)?;
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
     let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
+
     let name = snapshot.cluster.lock_names.get(&key);
     let name = name.map_or_else(|| worker::with_names(&key.text()), |it| quoted(&it));
-    let name = if key.namespace == read.view.namespace {
+    let name = if key.namespace == request.view.namespace {
         name
     } else {
         format!("{}/{name}", key.namespace)
     };
+
     let mut brief = vec![match (key.kind, amount.units()) {
         (LimitKind::Lock, _) => format!("waiting for lock {name}"),
         (LimitKind::Limit, 1) => format!("waiting for 1 slot of {name}"),
@@ -104,18 +116,24 @@ fn shortfall(
     if reason == Reason::SlotsReserved {
         brief.push(status.brief);
     }
-    brief.extend(queue_position(snapshot, &key, read));
+    brief.extend(queue_position(snapshot, &key, request));
+
     Some((brief, request_row::holders(snapshot, limit)))
 }
 
 /// Describes the request's queue position, if the whole queue is visible.
-fn queue_position(snapshot: &LiveSnapshot, limit: &LimitKey, read: &RequestInfo) -> Option<String> {
+fn queue_position(
+    snapshot: &LiveSnapshot,
+    limit: &LimitKey,
+    request: &RequestInfo,
+) -> Option<String> {
+    if snapshot.cluster.is_partly_read(limit) {
+        return None;
+    }
+
     let waiters = snapshot.cluster.ledger.waiters(limit);
-    let own = waiters.iter().find(|it| it.uid == read.view.uid)?;
-    let position = own
-        .position
-        .filter(|_| !snapshot.cluster.is_partly_read(limit))?;
-    Some(match position.saturating_sub(1) {
+    let own = waiters.iter().find(|it| it.uid == request.view.uid)?;
+    Some(match own.position?.saturating_sub(1) {
         0 => "next in the queue".to_owned(),
         1 => "1 request is ahead in the queue".to_owned(),
         others => format!("{others} requests are ahead in the queue"),

@@ -65,14 +65,14 @@ pub(in crate::cli) struct RequestRow {
 }
 
 impl RequestRow {
-    fn of(read: &RequestInfo, now: Micros) -> Self {
-        let view = &read.view;
-        let (user, until) = holds::user_and_end(Some(read), now);
+    fn of(request: &RequestInfo, now: Micros) -> Self {
+        let view = &request.view;
+        let (user, until) = holds::user_and_end(Some(request), now);
         Self {
             kind: view.kind().word(),
             namespace: view.namespace.to_string(),
             name: view.name.to_string(),
-            owner: read.owner.clone().or_else(|| read.holder.clone()),
+            owner: request.owner.clone().or_else(|| request.holder.clone()),
             user,
             until,
             count: 1,
@@ -93,36 +93,65 @@ impl RequestRow {
     }
 }
 
+/// Adjacent holders that share a row.
+struct HolderGroup {
+    row: RequestRow,
+    /// The amount of each holder.
+    amount: Amount,
+    adopted: bool,
+}
+
+/// Adjacent waiting requests that share a row.
+struct WaiterGroup<'a> {
+    row: RequestRow,
+    first: &'a Waiter,
+    last_position: Option<usize>,
+}
+
+impl WaiterGroup<'_> {
+    /// Returns the row, with a range of positions if it has several requests.
+    fn into_row(mut self) -> RequestRow {
+        if self.row.count > 1
+            && let Some(first) = &self.row.place
+            && let Some(last) = self.last_position
+        {
+            self.row.place = Some(format!("{first}–{last}"));
+        }
+        self.row
+    }
+}
+
 /// Returns the holders of a limit or lock, oldest first.
 pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<RequestRow> {
-    let mut groups: Vec<(RequestRow, Amount, bool)> = Vec::new();
+    let mut groups: Vec<HolderGroup> = Vec::new();
     for (lease, adopted) in leases::oldest_first(limit) {
-        let read = snapshot.cluster.requests.get(&lease.uid);
-        let owner = read.and_then(|read| read.owner.clone());
+        let request = snapshot.cluster.requests.get(&lease.uid);
+        let owner = request.and_then(|request| request.owner.clone());
         let (slots, mode) = parts(lease.amount);
         let names = named_slots::held(lease);
-        let joins = |(last, amount, found): &&mut (RequestRow, Amount, bool)| {
-            owner.is_some()
-                && names.is_empty()
-                && last.slot_names.is_none()
-                && last.owner == owner
-                && last.namespace == lease.namespace.as_str()
-                && *amount == lease.amount
-                && *found == adopted
-        };
-        if let Some((last, ..)) = groups.last_mut().filter(joins) {
-            last.add(slots);
+
+        if let Some(last) = groups.last_mut()
+            && owner.is_some()
+            && names.is_empty()
+            && last.row.slot_names.is_none()
+            && last.row.owner == owner
+            && last.row.namespace == lease.namespace.as_str()
+            && last.amount == lease.amount
+            && last.adopted == adopted
+        {
+            last.row.add(slots);
             continue;
         }
         if groups.len() >= ROWS_MAX {
             break;
         }
-        let (user, until) = holds::user_and_end(read.map(|it| &**it), snapshot.cluster.now);
+
+        let (user, until) = holds::user_and_end(request.map(|it| &**it), snapshot.cluster.now);
         let row = RequestRow {
             kind: lease.kind.word(),
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
-            owner: owner.or_else(|| read?.holder.clone()),
+            owner: owner.or_else(|| request?.holder.clone()),
             user,
             until,
             count: 1,
@@ -133,9 +162,14 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
             note: adopted.then(|| "adopted, exceeds capacity".to_owned()),
             ..RequestRow::default()
         };
-        groups.push((row, lease.amount, adopted));
+        groups.push(HolderGroup {
+            row,
+            amount: lease.amount,
+            adopted,
+        });
     }
-    groups.into_iter().map(|(row, ..)| row).collect()
+
+    groups.into_iter().map(|group| group.row).collect()
 }
 
 /// Splits an amount into a slot count or a lock mode.
@@ -147,25 +181,31 @@ fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
 /// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
 pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow> {
     let waiters = snapshot.cluster.ledger.waiters(limit);
-    let mut groups: Vec<(RequestRow, &Waiter, Option<usize>)> = Vec::new();
+    let mut groups: Vec<WaiterGroup<'_>> = Vec::new();
     for waiter in &waiters {
-        let Some(read) = snapshot.cluster.requests.get(&waiter.uid) else {
+        let Some(request) = snapshot.cluster.requests.get(&waiter.uid) else {
             continue;
         };
         let (slots, mode) = waiter.amount.map(parts).unwrap_or_default();
-        let partly = snapshot.cluster.is_partly_read(&waiter.limit);
-        let position = waiter.position.filter(|_| !partly);
-        let joins = |(last, first, _): &&mut (RequestRow, &Waiter, Option<usize>)| {
-            last.owner.is_some() && last.owner == read.owner && can_merge(first, waiter)
+        let position = if snapshot.cluster.is_partly_read(&waiter.limit) {
+            None
+        } else {
+            waiter.position
         };
-        if let Some((last, _, until)) = groups.last_mut().filter(joins) {
-            last.add(slots);
-            *until = position;
+
+        if let Some(last) = groups.last_mut()
+            && last.row.owner.is_some()
+            && last.row.owner == request.owner
+            && can_merge(last.first, waiter)
+        {
+            last.row.add(slots);
+            last.last_position = position;
             continue;
         }
         if groups.len() >= ROWS_MAX {
             break;
         }
+
         let status = request_status(&snapshot.cluster, &waiter.uid)
             .unwrap_or_else(RequestStatus::unevaluated);
         let overtakable = Overtakable::in_queue(&snapshot.cluster, waiter, status.reason());
@@ -177,35 +217,37 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
             place: position.map(|it| it.to_string()),
             note: note(waiter, limit, overtakable.cell(snapshot.cluster.now)),
             message: has_other_cause.then_some(status.message),
-            ..RequestRow::of(read, snapshot.cluster.now)
+            ..RequestRow::of(request, snapshot.cluster.now)
         };
-        groups.push((row, waiter, position));
+        groups.push(WaiterGroup {
+            row,
+            first: waiter,
+            last_position: position,
+        });
     }
-    let rows = groups.into_iter().map(|(mut row, _, until)| {
-        if let (Some(from), Some(until), true) = (&row.place, until, row.count > 1) {
-            row.place = Some(format!("{from}–{until}"));
-        }
-        row
-    });
-    rows.collect()
+
+    groups.into_iter().map(WaiterGroup::into_row).collect()
 }
 
 /// Formats the per-worker limit and the priority of a waiter, and who can overtake it, if notable.
 fn note(waiter: &Waiter, limit: &LimitKey, overtakable: Option<String>) -> Option<String> {
-    let worker = (waiter.limit != *limit).then(|| worker::with_names(&waiter.limit.text()));
-    let priority = (waiter.priority != 0).then(|| format!("priority {}", waiter.priority));
-    let overtakable = overtakable.map(|it| format!("can be overtaken {it}"));
-    let notes: Vec<String> = worker
-        .into_iter()
-        .chain(priority)
-        .chain(overtakable)
-        .collect();
+    let mut notes = Vec::new();
+    if waiter.limit != *limit {
+        notes.push(worker::with_names(&waiter.limit.text()));
+    }
+    if waiter.priority != 0 {
+        notes.push(format!("priority {}", waiter.priority));
+    }
+    if let Some(overtakable) = overtakable {
+        notes.push(format!("can be overtaken {overtakable}"));
+    }
+
     (!notes.is_empty()).then(|| notes.join(", "))
 }
 
 /// Returns whether two requests are waiting for the same thing for the same reason.
 fn can_merge(left: &Waiter, right: &Waiter) -> bool {
-    let reason = |it: &Waiter| match &it.state {
+    let reason = |waiter: &Waiter| match &waiter.state {
         RequestState::Waiting(cause) => cause.clone().filter(|cause| !cause.code().is_capacity()),
         RequestState::Granting | RequestState::Aborting | RequestState::Held => None,
     };
@@ -218,16 +260,16 @@ fn can_merge(left: &Waiter, right: &Waiter) -> bool {
 }
 
 /// Returns the row of a search result, including its state.
-pub(super) fn found(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestRow {
-    let waits = || {
-        request_status(&snapshot.cluster, &read.view.uid).unwrap_or_else(RequestStatus::unevaluated)
+pub(super) fn found(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestRow {
+    let state = if request.view.is_gate_open() {
+        request.phase.clone()
+    } else {
+        let status = request_status(&snapshot.cluster, &request.view.uid);
+        status.unwrap_or_else(RequestStatus::unevaluated).brief
     };
+
     RequestRow {
-        state: Some(if read.view.is_gate_open() {
-            read.phase.clone()
-        } else {
-            waits().brief
-        }),
-        ..RequestRow::of(read, snapshot.cluster.now)
+        state: Some(state),
+        ..RequestRow::of(request, snapshot.cluster.now)
     }
 }

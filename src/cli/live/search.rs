@@ -28,21 +28,25 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
         names.any(|name| wanted.iter().any(|it| name.contains(it)))
     };
     let in_scope = |of: &Name| namespace.is_none_or(|it| it == of.as_str());
+
     let limits = snapshot.cluster.limits.values();
     let mut limits: Vec<&LimitObject> = limits
         .filter(|it| in_scope(&it.key.namespace) && has(&names_of_limit(snapshot, it)))
         .collect();
+
     let requests = snapshot.cluster.requests.values().map(|it| &**it);
     let mut requests: Vec<&RequestInfo> = requests
         .filter(|it| in_scope(&it.view.namespace) && has(&names(it)))
         .collect();
-    requests.sort_by_key(|it| {
-        let view = &it.view;
+    requests.sort_by_key(|request| {
+        let view = &request.view;
         (view.is_gate_open(), &view.namespace, &view.name)
     });
+
     let more = limits.len().max(requests.len()) > ROWS_MAX;
     limits.truncate(ROWS_MAX);
     requests.truncate(ROWS_MAX);
+
     let workers = workers(snapshot);
     let limits = limits
         .into_iter()
@@ -68,6 +72,7 @@ fn query_forms(text: &str) -> Vec<String> {
         let (kind, name) = text.split_once('/')?;
         Some(format!("{}/{name}", kind::parse(kind)?.word()))
     };
+
     let workload = Workload::parse(text).map(|it| it.short());
     let other = workload.or_else(request).or_else(limit);
     let all = std::iter::once(text.to_owned()).chain(other);
@@ -84,14 +89,14 @@ fn names_of_limit(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<String> {
 }
 
 /// Returns the searchable names of a request and its owner.
-fn names(read: &RequestInfo) -> Vec<String> {
-    let view = &read.view;
+fn names(request: &RequestInfo) -> Vec<String> {
+    let view = &request.view;
     let mut names = vec![
         format!("{}/{}", view.namespace, view.name),
         format!("{}/{}", view.kind().word(), view.name),
     ];
-    names.extend(read.owner.iter().chain(&read.holder).cloned());
-    names.extend(read.workload.as_ref().map(Workload::short));
+    names.extend(request.owner.iter().chain(&request.holder).cloned());
+    names.extend(request.workload.as_ref().map(Workload::short));
     names.extend(Workload::labelled(|label| view.labels.get(label)).map(|it| it.short()));
     names
 }

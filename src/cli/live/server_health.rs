@@ -32,12 +32,14 @@ pub(super) async fn monitor(
         sleep(PROBE_INTERVAL).await;
         let sent_at = Micros(clock.micros());
         let probe = probe(&client).await;
+
         let (was_down, is_down) = {
             let mut cache = cache.lock();
             let was_down = cache.probe_error.is_some();
             cache.record_probe(sent_at, probe);
             (was_down, cache.probe_error.is_some())
         };
+
         if was_down && !is_down {
             restart.send_replace(());
         }

@@ -118,12 +118,12 @@ pub(in crate::cli) fn view(
             None => gone(&key.to_string()),
         },
         Route::Request(kind, namespace, name) => {
-            let is_match = |it: &&std::sync::Arc<RequestInfo>| {
-                let view = &it.view;
+            let is_match = |request: &&std::sync::Arc<RequestInfo>| {
+                let view = &request.view;
                 view.kind() == *kind && view.namespace == *namespace && view.name == *name
             };
             match snapshot.cluster.requests.values().find(is_match) {
-                Some(read) => View::Why(Box::new(request_detail(snapshot, read))),
+                Some(request) => View::Why(Box::new(request_detail(snapshot, request))),
                 None => gone(&format!("{} {namespace}/{name}", kind.word())),
             }
         }
@@ -160,12 +160,13 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     let is_selected = |other: &Name| namespace.is_none_or(|it| it == other.as_str());
     let mut limits = limit_rows(snapshot, |key| is_selected(&key.namespace));
     // Limits without a queue come last, sorted by name.
-    limits.sort_by_cached_key(|it| {
-        let name = (it.namespace.clone(), it.displayed_key().to_owned());
-        (it.since.is_none(), it.since, name)
+    limits.sort_by_cached_key(|row| {
+        let name = (row.namespace.clone(), row.displayed_key().to_owned());
+        (row.since.is_none(), row.since, name)
     });
     let more = limits.len().saturating_sub(ROWS_MAX);
     limits.truncate(ROWS_MAX);
+
     let requests = snapshot.cluster.ledger.waiting_requests();
     let arrivals: Vec<_> = requests
         .filter(|(request, limit)| {
@@ -174,6 +175,7 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
         })
         .map(|(request, _)| request.arrival)
         .collect();
+
     let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
     trouble.truncate(ROWS_MAX);
     All {
@@ -189,6 +191,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     let workers = workers(snapshot);
     let line = limit_row(snapshot, object, &workers);
     let row = rows::limit(object);
+
     let mut holders = request_row::holders(snapshot, object);
     let own = workers.get(&object.key).map(Vec::as_slice);
     let own = own.unwrap_or_default();
@@ -201,8 +204,10 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         holders.extend(worker_holders);
     }
     holders.truncate(ROWS_MAX);
+
     let lines = own.iter().take(ROWS_MAX);
     let lines = lines.map(|it| self::limit_row(snapshot, it, &workers));
+
     let mut past = snapshot.history.get(&object.key);
     past.push(Sample {
         at: snapshot.cluster.now.0 / 1_000_000,
@@ -210,11 +215,13 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         slots: line.slots.unwrap_or(1),
         waiting: u64::try_from(line.blocked).unwrap_or(u64::MAX),
     });
+
     let inactive = Inactive::in_snapshot(&snapshot.cluster, &object.key);
     let message = match row.ready {
         Some(true) => inactive.map(|it| it.message(&format!("this {}", row.kind))),
         Some(false) | None => Some(row.message),
     };
+
     Limit {
         message,
         slot_names: (!row.slot_names.is_empty()).then(|| named_slots::summary(&row.slot_names)),
@@ -235,8 +242,10 @@ fn changes(
     object: &LimitObject,
     mode: Option<&str>,
 ) -> Vec<(&'static str, String)> {
-    let (key, cli_target) = (&object.key, qualified_args(&object.key));
+    let key = &object.key;
+    let cli_target = qualified_args(&object.key);
     let mut changes = Vec::new();
+
     if let (LimitKind::Limit, Some(spec)) = (key.kind, object.spec.read()) {
         let more = spec.capacity.saturating_add(1);
         let names = spec.names.as_deref();
@@ -251,6 +260,7 @@ fn changes(
             changes.push(("Resume a slot name", resume_name(key, "NAME")));
         }
     }
+
     // A worker's mode can be changed only in its family.
     let mode_target = loaded::family_key(object).unwrap_or_else(|| key.clone());
     let mode_target = qualified_args(&mode_target);
@@ -259,6 +269,7 @@ fn changes(
         Some("Disabled") => ("Enforce it again", format!("sluice resume {mode_target}")),
         _ => ("Pause granting", format!("sluice pause {mode_target}")),
     });
+
     changes.push((
         "Release the slots of a terminated holder",
         format!("sluice release {cli_target} --holder NAME --force --reason WHY"),

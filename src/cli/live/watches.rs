@@ -97,6 +97,7 @@ impl Live {
         let server = config.cluster_url.authority().map(ToString::to_string);
         config.read_timeout = Some(READ_TIMEOUT);
         let (client, clock) = client::connect_within(config, RESPONSE_TIMEOUT).await?;
+
         let mut live = Self {
             cache: SharedCache::default(),
             clock,
@@ -108,6 +109,7 @@ impl Live {
             namespace,
             tasks: JoinSet::new(),
         };
+
         let (controllers, limits, pods, claims, jobs, classes, namespaces) = tokio::join!(
             Controllers::read(&live.client, &live.clock),
             live.list_scope(&LIMITS),
@@ -117,14 +119,18 @@ impl Live {
             jobs::classes(&live.client),
             live.can_list(&NAMESPACES, None),
         );
+
         let claim_api = connection::api(&live.client, &CLAIMS.1(), None);
         let claims = match claims {
             // An installation without the CRD has no claims.
             Err(error) if error.is_unserved(&claim_api).await => None,
             list_scope => Some(list_scope?),
         };
-        let (limits, pods, jobs) = (limits?, pods?, jobs?);
+        let limits = limits?;
+        let pods = pods?;
+        let jobs = jobs?;
         live.record_permissions(limits, [Some(pods), claims, Some(jobs)])?;
+
         live.watch_limits(limits);
         live.watch_pods(pods, priority_max);
         if let Some(claims) = claims {
@@ -132,9 +138,11 @@ impl Live {
         }
         live.watch_jobs(jobs, classes, priority_max);
         live.watch_labels(namespaces?);
+
         live.cache.lock().controllers = controllers;
         live.watch_controllers();
         live.spawn_sampler();
+
         live.cache.lock().fresh_at = live.now();
         let monitor = server_health::monitor(
             live.client.clone(),
@@ -155,12 +163,10 @@ impl Live {
     /// Returns the namespace to restrict the views to: the requested one, or the current one if the
     /// user can read no other.
     pub(in crate::cli) fn view_namespace(&self, requested: Option<&str>) -> Option<String> {
-        let only = self
-            .visibility
-            .readable_namespaces
-            .is_some()
-            .then_some(&*self.namespace);
-        requested.or(only).map(str::to_owned)
+        if requested.is_none() && self.visibility.readable_namespaces.is_some() {
+            return Some(self.namespace.clone());
+        }
+        requested.map(str::to_owned)
     }
 
     /// Records the user's list permissions. `requests` holds the scopes for pods, claims and Jobs,
@@ -184,13 +190,16 @@ impl Live {
         if limits == ListScope::Namespace {
             self.visibility.readable_namespaces = Some(BTreeSet::from([own.clone()]));
         }
+
         let of = |list_scope: ListScope| {
             let requests = [&PODS, &CLAIMS, &JOBS].into_iter().zip(requests);
             let all = std::iter::once((&LIMITS, Some(limits))).chain(requests);
             let names = all.filter(|it| it.1 == Some(list_scope)).map(|it| it.0.0);
             names.collect::<Vec<_>>()
         };
-        let (only_own, none) = (of(ListScope::Namespace), of(ListScope::Nothing));
+        let only_own = of(ListScope::Namespace);
+        let none = of(ListScope::Nothing);
+
         if !only_own.is_empty() {
             let note = format!(
                 "you have permission to list {} only in namespace {own}; those in other \
@@ -204,6 +213,7 @@ impl Live {
             };
             self.visibility.mark_hidden(hidden, note);
         }
+
         if !none.is_empty() {
             let note = format!(
                 "you do not have permission to list {} in any namespace; any that are waiting are not shown or counted",
@@ -226,7 +236,9 @@ impl Live {
                 Some(ObservedLimit::new(limit, name, Micros(clock.micros())))
             }
         };
-        let (limits, locks) = (read(LimitKind::Limit), read(LimitKind::Lock));
+
+        let limits = read(LimitKind::Limit);
+        let locks = read(LimitKind::Lock);
         let all = Config::default;
         self.spawn_watch(&LIMITS, list_scope, all(), |it| &mut it.limits, limits);
         self.spawn_watch(&LOCKS, list_scope, all(), |it| &mut it.locks, locks);
@@ -237,6 +249,7 @@ impl Live {
         let ours = Config::default()
             .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
             .fields("status.phase!=Succeeded,status.phase!=Failed");
+
         let read = move |wire: ParseGuard<PodWire>| {
             let pod = pods::read_wire(wire.read().ok()?, priority_max);
             Some(Arc::new(pod))
@@ -263,9 +276,12 @@ impl Live {
     ) {
         let ours = format!("{}={}", names::MANAGED, names::MANAGED_VALUE);
         let read = move |object: DynamicObject| {
-            let asks = jobs::unmanaged_reason(&object).is_none();
-            let read = asks.then(|| jobs::read(&object, &classes, priority_max));
-            read?.ok().map(Arc::new)
+            if jobs::unmanaged_reason(&object).is_some() {
+                return None;
+            }
+            jobs::read(&object, &classes, priority_max)
+                .ok()
+                .map(Arc::new)
         };
         let ours = Config::default().labels(&ours);
         self.spawn_watch(&JOBS, list_scope, ours, |it| &mut it.jobs, read);
@@ -318,11 +334,14 @@ impl Live {
             ListScope::Namespace => Some(self.namespace.as_str()),
             ListScope::Nothing => return,
         };
+
         let api = connection::api::<K>(&self.client, &source.1(), namespace);
         let watch = move || lists::watch_pages(api.clone(), selected.clone(), PAGE_SIZE);
-        let (cache, changed) = (self.cache.clone(), self.changed.clone());
+        let cache = self.cache.clone();
+        let changed = self.changed.clone();
         let mut restart = self.restart.subscribe();
         let mut reflector = Reflector::new(&mut cache.lock(), source.0, objects);
+
         self.tasks.spawn(async move {
             let mut events = watch();
             loop {
@@ -335,6 +354,7 @@ impl Live {
                     event = events.next() => event,
                 };
                 let Some(event) = event else { return };
+
                 // Parse before locking: parsing takes longer than storing, and the views need the lock too.
                 let event = event.map(|event| map_event(event, &read));
                 if reflector.apply(&mut cache.lock(), event) {
@@ -346,8 +366,10 @@ impl Live {
 
     /// Spawns a task that polls the health of the controllers.
     fn watch_controllers(&mut self) {
-        let (cache, changed) = (self.cache.clone(), self.changed.clone());
-        let (client, clock) = (self.client.clone(), self.clock.clone());
+        let cache = self.cache.clone();
+        let changed = self.changed.clone();
+        let client = self.client.clone();
+        let clock = self.clock.clone();
         self.tasks.spawn(async move {
             loop {
                 tokio::time::sleep(CONTROLLER_POLL_INTERVAL).await;
@@ -362,7 +384,8 @@ impl Live {
 
     /// Spawns a task that periodically samples all limits into the history.
     fn spawn_sampler(&mut self) {
-        let (cache, clock) = (self.cache.clone(), self.clock.clone());
+        let cache = self.cache.clone();
+        let clock = self.clock.clone();
         self.tasks.spawn(async move {
             let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
             loop {
