@@ -22,8 +22,9 @@ use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::limits;
 use crate::ledger::{LimitKind, Micros};
 use log::Log;
-use reader::{Counts, ENTRY_BYTES_MAX, InputError, Reader};
+use reader::{Counts, InputError, Reader};
 use selection::Selection;
+use splitter::ENTRY_BYTES_MAX;
 use view::{Period, View};
 
 mod cluster;
@@ -104,6 +105,7 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
     let namespace = arguments.scope.explicit_namespace();
     let selection = Selection::new(key.as_deref(), arguments.lock, namespace)?;
     let zone = moment::local_zone()?;
+
     let mut reader = Reader::new(Log::new(selection.clone()));
     let mut names = LockNames::default();
     let mut notes = read(&arguments, &mut reader, &mut names).await?;
@@ -114,6 +116,7 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
         return Err(no_history(counts));
     };
     notes.extend(render::rotations(&history.coverage, &zone));
+
     let mut resolve = |moment: &Option<Moment>| {
         let end = history.coverage.until;
         let time = moment
@@ -121,12 +124,14 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
             .map(|it| resolve(it, &zone, end, &mut notes));
         time.transpose()
     };
-    let (since, until) = (resolve(&arguments.since)?, resolve(&arguments.until)?);
+    let since = resolve(&arguments.since)?;
+    let until = resolve(&arguments.until)?;
     if since.zip(until).is_some_and(|(since, until)| since > until) {
         let message = "--since is later than --until; add a date to each";
         return Err(CliError::Usage(message.to_owned()));
     }
     let period = resolve(&arguments.at)?.map_or(Period::Range(since, until), Period::At);
+
     let mut view = View::new(&history, period, arguments.holder.as_deref());
     view.notes = notes;
     if let Some(name) = selection.lock_name() {
@@ -135,6 +140,7 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
         }
     }
     view.add_lock_names(&names);
+
     if arguments.output.format != Format::Table {
         let caveats = render::caveats(&view, &zone);
         view.notes.extend(caveats);
@@ -148,7 +154,8 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
 /// Returns `true` if the first argument is a file rather than KEY. A plain word is always a key,
 /// whatever files the current directory has.
 fn is_file(argument: &OsString) -> bool {
-    let (path, text) = (Path::new(argument), argument.to_string_lossy());
+    let path = Path::new(argument);
+    let text = argument.to_string_lossy();
     text == "-"
         || text.starts_with(['/', '.'])
         || (text.contains(['/', '.']) && path.exists() && !path.is_dir())
@@ -163,6 +170,7 @@ fn resolve(
 ) -> Result<Micros, CliError> {
     let now = Timestamp::now();
     let time = moment.resolve(zone, now, Occurrence::LastUntil(input_end))?;
+
     let age = now.duration_since(timestamp(time));
     if matches!(moment, Moment::TimeOfDay(_)) && age.as_hours() >= 24 {
         notes.push(format!(
@@ -186,11 +194,9 @@ async fn read(
         [] if namespace.is_none() && stdin_has_data().await => &stdin,
         [] => {
             let server = arguments.scope.open().await?;
-            let (client, clock, scope) = (
-                &server.client,
-                &server.clock,
-                arguments.scope.explicit_namespace(),
-            );
+            let client = &server.client;
+            let clock = &server.clock;
+            let scope = arguments.scope.explicit_namespace();
             // Without permission to list the locks, their keys are displayed.
             let _ = limits::list_named(client, clock, LimitKind::Lock, scope, names).await;
             return cluster::read(&server.client, namespace, reader).await;
@@ -201,6 +207,7 @@ async fn read(
         }
         files => files,
     };
+
     for file in files {
         let (name, result) = if file == "-" {
             ("standard input".into(), read_all(std::io::stdin(), reader))
@@ -222,6 +229,7 @@ async fn stdin_has_data() -> bool {
     if std::io::stdin().is_terminal() {
         return false;
     }
+
     let is_empty = || {
         std::io::stdin()
             .lock()
@@ -238,6 +246,7 @@ async fn stdin_has_data() -> bool {
             probe.await
         }
     };
+
     let is_empty = probed.unwrap_or(false);
     if is_empty {
         // The command before the pipe may have failed, and may have selected another cluster.
@@ -267,6 +276,7 @@ fn skipped(counts: Counts) -> impl Iterator<Item = String> {
         record::TARGET
     );
     let oversized = format!("longer than {} MiB", ENTRY_BYTES_MAX >> 20);
+
     [(counts.invalid, invalid), (counts.oversized, oversized)]
         .into_iter()
         .filter(|(count, _)| *count > 0)

@@ -22,6 +22,14 @@ const DEFAULT_NAMESPACE: &str = "sluice-system";
 /// The alternative to reading logs through the API server.
 const ALTERNATIVE: &str = "pass exported logs as files or on standard input";
 
+/// A log that the kubelet retains for a container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ContainerLog {
+    /// The log from before the last restart.
+    Previous,
+    Current,
+}
+
 /// The reason why a log is missing or incomplete.
 #[derive(Debug, thiserror::Error)]
 enum LogError {
@@ -38,28 +46,27 @@ pub(super) async fn read(
     namespace: Option<&str>,
     reader: &mut Reader,
 ) -> Result<Vec<String>, CliError> {
-    let (mut notes, mut read_any) = (Vec::new(), false);
     let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE);
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+
+    let mut notes = Vec::new();
+    let mut read_any = false;
     for pod in controllers(&pods, namespace).await? {
-        let statuses = pod
-            .status
-            .iter()
-            .flat_map(|it| it.container_statuses.iter().flatten());
-        let has_restarted = statuses
-            .filter(|it| it.name == CONTAINER)
-            .any(|it| it.restart_count > 0);
-        for previous in has_restarted.then_some(true).into_iter().chain([false]) {
-            let result = read_log(&pods, &pod.name_any(), previous, reader).await;
+        for &log in available_logs(&pod) {
+            let result = read_log(&pods, &pod.name_any(), log, reader).await;
             reader.end_input();
             let Err(error) = result else {
                 read_any = true;
                 continue;
             };
+
             if matches!(&error, LogError::Request(it) if is_forbidden(it)) {
                 return Err(denied(namespace));
             }
-            let which = if previous { "previous log" } else { "log" };
+            let which = match log {
+                ContainerLog::Previous => "previous log",
+                ContainerLog::Current => "log",
+            };
             let note = format!(
                 "failed to read the {which} of pod {}: {error}",
                 namespaced_name(&pod)
@@ -70,6 +77,7 @@ pub(super) async fn read(
             notes.push(note);
         }
     }
+
     if read_any {
         Ok(notes)
     } else {
@@ -77,6 +85,23 @@ pub(super) async fn read(
             "{}; {ALTERNATIVE}",
             notes.join("\n")
         )))
+    }
+}
+
+/// Returns the logs of a controller pod, oldest first.
+fn available_logs(pod: &Pod) -> &'static [ContainerLog] {
+    let statuses = pod
+        .status
+        .iter()
+        .flat_map(|it| it.container_statuses.iter().flatten());
+    let has_restarted = statuses
+        .filter(|it| it.name == CONTAINER)
+        .any(|it| it.restart_count > 0);
+
+    if has_restarted {
+        &[ContainerLog::Previous, ContainerLog::Current]
+    } else {
+        &[ContainerLog::Current]
     }
 }
 
@@ -92,11 +117,13 @@ async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliEr
             ));
         }
     };
+
     found.retain(|pod| {
         let containers = pod.spec.iter().flat_map(|it| &it.containers);
         let mut arguments = containers.filter_map(|it| it.args.as_ref()?.first());
         arguments.any(|it| it == CONTAINER)
     });
+
     if found.is_empty() {
         Err(CliError::Missing(format!(
             "no controller pod found in namespace {namespace}; check --context and \
@@ -118,15 +145,16 @@ fn denied(namespace: &str) -> CliError {
 async fn read_log(
     pods: &Api<Pod>,
     name: &str,
-    previous: bool,
+    log: ContainerLog,
     reader: &mut Reader,
 ) -> Result<(), LogError> {
     let params = LogParams {
         container: Some(CONTAINER.to_owned()),
-        previous,
+        previous: log == ContainerLog::Previous,
         ..LogParams::default()
     };
     let mut stream = std::pin::pin!(pods.log_stream(name, &params).await?);
+
     loop {
         let bytes = stream.fill_buf().await.map_err(InputError::Io)?;
         let length = bytes.len();

@@ -60,6 +60,7 @@ impl Coverage {
     pub(super) fn new(mut marks: Vec<Mark>, from: Micros, until: Micros) -> Self {
         marks.sort_unstable();
         marks.dedup_by_key(|mark| mark.position);
+
         let mut runs: Vec<Run> = Vec::new();
         for mark in marks {
             match runs.last_mut() {
@@ -75,6 +76,7 @@ impl Coverage {
                 }),
             }
         }
+
         Self {
             from,
             until,
@@ -109,7 +111,8 @@ impl Run {
 }
 
 fn gaps(runs: &[Run], from: Micros, until: Micros) -> Vec<Gap> {
-    let (mut gaps, mut terms) = (Vec::new(), Vec::new());
+    let mut gaps = Vec::new();
+    let mut terms = Vec::new();
     for term in runs.chunk_by(|a, b| a.first.term == b.first.term) {
         for (before, after) in term.iter().zip(term.iter().skip(1)) {
             let missing = after.first.sequence - before.last.sequence - 1;
@@ -125,6 +128,7 @@ fn gaps(runs: &[Run], from: Micros, until: Micros) -> Vec<Gap> {
                 .map(|(a, b)| (a.from, b.until)),
         );
     }
+
     terms.sort_unstable();
     let mut covered = from;
     for (start, end) in terms.into_iter().chain([(until, until)]) {
@@ -137,6 +141,7 @@ fn gaps(runs: &[Run], from: Micros, until: Micros) -> Vec<Gap> {
         }
         covered = covered.max(end);
     }
+
     gaps.sort_unstable();
     gaps
 }

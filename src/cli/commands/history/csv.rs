@@ -15,15 +15,19 @@ pub(super) fn message_column(line: &str) -> Option<usize> {
 /// include its line break.
 pub(super) fn cells(row: &str) -> impl Iterator<Item = String> {
     let mut is_quoted = false;
-    let cells = row.split(move |it| {
-        is_quoted ^= it == '"';
-        it == ',' && !is_quoted
+    let cells = row.split(move |character| {
+        is_quoted ^= character == '"';
+        character == ',' && !is_quoted
     });
+
     cells.map(|cell| match cell.trim_end().strip_prefix('"') {
         Some(quoted) => {
             let is_closed = quoted.matches('"').count() % 2 == 1;
-            let inner = quoted.strip_suffix('"').filter(|_| is_closed);
-            inner.unwrap_or(quoted).replace("\"\"", "\"")
+            let inner = match quoted.strip_suffix('"') {
+                Some(inner) if is_closed => inner,
+                _ => quoted,
+            };
+            inner.replace("\"\"", "\"")
         }
         None => cell.to_owned(),
     })

@@ -98,6 +98,7 @@ impl Log {
         let at = record.at;
         let (from, until) = self.period.unwrap_or((at, at));
         self.period = Some((from.min(at), until.max(at)));
+
         let position = record.position.map(|(leader, sequence)| {
             let next = self.terms.len();
             let term = *self.terms.entry(leader).or_insert(next);
@@ -108,6 +109,7 @@ impl Log {
             at,
             is_heartbeat: record.event == Event::Other,
         }));
+
         match record.event {
             Event::Lease(key, transition) if self.selection.contains(&key) => {
                 let limit = self.limits.entry(key).or_default();
@@ -127,6 +129,7 @@ impl Log {
     pub(super) fn finish(self) -> Option<History> {
         let (from, until) = self.period?;
         let coverage = Coverage::new(self.marks, from, until);
+
         let limits = self.limits.into_iter();
         let mut limits: Vec<_> = limits.map(|(key, it)| it.finish(key, &coverage)).collect();
         limits.sort_by(|a, b| a.key.cmp(&b.key));
@@ -144,7 +147,7 @@ impl LimitLog {
                 position,
                 at,
                 in_use,
-                capacity: transition.capacity.filter(|_| !is_shared),
+                capacity: if is_shared { None } else { transition.capacity },
                 delta: match change {
                     Change::Granted => Delta::Added(lease.slots),
                     Change::Released { .. } => Delta::Removed(lease.slots),
@@ -153,6 +156,7 @@ impl LimitLog {
                 },
             });
         }
+
         let log = match self.leases.entry((lease.uid.clone(), lease.token)) {
             Entry::Occupied(entry) => {
                 let log = entry.into_mut();
@@ -166,6 +170,7 @@ impl LimitLog {
                 released: None,
             }),
         };
+
         let line = (at, position);
         match change {
             Change::Granted => log.granted = Some(log.granted.map_or(line, |it| it.min(line))),
@@ -190,6 +195,7 @@ impl LimitLog {
         let idle = self.samples.iter().filter(|it| it.in_use == 0);
         let mut idle: Vec<Micros> = idle.map(|it| it.at).collect();
         idle.sort_unstable();
+
         let leases = self.leases.into_values();
         let mut intervals: Vec<Interval> = leases
             .map(|it| it.finish(coverage, &self.deletions, &idle))
@@ -197,6 +203,7 @@ impl LimitLog {
         intervals.sort_unstable_by(|a, b| {
             (a.from, a.lease.token, &a.lease.uid).cmp(&(b.from, b.lease.token, &b.lease.uid))
         });
+
         LimitHistory {
             key,
             intervals,
@@ -225,9 +232,11 @@ impl LeaseLog {
         let precise = self.granted.map(|it| it.0);
         let from = precise.filter(|it| it.0.abs_diff(start.0) < 2 * SECOND);
         let from = from.unwrap_or(start);
+
         let (seen, position) = self.granted.max(self.running).unwrap_or((from, None));
         let run = position.and_then(|it| coverage.run_of(it));
         let held_at = run.map_or(seen, |run| run.until);
+
         let first_after = |times: &[Micros], time| {
             let index = times.partition_point(|it| *it <= time);
             times.get(index).copied()
@@ -250,6 +259,7 @@ impl LeaseLog {
                 free_at => End::Open { held_at, free_at },
             },
         };
+
         Interval {
             lease: self.lease,
             from,

@@ -56,7 +56,10 @@ struct JsonLine<'a> {
 impl JsonLine<'_> {
     fn record(&self) -> Option<Record> {
         let is_history = self.target.text() == Some(TARGET);
-        is_history.then(|| self.fields.record(&self.timestamp))?
+        if !is_history {
+            return None;
+        }
+        self.fields.record(&self.timestamp)
     }
 }
 
@@ -77,6 +80,7 @@ fn parse_line(line: &str, depth: usize, records: &mut Vec<Record>) {
     } else {
         line.into()
     };
+
     let mut rest = line.trim_start_matches('\u{feff}').trim();
     for _ in 0..=PREFIX_WORDS_MAX {
         if rest.starts_with(['{', '[', '"']) && parse_json(rest, depth, records) {
@@ -99,8 +103,12 @@ fn skip_prefix_word(text: &str) -> Option<&str> {
     if let Some(labels) = text.strip_prefix('{') {
         let is_labels =
             labels.starts_with(|it: char| it.is_ascii_alphabetic() || "_}".contains(it));
-        return is_labels.then(|| labels.split_once('}'))?.map(|it| it.1);
+        if !is_labels {
+            return None;
+        }
+        return labels.split_once('}').map(|it| it.1);
     }
+
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "[]/:._+-|".contains(it);
     let (word, rest) = text.split_at(text.find(|it| !is_plain(it))?);
     let is_level = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"].contains(&word);
@@ -113,6 +121,7 @@ fn skip_prefix_word(text: &str) -> Option<&str> {
 fn parse_json(text: &str, depth: usize, records: &mut Vec<Record>) -> bool {
     // An array may be exported with one element per line.
     let text = text.strip_suffix(',').unwrap_or(text);
+
     // The controller's own line is by far the most common, and needs no tree.
     if text.starts_with('{')
         && let Ok(line) = serde_json::from_str::<JsonLine<'_>>(text)
@@ -120,6 +129,7 @@ fn parse_json(text: &str, depth: usize, records: &mut Vec<Record>) -> bool {
         records.extend(line.record());
         return true;
     }
+
     let value = serde_json::from_str(text);
     value.map(|it| unwrap_value(&it, depth, records)).is_ok()
 }
@@ -128,19 +138,29 @@ fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
     if depth >= DEPTH_MAX {
         return;
     }
+
     let depth = depth + 1;
     match value {
         Value::Object(object) if object.contains_key("target") && object.contains_key("fields") => {
             records.extend(JsonLine::deserialize(value).ok().and_then(|it| it.record()));
         }
         Value::Object(object) => {
-            // A cell of CloudWatch Logs Insights, and the `fields` of an Elasticsearch hit.
-            let is_message = object.get("field").is_some_and(|it| it == "@message");
-            let cell = is_message.then_some("value");
-            let fields = object.contains_key("_index").then_some("fields");
-            let keys = WRAPPER_KEYS.into_iter().chain(cell).chain(fields);
-            for inner in keys.filter_map(|key| object.get(key)) {
-                unwrap_value(inner, depth, records);
+            let mut unwrap_member = |key: &str| {
+                if let Some(inner) = object.get(key) {
+                    unwrap_value(inner, depth, records);
+                }
+            };
+
+            for key in WRAPPER_KEYS {
+                unwrap_member(key);
+            }
+            // A cell of CloudWatch Logs Insights.
+            if object.get("field").is_some_and(|it| it == "@message") {
+                unwrap_member("value");
+            }
+            // An Elasticsearch hit.
+            if object.contains_key("_index") {
+                unwrap_member("fields");
             }
         }
         Value::Array(values) => {
@@ -156,6 +176,7 @@ fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
 /// Parses the text format after its level: `sluice::history: event="granted" slots=1 …`.
 fn parse_text(text: &str) -> Option<Record> {
     let mut rest = text.strip_prefix(TARGET)?.strip_prefix(": ")?;
+
     let mut pairs = Vec::new();
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=')?;
@@ -169,6 +190,7 @@ fn parse_text(text: &str) -> Option<Record> {
         pairs.push((name, value));
         rest = after.trim_start();
     }
+
     let pairs = MapDeserializer::<_, ValueError>::new(pairs.into_iter());
     let record = Fields::deserialize(pairs).ok()?.record(&Scalar::Absent)?;
     // The position comes last, so a line without it was truncated.
@@ -188,6 +210,7 @@ fn unquote(mut text: &str) -> Option<(Cow<'_, str>, &str)> {
                 ((value + plain).into(), rest)
             });
         }
+
         value.push_str(plain);
         let mut characters = rest.strip_prefix('\\')?.chars();
         let escaped = characters.next()?;

@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 use super::fixtures::{formatted, read, read_bytes};
 use super::log::Log;
 use super::parse::parse;
-use super::reader::{ENTRY_BYTES_MAX, InputError, Reader};
+use super::reader::{InputError, Reader};
 use super::record::{Event, Record};
 use super::render::render;
 use super::selection::Selection;
+use super::splitter::ENTRY_BYTES_MAX;
 use super::view::{Period, View};
 
 const TIME: &str = "2026-12-26T02:41:07.412345678Z";

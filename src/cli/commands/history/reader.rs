@@ -10,10 +10,8 @@ use super::csv;
 use super::log::Log;
 use super::parse::parse;
 use super::record::{Record, TARGET};
-use super::splitter::{Part, Splitter};
+use super::splitter::{ENTRY_BYTES_MAX, Part, Splitter};
 
-/// Maximum size of an entry, in bytes. Longer ones are split if they are JSON, or else skipped.
-pub(super) const ENTRY_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of records in the whole input.
 const RECORDS_MAX: u64 = 10_000_000;
 
@@ -81,11 +79,13 @@ impl Reader {
         if !std::mem::replace(&mut self.is_inside_input, true) {
             check_encoding(bytes)?;
         }
+
         while !bytes.is_empty() {
             if self.splitter.is_some() {
                 bytes = self.split(bytes);
                 continue;
             }
+
             bytes.read_until(b'\n', &mut self.line)?;
             let pending = self.object.as_ref().map_or(0, |(_, object)| object.len());
             let is_json = pending > 0 || self.line.starts_with(b"{") || self.line.starts_with(b"[");
@@ -102,6 +102,7 @@ impl Reader {
                 self.line.truncate(ENTRY_BYTES_MAX + 1);
             }
         }
+
         if self.counts.records > RECORDS_MAX {
             Err(InputError::TooMany)
         } else {
@@ -116,7 +117,9 @@ impl Reader {
         }
         self.end_object();
         self.counts.invalid += u64::from(self.splitter.take().is_some());
-        (self.is_inside_input, self.layout) = (false, None);
+
+        self.is_inside_input = false;
+        self.layout = None;
     }
 
     pub(super) fn finish(self) -> (Log, Counts) {
@@ -128,11 +131,14 @@ impl Reader {
         let Some(mut splitter) = self.splitter.take() else {
             return bytes;
         };
+
         let rest = splitter.feed(bytes, &mut |part| match part {
             Part::Value(value) => self.on_entry(value),
             Part::Oversized => self.counts.oversized += 1,
         });
-        self.splitter = rest.is_none().then_some(splitter);
+        if rest.is_none() {
+            self.splitter = Some(splitter);
+        }
         rest.unwrap_or_default()
     }
 
@@ -153,6 +159,7 @@ impl Reader {
             let cell = csv::cells(&String::from_utf8_lossy(line)).nth(column);
             return self.on_entry(cell.unwrap_or_default().as_bytes());
         }
+
         let indentation = line.len() - line.trim_ascii_start().len();
         let content = line.trim_ascii();
         if let Some((outer, object)) = &mut self.object {
@@ -166,6 +173,7 @@ impl Reader {
             }
             self.end_object();
         }
+
         match content {
             b"{" => self.object = Some((indentation, content.to_vec())),
             _ => self.on_entry(line),
@@ -183,12 +191,14 @@ impl Reader {
             self.counts.oversized += 1;
             return;
         }
+
         // `from_utf8` is several times faster than the lossy conversion on valid input.
         let text =
             str::from_utf8(entry).map_or_else(|_| String::from_utf8_lossy(entry), Into::into);
         if !text.contains(TARGET) {
             return;
         }
+
         parse(&text, &mut self.records);
         self.counts.invalid += u64::from(self.records.is_empty());
         for record in self.records.drain(..) {

@@ -115,6 +115,7 @@ impl Fields<'_> {
             None if self.event.text() == Some("deleted") => Event::Deleted(self.limit()?),
             None => Event::Other,
         };
+
         Some(Record {
             at: self.at.time().or_else(|| timestamp.time())?,
             position: self.leader.owned().zip(self.sequence.number()),

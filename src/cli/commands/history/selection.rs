@@ -41,11 +41,13 @@ impl Selection {
             let by_name = None;
             return Ok(Self { by_key, by_name });
         };
+
         let namespace = namespace.unwrap_or_default();
         let by_name = lock_name::of(key, true).and_then(|name| {
             let lock = lock_name::hashed(name, namespace)?;
             Some((name.to_owned(), Filter::of(&lock, true)))
         });
+
         let has_kind = is_lock
             || key
                 .split_once('/')

@@ -4,8 +4,9 @@
 //! way. As in [`parse`](super::parse), only the values under known keys are used.
 
 use super::parse::is_wrapper_key;
-use super::reader::ENTRY_BYTES_MAX;
 
+/// Maximum size of an entry, in bytes. Longer ones are split if they are JSON, or else skipped.
+pub(super) const ENTRY_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of nested containers that are opened. Each costs one more scan of a full buffer.
 const OPENED_MAX: usize = 8;
 
@@ -61,6 +62,7 @@ impl Splitter {
         if self.value.is_empty() && !b"{[\"".contains(&byte) {
             return self.step_between_values(byte);
         }
+
         match (self.string, byte) {
             // The document was truncated, and the next line is something else.
             (StringState::Inside, b'\n') => return false,
@@ -74,6 +76,7 @@ impl Splitter {
             (StringState::Outside, b'\n') => return true,
             _ => {}
         }
+
         if !self.is_oversized {
             self.value.push(byte);
         }
@@ -81,6 +84,7 @@ impl Splitter {
             self.end_value(emit);
             return !self.opened.is_empty();
         }
+
         self.is_oversized || self.value.len() <= ENTRY_BYTES_MAX || self.open(emit)
     }
 
@@ -108,6 +112,7 @@ impl Splitter {
             _ if is_wanted && !self.is_oversized => emit(Part::Value(&self.value)),
             _ => {}
         }
+
         self.value.clear();
         self.is_oversized = false;
     }
@@ -119,13 +124,16 @@ impl Splitter {
             emit(Part::Oversized);
             return true;
         }
+
         let value = std::mem::take(&mut self.value);
         self.opened.push(Container {
             is_object: value.starts_with(b"{"),
             is_wanted: self.is_wanted(),
             has_known_key: None,
         });
-        (self.depth, self.string) = (0, StringState::Outside);
+
+        self.depth = 0;
+        self.string = StringState::Outside;
         self.feed(value.get(1..).unwrap_or_default(), emit)
             .is_none()
     }

@@ -58,12 +58,14 @@ impl Usage {
     pub(super) fn new(mut samples: Vec<Sample>, coverage: &Coverage) -> Self {
         samples.sort_unstable();
         samples.dedup_by_key(|sample| sample.position);
+
         let run_of = |sample: &Sample| coverage.run_of(sample.position);
         let mut runs: Vec<(&Run, &[Sample])> = samples
             .chunk_by(|a, b| run_of(a) == run_of(b))
             .filter_map(|samples| Some((run_of(samples.first()?)?, samples)))
             .collect();
         runs.sort_by_key(|(run, _)| (run.from, run.until));
+
         let mut steps = Vec::with_capacity(samples.len());
         for (index, (run, samples)) in runs.iter().enumerate() {
             // If two terms overlap, the newer leader is right.
@@ -96,7 +98,8 @@ fn push_steps(steps: &mut Vec<Step>, samples: &[Sample], mut from: Micros, until
             in_use,
             capacity,
         }));
-        (from, current) = (at, next);
+        from = at;
+        current = next;
     }
 }
 

@@ -108,19 +108,19 @@ impl<'a> View<'a> {
             Period::At(at) => (Some(at), None, None),
             Period::Range(since, until) => (None, since, until),
         };
-        let (start, end) = (
-            since.unwrap_or(Micros(0)),
-            until.unwrap_or(Micros(u64::MAX)),
-        );
+        let start = since.unwrap_or(Micros(0));
+        let end = until.unwrap_or(Micros(u64::MAX));
+
         let holder = holder.map(str::to_lowercase);
-        let (mut items, mut limits) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut limits = Vec::new();
         for limit in &history.limits {
             let summary = summarize(limit, start, end, at);
-            let is_selected = |it: &&Interval| match at {
+            let is_selected = |interval: &&Interval| match at {
                 // A lease without a release line is ruled out if others account for all slots.
-                Some(at) if summary.unattributed == Some(0) => it.was_held_at(at),
-                Some(at) => it.from <= at && it.may_outlast(at),
-                None => it.from <= end && it.may_outlast(start),
+                Some(at) if summary.unattributed == Some(0) => interval.was_held_at(at),
+                Some(at) => interval.from <= at && interval.may_outlast(at),
+                None => interval.from <= end && interval.may_outlast(start),
             };
             let rows = limit.intervals.iter().filter(is_selected);
             let rows = rows.map(|it| Row::new(&limit.key, it));
@@ -128,13 +128,15 @@ impl<'a> View<'a> {
             limits.push(summary);
         }
         items.sort_by_key(|row| row.from);
+
         let gaps = history.coverage.gaps.iter();
         let gaps = gaps.filter(|it| it.until >= start && it.from <= end);
-        let gaps = gaps.map(|it| GapView {
-            from: Time(it.from),
-            until: Time(it.until),
-            missing_lines: it.missing_lines,
+        let gaps = gaps.map(|gap| GapView {
+            from: Time(gap.from),
+            until: Time(gap.until),
+            missing_lines: gap.missing_lines,
         });
+
         Self {
             at: at.map(Time),
             since: since.map(Time),
@@ -177,6 +179,7 @@ impl<'a> Row<'a> {
             End::Released { at, cause } => (Some(Time(*at)), *at, cause.as_deref()),
             End::Open { held_at, .. } => (None, *held_at, None),
         };
+
         Self {
             limit: LimitName(limit),
             kind,
@@ -220,7 +223,9 @@ fn summarize(limit: &LimitHistory, start: Micros, end: Micros, at: Option<Micros
     // A lease exists before its gate opens, and only then do the lines count it.
     let in_use = current.map(|step| step.in_use.max(attributed));
 
-    let (mut peak, mut covered, mut at_capacity) = (None, 0, 0);
+    let mut peak = None;
+    let mut covered = 0;
+    let mut at_capacity = 0;
     for step in steps.clone().filter(|step| step.until >= start) {
         let length = step.until.min(end).0.saturating_sub(step.from.max(start).0);
         peak = peak.max(Some((step.in_use, step.capacity)));
@@ -237,8 +242,11 @@ fn summarize(limit: &LimitHistory, start: Micros, end: Micros, at: Option<Micros
     waits.sort_unstable();
     let middle = |index: usize| waits.get(index / 2).copied();
     let median = middle(waits.len().saturating_sub(1)).zip(middle(waits.len()));
-    let is_limit = limit.key.kind == LimitKind::Limit;
-    let slots = |capacity: Option<Capacity>| capacity.filter(|_| is_limit).map(|it| it.slots);
+
+    let slots = |capacity: Option<Capacity>| match limit.key.kind {
+        LimitKind::Limit => capacity.map(|it| it.slots),
+        LimitKind::Lock => None,
+    };
     Summary {
         limit: LimitName(&limit.key),
         in_use,
