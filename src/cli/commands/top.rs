@@ -2,6 +2,7 @@
 //! `sluice ui`.
 
 mod columns;
+mod grid;
 mod screen;
 
 use std::io::{self, IsTerminal as _};
@@ -62,12 +63,14 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(reason) = unusable {
         return Err(CliError::Terminal(io::Error::other(reason)));
     }
+
     // Connect before entering raw mode, so that errors print normally.
     let live = Live::start(&arguments.scope, arguments.max_priority).await?;
     let requested = (!arguments.all_namespaces).then_some(&*live.namespace);
     let namespace = live.view_namespace(requested);
     let live = Arc::new(live);
     let snapshots = SnapshotPublisher::spawn(Arc::clone(&live));
+
     let mut terminal = ratatui::try_init().map_err(CliError::Terminal)?;
     let interval = Duration::from_secs(u64::from(arguments.interval));
     let result = event_loop(
@@ -90,12 +93,14 @@ async fn event_loop(
     let (sender, mut keys) = mpsc::channel(KEYS_MAX);
     // Reading keys blocks, so it needs a thread. The thread exits when the receiver is dropped.
     std::thread::spawn(move || read_keys(&sender));
+
     let mut snapshots = snapshots.subscribe();
     let mut next = Instant::now();
     loop {
         terminal
             .draw(|frame| screen.draw(frame))
             .map_err(CliError::Terminal)?;
+
         let snapshot = async {
             sleep_until(next).await;
             snapshots.changed().await
@@ -112,6 +117,7 @@ async fn event_loop(
                 Err(_) => return Ok(()),
             },
         }
+
         if let Some(snapshot) = &*snapshots.borrow_and_update() {
             details.load(screen.route(), snapshot);
             let current = view(snapshot, screen.route(), screen.namespace());

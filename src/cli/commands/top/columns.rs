@@ -53,6 +53,7 @@ pub(super) fn widths<'a>(
             *width = length(text).max(*width);
         }
     }
+
     let excess = total(&widths).saturating_sub(available);
     if let Some(last) = widths.last_mut() {
         *last = last
@@ -60,6 +61,7 @@ pub(super) fn widths<'a>(
             .max(MESSAGE_WIDTH_MIN)
             .min(*last);
     }
+
     while total(&widths) > available {
         let Some(widest) = widths.iter_mut().max().filter(|it| **it > 0) else {
             break;
@@ -87,6 +89,7 @@ fn truncate_middle(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
+
     let mut suffixes = text.char_indices().filter_map(|(at, _)| text.get(at..));
     let tail = suffixes.find(|it| it.width() <= width.saturating_sub(1) / 2);
     let tail = tail.unwrap_or_default();

@@ -8,14 +8,14 @@ use ratatui::text::Line as Text;
 use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 
 use super::columns;
+use super::grid::Grid;
 use crate::cli::live::limit_row::LiveLimitRow;
 use crate::cli::live::problems::ProblemKind;
 use crate::cli::live::request_row::RequestRow;
 use crate::cli::live::views::{Limit, Route, View};
-use crate::cli::output::format::{self, Time};
+use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::cli::query::report::explain::Explanation;
-use crate::cli::query::report::holds;
 use crate::ledger::Micros;
 
 /// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.
@@ -23,31 +23,6 @@ const PROBLEMS_MAX: usize = 3;
 
 /// The number of columns that word wrapping may leave unused at the end of a line.
 const WORD_WIDTH: usize = 12;
-
-const LIMIT_COLUMNS: [&str; 8] = [
-    "NAMESPACE",
-    "KEY",
-    "",
-    "IN-USE",
-    "SLOTS",
-    "WAITING",
-    "SINCE",
-    "STATE",
-];
-
-const REQUEST_COLUMNS: [&str; 8] = [
-    "PLACE",
-    "NAMESPACE",
-    "NAME",
-    "OWNER",
-    "SLOTS",
-    "SINCE",
-    "UNTIL",
-    "",
-];
-
-/// The cells of a table row, and its style.
-type StyledRow = (Vec<String>, Style);
 
 /// The effect of a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -111,6 +86,7 @@ impl Screen {
         if key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL) {
             return KeyAction::Quit;
         }
+
         if self.query.is_some() {
             return self.on_search_key(key.code);
         }
@@ -146,6 +122,7 @@ impl Screen {
         if matches!(self.route(), Route::Search(_)) {
             self.history.pop();
         }
+
         match key {
             KeyCode::Esc => return KeyAction::Refresh,
             KeyCode::Char(character) => text.push(character),
@@ -154,6 +131,7 @@ impl Screen {
             }
             _ => {}
         }
+
         if !text.is_empty() {
             self.open(Route::Search(text.clone()));
         }
@@ -177,8 +155,8 @@ impl Screen {
                 let requests = found.requests.iter().filter_map(request);
                 limits.chain(requests).collect()
             }
-            Some(View::Limit(it)) => {
-                let rows = it.holders.iter().chain(&it.queue);
+            Some(View::Limit(limit)) => {
+                let rows = limit.holders.iter().chain(&limit.queue);
                 rows.filter_map(request).collect()
             }
             Some(View::Why(_) | View::Gone { .. }) | None => Vec::new(),
@@ -197,6 +175,7 @@ impl Screen {
             Some(View::Limit(limit)) => name_lines(limit),
             _ => self.problems(),
         };
+
         let heights = [
             Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX)),
             Constraint::Length(1),
@@ -205,10 +184,12 @@ impl Screen {
             Constraint::Length(1),
         ];
         let [first, head, problem_area, body, foot] = Layout::vertical(heights).areas(frame.area());
+
         let bold = Style::new().add_modifier(Modifier::BOLD);
         frame.render_widget(warnings, first);
         frame.render_widget(Text::styled(self.title(), bold), head);
         frame.render_widget(Paragraph::new(problems), problem_area);
+
         let mut state = TableState::new();
         match &self.view {
             Some(View::Why(detail)) => {
@@ -222,6 +203,7 @@ impl Screen {
             }
             Some(View::Gone { .. }) | None => {}
         }
+
         let (text, style) = match (&self.query, self.notes.first()) {
             (Some(text), _) => (format!("search: {text}_"), Style::new()),
             (None, Some(note)) => (printable(note), Style::new().fg(Color::Yellow)),
@@ -238,10 +220,11 @@ impl Screen {
         let Some(View::All(all)) = &self.view else {
             return Vec::new();
         };
+
         let lines = all.trouble.iter().take(PROBLEMS_MAX);
-        let lines = lines.map(|it| match it.kind {
-            ProblemKind::Pause => printable(&format!("{}: {}", it.summary, it.remedy)),
-            _ => printable(&format!("{}: {}", it.who, it.message)),
+        let lines = lines.map(|problem| match problem.kind {
+            ProblemKind::Pause => printable(&format!("{}: {}", problem.summary, problem.remedy)),
+            _ => printable(&format!("{}: {}", problem.who, problem.message)),
         });
         lines.map(|it| Text::styled(it, Color::Red)).collect()
     }
@@ -252,6 +235,7 @@ impl Screen {
             Some(namespace) => format!("namespace {namespace}"),
             None => "all namespaces".to_owned(),
         };
+
         match &self.view {
             None => "loading…".to_owned(),
             Some(View::All(all)) => {
@@ -262,8 +246,8 @@ impl Screen {
                     all.waiting
                 )
             }
-            Some(View::Limit(it)) => {
-                let line = &it.line;
+            Some(View::Limit(limit)) => {
+                let line = &limit.line;
                 let state = match line.state.as_str() {
                     "" => String::new(),
                     state => format!(", {state}"),
@@ -291,134 +275,29 @@ impl Screen {
     }
 
     fn table(&self, available: u16) -> Table<'_> {
-        let widths = |headings: &[&str], rows: &[StyledRow]| {
-            let texts = rows.iter().map(|(cells, _)| cells.as_slice());
-            columns::widths(headings, texts, available)
-        };
-        let (headings, rows) = self.cells(0);
-        let (headings, rows) = self.cells(columns::bar_width(&widths(&headings, &rows), available));
-        let widths = widths(&headings, &rows);
-        let rows = rows
+        let without_bars = self.grid(0).widths(available);
+        let grid = self.grid(columns::bar_width(&without_bars, available));
+        let widths = grid.widths(available);
+
+        let rows = grid
+            .rows
             .iter()
-            .map(|(cells, style)| Row::new(columns::truncate(cells, &widths)).style(*style));
+            .map(|row| Row::new(columns::truncate(&row.cells, &widths)).style(row.style));
         Table::new(rows, widths.iter().map(|it| Constraint::Length(*it)))
-            .header(Row::new(headings))
+            .header(Row::new(grid.headings))
             .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
     }
 
     /// Returns the headings and rows of the view, with usage bars of width `bar`.
-    fn cells(&self, bar: u16) -> (Vec<&'static str>, Vec<StyledRow>) {
-        let (headings, mut rows): (&[&str], Vec<StyledRow>) = match &self.view {
-            Some(View::Limit(limit)) => {
-                let holders = limit
-                    .holders
-                    .iter()
-                    .map(|it| self.request_cells("holds", it));
-                let position = |it: &RequestRow| it.place.clone().unwrap_or_else(|| "-".to_owned());
-                let queue = limit
-                    .queue
-                    .iter()
-                    .map(|it| self.request_cells(&position(it), it));
-                let rows = holders.chain(queue).map(|it| (Vec::from(it), Style::new()));
-                (&REQUEST_COLUMNS, rows.collect())
-            }
+    fn grid(&self, bar: u16) -> Grid {
+        match &self.view {
+            Some(View::All(all)) => Grid::overview(&all.limits, bar, self.now),
             Some(View::Found(found)) => {
-                let limits = found.limits.iter().map(|it| self.limit_cells(it, bar));
-                let requests = found.requests.iter().map(|it| self.search_result_cells(it));
-                let rows = limits
-                    .chain(requests)
-                    .map(|it| (Vec::from(it), Style::new()));
-                (&LIMIT_COLUMNS, rows.collect())
+                Grid::objects(&found.limits, &found.requests, bar, self.now)
             }
-            Some(View::All(all)) => {
-                let limits = all.limits.iter();
-                let rows = limits.map(|it| (Vec::from(self.limit_cells(it, bar)), color(it)));
-                (&LIMIT_COLUMNS, rows.collect())
-            }
-            Some(View::Why(_) | View::Gone { .. }) | None => (&[], Vec::new()),
-        };
-        let mut headings = headings.to_vec();
-        let is_unused = |at: &usize| {
-            rows.iter()
-                .all(|it| it.0.get(*at).is_none_or(String::is_empty))
-        };
-        if let Some(at) = headings
-            .iter()
-            .position(|it| *it == "UNTIL")
-            .filter(is_unused)
-        {
-            headings.remove(at);
-            for (cells, _) in &mut rows {
-                cells.remove(at);
-            }
+            Some(View::Limit(limit)) => Grid::requests(limit, self.now),
+            Some(View::Why(_) | View::Gone { .. }) | None => Grid::default(),
         }
-        (headings, rows)
-    }
-
-    fn limit_cells(&self, it: &LiveLimitRow, bar: u16) -> [String; 8] {
-        [
-            it.namespace.clone(),
-            format::short(it.kind, it.displayed_key()),
-            columns::bar(it.in_use, it.slots, bar),
-            it.in_use.to_string(),
-            slots(it),
-            it.blocked.to_string(),
-            self.age(it.since),
-            it.state.clone(),
-        ]
-    }
-
-    /// Formats a pod or claim in the search results, using the columns of the limit table.
-    fn search_result_cells(&self, it: &RequestRow) -> [String; 8] {
-        let name = format!("{} {}", it.kind, it.name);
-        let state = it.state.as_deref().unwrap_or_default();
-        let (namespace, age) = (it.namespace.clone(), self.age(Some(it.since)));
-        let [bar, in_use, slots, waiting] = Default::default();
-        [
-            namespace,
-            name,
-            bar,
-            in_use,
-            slots,
-            waiting,
-            age,
-            printable(state),
-        ]
-    }
-
-    /// Formats a holder, or a waiting request with its queue position.
-    fn request_cells(&self, position: &str, it: &RequestRow) -> [String; 8] {
-        let owner: Vec<&str> = it
-            .user
-            .iter()
-            .chain(&it.owner)
-            .map(String::as_str)
-            .collect();
-        let name = match it.count {
-            1 => it.short(),
-            count => format!("{} and {} more", it.short(), count.saturating_sub(1)),
-        };
-        let slots = it.slots.map(|slots| match &it.slot_names {
-            Some(names) => format!("{slots} ({names})"),
-            None => slots.to_string(),
-        });
-        let detail = it.message.as_ref().or(it.note.as_ref());
-        [
-            position.to_owned(),
-            it.namespace.clone(),
-            name,
-            printable(&owner.join(": ")),
-            slots.or_else(|| it.mode.clone()).unwrap_or_default(),
-            self.age(Some(it.since)),
-            holds::end_cell(it.until, self.now),
-            detail.map(|it| printable(it)).unwrap_or_default(),
-        ]
-    }
-
-    fn age(&self, since: Option<Time>) -> String {
-        since
-            .map(|it| format::age(self.now, it.0))
-            .unwrap_or_default()
     }
 }
 
@@ -435,6 +314,7 @@ fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
         ));
     }
     notable.extend(limit.name_notes.iter().take(PROBLEMS_MAX).cloned());
+
     let names = limit
         .slot_names
         .iter()
@@ -470,19 +350,6 @@ fn limit(line: &LiveLimitRow) -> Option<Route> {
 
 fn request(row: &RequestRow) -> Option<Route> {
     Route::object(row.kind, &row.namespace, &row.name)
-}
-
-fn slots(line: &LiveLimitRow) -> String {
-    line.slots
-        .map_or_else(|| "-".to_owned(), |it| it.to_string())
-}
-
-fn color(line: &LiveLimitRow) -> Style {
-    match line.tone {
-        "bad" => Style::new().fg(Color::Red),
-        "notable" => Style::new().fg(Color::Yellow),
-        _ => Style::new(),
-    }
 }
 
 #[cfg(test)]

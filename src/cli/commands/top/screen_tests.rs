@@ -8,6 +8,8 @@ use super::*;
 use crate::cli::fixtures;
 use crate::cli::live::live_snapshot::LiveSnapshot;
 use crate::cli::live::views::view;
+use crate::cli::output::format::Time;
+use crate::cli::query::report::holds;
 
 fn snapshot() -> LiveSnapshot {
     let limits = [
