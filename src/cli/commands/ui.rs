@@ -51,14 +51,17 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let bind_error = |source| CliError::Port { port, source };
     let listener = bound.map_err(bind_error)?;
     let address = listener.local_addr().map_err(bind_error)?;
+
     let live = Arc::new(Live::start(&arguments.scope, arguments.max_priority).await?);
     let namespace = live.view_namespace(arguments.scope.explicit_namespace());
+
     let token = token()?;
     output::print_line(&format!("http://{address}/#token={token}"))?;
     output::print_notes(&[
         "open this link in your browser. Do not share it; it is valid until this command exits (Ctrl+C)"
             .to_owned(),
     ]);
+
     let server = UiServer {
         snapshots: SnapshotPublisher::spawn(Arc::clone(&live)),
         live,

@@ -49,6 +49,7 @@ pub(super) fn authorize(
             .and_then(|it| it.to_str().ok())
             .unwrap_or_default()
     };
+
     let host: &str = text(HOST);
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
@@ -57,6 +58,7 @@ pub(super) fn authorize(
     if !HOSTS.contains(&name) || headers.get_all(HOST).iter().count() != 1 {
         return Err(StatusCode::FORBIDDEN);
     }
+
     if method != Method::GET {
         return Err(StatusCode::METHOD_NOT_ALLOWED);
     }
@@ -66,6 +68,7 @@ pub(super) fn authorize(
     if !path.starts_with("/view/") {
         return Err(StatusCode::NOT_FOUND);
     }
+
     let presented = text(AUTHORIZATION)
         .strip_prefix("Bearer ")
         .unwrap_or_default();

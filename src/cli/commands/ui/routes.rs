@@ -42,11 +42,13 @@ pub(super) fn parse_route(path: &str) -> Option<Route> {
     if path.is_empty() {
         return Some(Route::All);
     }
+
     let (kind, rest) = path.split_once('/')?;
     if kind == "find" {
         let text = rest.trim().chars().take(QUERY_CHARS_MAX).collect();
         return Some(Route::Search(text));
     }
+
     let (namespace, name) = rest.split_once('/')?;
     Route::object(kind, namespace, name)
 }

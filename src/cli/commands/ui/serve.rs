@@ -79,6 +79,7 @@ impl UiServer {
             let server = Arc::clone(&self);
             async move { server.handle(&request) }
         });
+
         // Browsers may close the connection at any time, so errors are ignored.
         let _ = hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
@@ -102,6 +103,7 @@ impl UiServer {
             }
             Ok(None) => parse_route(uri.path()),
         };
+
         match route {
             Some(route) => {
                 let lines = StreamBody::new(Arc::clone(self).lines(route));
@@ -162,6 +164,7 @@ impl ViewStream {
             // before.
             self.snapshots.mark_changed();
         }
+
         loop {
             tokio::select! {
                 biased;
@@ -172,6 +175,7 @@ impl ViewStream {
             let Some(snapshot) = self.snapshots.borrow_and_update().clone() else {
                 continue;
             };
+
             self.details.load(&self.route, &snapshot);
             let shown = view(&snapshot, &self.route, self.server.namespace.as_deref());
             let warnings = snapshot.warnings(self.server.namespace.as_deref());
@@ -180,6 +184,7 @@ impl ViewStream {
             if self.last.as_ref() == Some(&new) {
                 continue;
             }
+
             self.next = Instant::now() + VIEW_INTERVAL;
             let (shown, [warnings, notes], fault) = self.last.insert(new);
             let now = self.server.live.now();
@@ -191,6 +196,7 @@ impl ViewStream {
                 Some(Staleness::Partial(what)) => (now, Some(what.as_str())),
                 None => (now, None),
             };
+
             let payload = ViewPayload {
                 now: format::time(now),
                 old: matches!(snapshot.staleness, Some(Staleness::Stale(_))),
@@ -202,6 +208,7 @@ impl ViewStream {
                 notes,
                 shown,
             };
+
             // Serializing strings and numbers cannot fail.
             let text = serde_json::to_string(&payload).unwrap_or_default();
             return Some(format!("{text}\n"));
