@@ -11,7 +11,7 @@ use crate::cli::args::Scope;
 use crate::cli::args::{kind, lock_name};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
-use crate::cli::output::table::{Table, printable, styled};
+use crate::cli::output::table::{Columns, printable, styled};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::controller_health::is_controller_absent;
@@ -57,26 +57,30 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let prefix = arguments.subject.split_once('/').map(|it| it.0);
     if prefix.and_then(kind::parse).is_some() {
         let server = arguments.scope.open().await?;
-        let (client, namespace) = (&server.client, &server.namespace);
+        let client = &server.client;
+        let namespace = &server.namespace;
         let key = lock_name::resolve(client, &arguments.subject, false, namespace).await?;
         return limit::run(&server, &key, Vec::new(), &arguments.output).await;
     }
+
     let subject = lookup::WhyTarget::parse(&arguments.subject)?;
     let server = arguments.scope.open().await?;
-    let (read, note) = match lookup::read(&server, &subject, arguments.max_priority).await? {
-        Found::Request(read, note) => (*read, note),
+    let (request, note) = match lookup::read(&server, &subject, arguments.max_priority).await? {
+        Found::Request(request, note) => (*request, note),
         Found::Limit(key, notes) => {
             return limit::run(&server, &key, notes, &arguments.output).await;
         }
     };
-    let namespaces = relevant_namespaces(&read, &server.namespace);
-    let extra = vec![read.clone()];
+
+    let namespaces = relevant_namespaces(&request, &server.namespace);
+    let extra = vec![request.clone()];
     let mut snapshot = Snapshot::read(&server, &namespaces, extra, arguments.max_priority).await?;
-    if read.view.kind() != HolderKind::Claim && !read.view.is_gate_open() {
-        let pod = (read.view.uid.clone(), read.view.namespace.clone());
+    if request.view.kind() != HolderKind::Claim && !request.view.is_gate_open() {
+        let pod = (request.view.uid.clone(), request.view.namespace.clone());
         snapshot.load_events(&server, [pod]).await;
     }
-    let mut explanation = explain(&read, &snapshot);
+
+    let mut explanation = explain(&request, &snapshot);
     if !is_controller_absent(explanation.reason()) {
         let warnings = snapshot
             .controllers
@@ -84,51 +88,54 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         explanation.notes.splice(0..0, warnings);
     }
     explanation.notes.extend(note);
+
     if explanation.state == State::NotOurs {
-        explanation.append(template::misplaced(&server, &read).await.as_slice());
+        explanation.append(template::misplaced(&server, &request).await.as_slice());
     }
     if explanation.state == State::Waiting {
-        let advice = Advice::for_waiting(&server, &read, &snapshot).await;
+        let advice = Advice::for_waiting(&server, &request, &snapshot).await;
         advice.add_to(&mut explanation);
     } else {
         let is_workload = matches!(subject, lookup::WhyTarget::Workload(_));
-        holders::add_to_holder(&mut explanation, &server, &read, &snapshot, is_workload).await;
+        holders::add_to_holder(&mut explanation, &server, &request, &snapshot, is_workload).await;
     }
+
     if arguments.output.format == Format::Table {
         output::print_notes(&explanation.notes);
     }
     arguments
         .output
-        .one(&explanation, || text(&explanation, &snapshot, &read))
+        .one(&explanation, || text(&explanation, &snapshot, &request))
 }
 
 /// Returns `current` plus the namespaces of all limits and locks that a request names or was
 /// granted.
-fn relevant_namespaces(pod: &RequestInfo, current: &str) -> BTreeSet<String> {
+fn relevant_namespaces(request: &RequestInfo, current: &str) -> BTreeSet<String> {
     let mut namespaces = BTreeSet::from([current.to_owned()]);
-    if let Ask::Wants(wants) = &pod.view.ask {
+    if let Ask::Wants(wants) = &request.view.ask {
         let all = wants.mentions.iter();
         namespaces.extend(all.map(|it| it.limit.namespace.to_string()));
     }
-    let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
+    let granted = request.view.granted.iter().flat_map(|it| it.leases.iter());
     namespaces.extend(granted.map(|it| it.limit.namespace.to_string()));
     namespaces
 }
 
-fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> String {
-    let (state, tone) = describe_state(explanation, snapshot.now, pod);
+fn text(explanation: &Explanation, snapshot: &Snapshot, request: &RequestInfo) -> String {
+    let (state, tone) = describe_state(explanation, snapshot.now, request);
     let mut out = styled(
         &format!(
             "{} {}/{} {state}: {}",
-            pod.view.kind().word(),
+            request.view.kind().word(),
             explanation.namespace,
             explanation.name,
             explanation.reason
         ),
         tone,
     );
-    // Writing to a String cannot fail.
+
     let message = snapshot.lock_names.substitute(&explanation.message);
+    // Writing to a String cannot fail.
     let _ = write!(out, "\n{}\n", printable(&message));
     if let Some(command) = &explanation.command {
         let _ = writeln!(out, "suggested fix: {command}");
@@ -136,36 +143,37 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> St
     for line in explanation.requester_and_holds(snapshot.now) {
         let _ = writeln!(out, "{line}");
     }
-    if explanation.limits.is_empty() {
-        return out;
+
+    if !explanation.limits.is_empty() {
+        let _ = write!(out, "\n{}", limit_table(explanation));
     }
-    let mut table = Table::new("NAMESPACE KEY WANTS HELD SLOT IN-USE OF POSITION");
-    for detail in &explanation.limits {
-        let slots = detail.slots.map(|it| it.to_string());
-        let amount = slots.or_else(|| detail.mode.clone());
-        let in_use = detail.in_use.map(|it| it.to_string());
-        let of = detail.of.map(|it| it.to_string());
-        let position = detail.position.map(|it| it.to_string());
-        table.row([
-            detail.namespace.as_str().into(),
-            format::short(
-                detail.kind,
-                detail.lock_name.as_ref().unwrap_or(&detail.key),
-            )
-            .into(),
-            amount.unwrap_or_default().into(),
-            if detail.held { "yes" } else { "no" }.into(),
-            format::slot_names(&detail.slot_names).into(),
-            in_use.as_deref().unwrap_or("?").into(),
-            of.as_deref().unwrap_or("-").into(),
-            position.as_deref().unwrap_or("-").into(),
-        ]);
-    }
-    let has_names = explanation
-        .limits
-        .iter()
-        .any(|it| !it.slot_names.is_empty());
-    table.keep_if(has_names, "SLOT");
-    let _ = write!(out, "\n{}", table.render());
     out
+}
+
+/// Renders the limits and locks of a request.
+fn limit_table(explanation: &Explanation) -> String {
+    let limits = &explanation.limits;
+    let has_names = limits.iter().any(|it| !it.slot_names.is_empty());
+
+    Columns::new(limits)
+        .column("NAMESPACE", |row| row.namespace.as_str())
+        .column("KEY", |row| {
+            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key))
+        })
+        .column("WANTS", |row| match row.slots {
+            Some(slots) => slots.to_string(),
+            None => row.mode.clone().unwrap_or_default(),
+        })
+        .column("HELD", |row| if row.held { "yes" } else { "no" })
+        .column_if(has_names, "SLOT", |row| format::slot_names(&row.slot_names))
+        .column("IN-USE", |row| {
+            row.in_use.map_or("?".to_owned(), |it| it.to_string())
+        })
+        .column("OF", |row| {
+            row.of.map_or("-".to_owned(), |it| it.to_string())
+        })
+        .column("POSITION", |row| {
+            row.position.map_or("-".to_owned(), |it| it.to_string())
+        })
+        .render()
 }

@@ -89,6 +89,7 @@ pub(super) async fn run(
         holds: holds::among(claims.values().flatten(), now),
         notes,
     };
+
     output.one(&explanation, || {
         output::print_notes(&explanation.notes);
         let mut lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
@@ -144,6 +145,7 @@ fn is_drained_family(loaded: &LoadedLimit) -> bool {
     let Some(family) = family else {
         return false;
     };
+
     let mut specs = loaded.all().into_iter().filter_map(|it| it.spec.read());
     specs.all(|it| it.capacity == 0) && family.overrides.values().all(|slots| *slots == 0)
 }
@@ -153,6 +155,7 @@ fn has_no_free_name(limit: &LimitObject) -> bool {
     let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {
         return false;
     };
+
     let names = spec.named_slots(status);
     let has_free_name = names
         .iter()
@@ -168,9 +171,12 @@ fn held_by(holders: &[&Lease], claims: &HolderInfo) -> Option<String> {
         let kind = lease.kind.word();
         format!("{kind} {}/{}{description}", lease.namespace, lease.name)
     };
+
     let mut names: Vec<String> = holders.iter().take(DESCRIBED_MAX).map(name).collect();
     let more = holders.len().saturating_sub(DESCRIBED_MAX);
-    names.extend((more > 0).then(|| format!("{more} more")));
+    if more > 0 {
+        names.push(format!("{more} more"));
+    }
     (!names.is_empty()).then(|| format!("held by {}", names.join(", ")))
 }
 

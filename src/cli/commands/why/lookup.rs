@@ -50,18 +50,18 @@ pub(super) async fn read(
     match target {
         WhyTarget::Workload(cron) if cron.kind == CRON_JOB => {
             let job = newest_job(server, cron).await?;
-            let (read, note) = read_workload(server, &job, priority_max).await?;
+            let (request, note) = read_workload(server, &job, priority_max).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
             let of = format!("{cron}: showing its latest run, {job}{note}");
-            Ok(Found::Request(Box::new(read), Some(of)))
+            Ok(Found::Request(Box::new(request), Some(of)))
         }
         WhyTarget::Workload(workload) => {
-            let (read, note) = read_workload(server, workload, priority_max).await?;
-            Ok(Found::Request(Box::new(read), note))
+            let (request, note) = read_workload(server, workload, priority_max).await?;
+            Ok(Found::Request(Box::new(request), note))
         }
         WhyTarget::Named(kind, name) => match read_named(server, (*kind, name), priority_max).await
         {
-            Ok(Some(read)) => Ok(Found::Request(Box::new(read), None)),
+            Ok(Some(request)) => Ok(Found::Request(Box::new(request), None)),
             Ok(None) => find_other(server, *kind, name).await,
             Err(error) if kind.is_none() && error.is_forbidden() => {
                 let note = error.to_string();
@@ -152,6 +152,7 @@ fn missing_pod_advice(workload: &Workload, namespace: &str) -> String {
         "if they are denied, `kubectl get events -n {namespace} --field-selector \
          reason=FailedCreate` has the cause"
     );
+
     match workload.kind {
         PIPELINE_RUN => format!(
             "its status and that of its TaskRuns have the cause: run {describe} and `kubectl \
@@ -176,6 +177,7 @@ async fn read_job(
         .await
         .map_err(|_| PodFallback::Unknown)?;
     let object = found.ok_or(PodFallback::Missing)?;
+
     if let Some(why) = jobs::unmanaged_reason(&object) {
         let suspended = object.data["spec"]["suspend"] == true;
         return Err(PodFallback::LeftAlone {
@@ -184,6 +186,7 @@ async fn read_job(
             starter: jobs::starter(&object),
         });
     }
+
     let classes = jobs::classes(&server.client).await;
     jobs::read(&object, &classes, priority_max).map_err(|_| PodFallback::Unknown)
 }
@@ -203,7 +206,9 @@ async fn read_workload(
         },
         _ => PodFallback::Unknown,
     };
-    let (mut count, mut waiting) = (0_usize, 0_usize);
+
+    let mut count = 0_usize;
+    let mut waiting = 0_usize;
     let mut best: Option<((u8, u64, Version), RequestInfo)> = None;
     let visit = |object: DynamicObject| {
         let Ok(pod) = pods::read(&object, priority_max) else {
@@ -228,6 +233,7 @@ async fn read_workload(
             best = Some((order, pod));
         }
     };
+
     let api = requests::api(&server.client, HolderKind::Pod, Some(namespace));
     let is_owned = |pod: &MetaWire| workload.owns(pod);
     list_matching(&api, "pods", ListParams::default(), is_owned, visit).await?;
@@ -266,14 +272,16 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
             .as_array()
             .into_iter()
             .flatten();
-        let is_finished = conditions.any(|it| {
-            it["status"] == "True" && (it["type"] == "Complete" || it["type"] == "Failed")
+        let is_finished = conditions.any(|condition| {
+            condition["status"] == "True"
+                && (condition["type"] == "Complete" || condition["type"] == "Failed")
         });
         let created = job.metadata.creation_timestamp.as_ref().map(|it| it.0);
         newest = newest
             .take()
             .max(Some(((!is_finished, created), job.name_any())));
     };
+
     let api = requests::api(&server.client, HolderKind::Job, Some(&server.namespace));
     list_matching(&api, "jobs", ListParams::default(), is_owned, visit).await?;
     let (_, name) = newest.ok_or_else(|| {
@@ -293,6 +301,7 @@ async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
         let workload = Workload::all_of((&pod.metadata).into()).find(|it| it.name == name);
         found = found.take().or(workload);
     };
+
     let api = requests::api(&server.client, HolderKind::Pod, Some(&server.namespace));
     // This only provides a hint, so errors are ignored.
     let _ = list_as(&api, "pods", ListParams::default(), visit).await;
@@ -321,6 +330,7 @@ async fn read_named(
         Some(HolderKind::Claim | HolderKind::Job) => Ok(None),
         Some(HolderKind::Pod) | None => read_pod(server, name, priority_max).await,
     };
+
     // A pod that cannot be read may still exist, so the error is reported unless a claim is found.
     let mut read_error = None;
     match pod {
@@ -330,6 +340,7 @@ async fn read_named(
         Err(error) if kind.is_none() && error.is_forbidden() => read_error = Some(error),
         Err(error) => return Err(error),
     }
+
     if kind != Some(HolderKind::Pod) {
         let api = requests::api(&server.client, HolderKind::Claim, Some(namespace));
         match apiserver::get_opt(&api, name).await {
@@ -345,6 +356,7 @@ async fn read_named(
             }
         }
     }
+
     read_error.map_or(Ok(None), Err)
 }
 
@@ -354,10 +366,12 @@ async fn find_limit(server: &Server, name: &str, note: Option<String>) -> Option
     let key = target::parse(name, false, &server.namespace).ok()?;
     let lock = key.other_kind();
     let (of_limit, of_lock) = tokio::join!(limits::find(server, &key), limits::find(server, &lock));
+
     let mut notes: Vec<String> = note.into_iter().collect();
     match (of_limit, of_lock) {
         (Ok(Some(_)), Ok(Some(_))) => {
-            let (prefix, namespace) = (kind::short(LimitKind::Lock), &server.namespace);
+            let prefix = kind::short(LimitKind::Lock);
+            let namespace = &server.namespace;
             notes.push(format!(
                 "{lock} exists too: run `sluice why {prefix}/{name} -n {namespace}`"
             ));
@@ -391,6 +405,17 @@ async fn find_other(
             return Err(CliError::Missing(hint));
         }
     }
+
+    let leases = match kind {
+        Some(HolderKind::Claim | HolderKind::Job) => Vec::new(),
+        Some(HolderKind::Pod) | None => holders::of_missing_pod(server, name).await,
+    };
+    if !leases.is_empty() {
+        let leases = leases.join("; ");
+        let message = format!("pod {namespace}/{name} does not exist; {leases}");
+        return Err(CliError::Missing(message));
+    }
+
     let (what, plural, ended) = match kind {
         Some(HolderKind::Pod) => ("pod", "pods", ""),
         Some(HolderKind::Claim | HolderKind::Job) => (
@@ -404,15 +429,6 @@ async fn find_other(
             "; finished claims are deleted after a while, and a Job must be specified as job/NAME",
         ),
     };
-    let leases = match kind {
-        Some(HolderKind::Claim | HolderKind::Job) => Vec::new(),
-        Some(HolderKind::Pod) | None => holders::of_missing_pod(server, name).await,
-    };
-    if !leases.is_empty() {
-        let leases = leases.join("; ");
-        let message = format!("pod {namespace}/{name} does not exist; {leases}");
-        return Err(CliError::Missing(message));
-    }
     Err(CliError::Missing(format!(
         "{what} {namespace}/{name} does not exist; run `kubectl get {plural} -n {namespace}` to \
          list them, or use -n to select another namespace{ended}"
@@ -428,9 +444,10 @@ async fn read_pod(
     let api = requests::api(&server.client, HolderKind::Pod, Some(namespace));
     let read_error = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
     let found = apiserver::get_opt(&api, name).await.map_err(read_error)?;
-    let read = found.map(|object| pods::read(&object, priority_max));
+
+    let request = found.map(|object| pods::read(&object, priority_max));
     let invalid = |why| CliError::Unfinished(format!("pod {namespace}/{name} is invalid: {why}"));
-    read.transpose().map_err(invalid)
+    request.transpose().map_err(invalid)
 }
 
 #[cfg(test)]
