@@ -42,6 +42,7 @@ pub(in crate::cli) fn cli_reference(
 ) -> Result<(), CliError> {
     let text = manual::render(command).map_err(render_error)?;
     arguments.write("docs/cli.md", &text)?;
+
     let manual = arguments
         .output
         .as_deref()

@@ -124,35 +124,51 @@ struct Section {
 pub(in crate::cli) fn render(mut command: Command) -> Result<String, serde_json::Error> {
     command.build();
     let mut sections = Vec::new();
-    for it in command.get_subcommands_mut() {
-        collect(it, "sluice", &mut sections);
+    for subcommand in command.get_subcommands_mut() {
+        collect(subcommand, "sluice", &mut sections);
     }
-    let mut users: BTreeMap<&(String, String), usize> = BTreeMap::new();
-    for option in sections.iter().flat_map(|it| &it.options) {
-        *users.entry(option).or_default() += 1;
-    }
-    users.retain(|_, commands| *commands > 1);
-    let is_common = |(option, commands): (_, usize)| (option, commands * 2 > sections.len());
-    let shared: BTreeMap<_, bool> = users.into_iter().map(is_common).collect();
+
+    let shared = shared_options(&sections);
 
     let mut out = HEADER.to_owned();
     out.push_str("| command | description |\n|---|---|\n");
-    for it in &sections {
+    for section in &sections {
         // Writing to a String cannot fail.
-        let _ = writeln!(out, "| {} | {} |", link(&it.path), cell(&it.about));
+        let _ = writeln!(
+            out,
+            "| {} | {} |",
+            link(&section.path),
+            cell(&section.about)
+        );
     }
+
     let _ = write!(out, "{COMMON}```\n{}\n```\n{PERMISSIONS}", exit::HELP);
     // The options that most commands share select the server and namespace, and already have a
     // section.
     for ((name, description), _) in shared.iter().filter(|(_, is_common)| !**is_common) {
         let _ = writeln!(out, "| `{name}` | {description} |");
     }
+
     let codes = [exit::HELP, exit::HELP_WITHOUT_COMMAND].map(str::to_owned);
     let mut seen = BTreeMap::from(codes.map(|it| (it, "[exit codes](#exit-codes)".to_owned())));
-    for it in &sections {
-        out.push_str(&section(it, &shared, &mut seen)?);
+    for section in &sections {
+        out.push_str(&render_section(section, &shared, &mut seen)?);
     }
     Ok(out)
+}
+
+/// Maps each option of several commands to whether most commands have it.
+fn shared_options(sections: &[Section]) -> BTreeMap<&(String, String), bool> {
+    let mut counts: BTreeMap<&(String, String), usize> = BTreeMap::new();
+    for option in sections.iter().flat_map(|it| &it.options) {
+        *counts.entry(option).or_default() += 1;
+    }
+
+    counts
+        .into_iter()
+        .filter(|(_, commands)| *commands > 1)
+        .map(|(option, commands)| (option, commands * 2 > sections.len()))
+        .collect()
 }
 
 /// Renders `docs/metrics.md`.
@@ -167,11 +183,12 @@ fn collect(command: &mut Command, path: &str, out: &mut Vec<Section>) {
         return;
     }
     if command.has_subcommands() {
-        for it in command.get_subcommands_mut() {
-            collect(it, &path, out);
+        for subcommand in command.get_subcommands_mut() {
+            collect(subcommand, &path, out);
         }
         return;
     }
+
     let text = |it: Option<&clap::builder::StyledStr>| it.map(ToString::to_string);
     let usage = command.render_usage().to_string();
     let usage = usage.trim_start_matches("Usage:").split_whitespace();
@@ -180,6 +197,7 @@ fn collect(command: &mut Command, path: &str, out: &mut Vec<Section>) {
     let arguments = command.get_arguments();
     let arguments = arguments
         .filter(|it| !it.is_hide_set() && !["help", "version"].contains(&it.get_id().as_str()));
+
     out.push(Section {
         usage: usage.collect::<Vec<_>>().join(" "),
         about: text(about).unwrap_or_default(),
@@ -190,12 +208,15 @@ fn collect(command: &mut Command, path: &str, out: &mut Vec<Section>) {
 }
 
 /// Returns the syntax and description of an option.
-fn option(it: &Arg) -> (String, String) {
-    let short = it.get_short().filter(|_| it.get_long().is_some());
-    let short = short.map_or_else(String::new, |short| format!("-{short}, "));
-    let help = it.get_long_help().or(it.get_help());
+fn option(argument: &Arg) -> (String, String) {
+    let short = match argument.get_short() {
+        Some(short) if argument.get_long().is_some() => format!("-{short}, "),
+        _ => String::new(),
+    };
+    let help = argument.get_long_help().or(argument.get_help());
     let mut description = help.map(ToString::to_string).unwrap_or_default();
-    let values = it.get_possible_values();
+
+    let values = argument.get_possible_values();
     let values = values.iter().filter(|it| !it.is_hide_set());
     // Skip values that the help text already mentions.
     let values =
@@ -209,28 +230,34 @@ fn option(it: &Arg) -> (String, String) {
     if !values.is_empty() {
         let _ = write!(description, ". {}", values.join(", "));
     }
-    let defaults = it.get_default_values().iter();
+
+    let defaults = argument.get_default_values().iter();
     let defaults: Vec<_> = defaults.map(|it| it.to_string_lossy()).collect();
-    let has_default = it.get_action().takes_values() && !it.is_hide_default_value_set();
+    let has_default = argument.get_action().takes_values() && !argument.is_hide_default_value_set();
     if !defaults.is_empty() && has_default {
         let _ = write!(description, ". Default: `{}`", defaults.join(","));
     }
-    (cell(&format!("{short}{it}")), cell(&description))
+
+    (cell(&format!("{short}{argument}")), cell(&description))
 }
 
 /// Renders the section for one command, omitting text that appeared earlier. `shared` maps each
 /// shared option to whether most commands have it.
-fn section(
-    it: &Section,
+fn render_section(
+    section: &Section,
     shared: &BTreeMap<&(String, String), bool>,
     seen: &mut BTreeMap<String, String>,
 ) -> Result<String, serde_json::Error> {
     // The command's summary is already in the overview table.
-    let mut out = format!("\n## {}\n\n`{}`\n", it.path, it.usage);
-    let (others, own): (Vec<_>, Vec<_>) = it.options.iter().partition(|it| shared.contains_key(it));
+    let mut out = format!("\n## {}\n\n`{}`\n", section.path, section.usage);
+
+    let (others, own): (Vec<_>, Vec<_>) = section
+        .options
+        .iter()
+        .partition(|it| shared.contains_key(it));
     let elsewhere = DOCUMENTED_ELSEWHERE
         .iter()
-        .find(|(path, _)| *path == it.path);
+        .find(|(path, _)| *path == section.path);
     if let Some((_, location)) = elsewhere {
         let _ = writeln!(out, "\n{location}: {}.", names(own.into_iter()));
     } else if !own.is_empty() {
@@ -239,23 +266,31 @@ fn section(
             let _ = writeln!(out, "| `{name}` | {description} |");
         }
     }
+
     let others = names(others.into_iter().filter(|it| !shared[*it]));
     if !others.is_empty() {
         let _ = writeln!(out, "\n[Common options](#common-options): {others}.");
     }
+
     let mut elsewhere = BTreeSet::new();
     let mut paragraphs = Vec::new();
-    for paragraph in it.after.trim().split("\n\n").filter(|it| !it.is_empty()) {
+    for paragraph in section
+        .after
+        .trim()
+        .split("\n\n")
+        .filter(|it| !it.is_empty())
+    {
         match seen.get(paragraph) {
             Some(location) => {
                 elsewhere.insert(location.clone());
             }
             None => {
-                seen.insert(paragraph.to_owned(), link(&it.path));
+                seen.insert(paragraph.to_owned(), link(&section.path));
                 paragraphs.push(paragraph);
             }
         }
     }
+
     if !paragraphs.is_empty() {
         let _ = writeln!(out, "\n```\n{}\n```", paragraphs.join("\n\n"));
     }
@@ -263,7 +298,8 @@ fn section(
         let locations: Vec<String> = elsewhere.into_iter().collect();
         let _ = writeln!(out, "\nSee also: {}.", locations.join(", "));
     }
-    out.push_str(&table(&fields(&it.path)?, &it.path, seen));
+
+    out.push_str(&table(&fields(&section.path)?, &section.path, seen));
     Ok(out)
 }
 
@@ -283,6 +319,7 @@ fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> S
     if fields.is_empty() {
         return String::new();
     }
+
     let is_list = fields.iter().all(|it| it.path.starts_with(ITEM));
     let of = if is_list { "each item" } else { "`-o json`" };
     let mut out = format!("\n| field of {of} | meaning |\n|---|---|\n");
@@ -303,6 +340,7 @@ fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> S
             repeated.push(format!("`{field}`"));
         }
     }
+
     if !repeated.is_empty() {
         let _ = writeln!(
             out,
@@ -363,11 +401,13 @@ fn rows(prefix: &str, schema: &Value, definitions: &Value, out: &mut Vec<Field>)
             kind: kind(property),
             description: cell(property["description"].as_str().unwrap_or_default()),
         });
+
         let item = property["items"]["$ref"].as_str();
         let item = item.and_then(|it| it.rsplit('/').next());
         // These fields are described where they first appear.
-        let repeated = item == Some("LimitRow");
-        if let Some(item) = item.filter(|_| !repeated) {
+        if let Some(item) = item
+            && item != "LimitRow"
+        {
             let prefix = format!("{prefix}{name}[].");
             rows(&prefix, &definitions[item], definitions, out);
         }
@@ -384,6 +424,7 @@ fn kind(property: &Value) -> String {
         }
         _ => "object",
     };
+
     match kind {
         "string" => String::new(),
         "array" => ", list".to_owned(),
