@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
-use crate::cli::output::table::{Table, Tone, printable, styled};
+use crate::cli::output::table::{Columns, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::loaded::LoadedLimit;
@@ -93,6 +93,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let loaded = LoadedLimit::read(&server, &target).await?;
     let inactive = Inactive::read(&server, &loaded.limit).await;
     let details = details(&loaded, inactive.as_ref());
+
     if arguments.output.format == Format::Table {
         output::print_notes(&server.warnings([target.namespace.as_str()]).await);
         output::print_notes(&details.name_notes);
@@ -107,6 +108,7 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
     let names = LockNames::of(&limit.key, &loaded.object);
     let status = limit.status.read();
     let conditions = status.into_iter().flat_map(|it| it.conditions.iter());
+
     Details {
         row: rows::named_limit(limit, &names),
         spec,
@@ -118,12 +120,12 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
             .map(|it| later_format(it.schema)),
         released: limit.released.iter().map(ToString::to_string).collect(),
         conditions: conditions
-            .map(|(kind, it)| ConditionRow {
+            .map(|(kind, condition)| ConditionRow {
                 kind: kind.to_string(),
-                holds: it.holds,
-                reason: it.reason.to_string(),
-                message: it.message.to_string(),
-                since: format::time(it.since),
+                holds: condition.holds,
+                reason: condition.reason.to_string(),
+                message: condition.message.to_string(),
+                since: format::time(condition.since),
             })
             .collect(),
         workers: loaded.workers.iter().map(rows::limit).collect(),
@@ -148,6 +150,7 @@ fn text(details: &Details) -> String {
     let mut line = |text: String| {
         let _ = writeln!(out, "{text}");
     };
+
     if row.ready != Some(true) {
         line(styled(&printable(&row.message), Tone::Bad));
     }
@@ -171,6 +174,7 @@ fn text(details: &Details) -> String {
         );
         line(styled(&message, Tone::Notable));
     }
+
     for condition in &details.conditions {
         let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated" | "Inactive");
         if condition.holds && !expected {
@@ -184,15 +188,8 @@ fn text(details: &Details) -> String {
             details.released.join(", ")
         ));
     }
-    let mut settings = Table::new("SETTING VALUE");
-    for (name, value) in details.spec.as_object().into_iter().flatten() {
-        let value = match value {
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        settings.row([name.as_str().into(), value.into()]);
-    }
-    let tables = settings.render() + &details.name_table;
+
+    let tables = settings_table(&details.spec) + &details.name_table;
     line(format!("\n{}", tables.trim_end()));
     if !details.workers.is_empty() {
         line(format!(
@@ -200,11 +197,23 @@ fn text(details: &Details) -> String {
             rows::limit_table(&details.workers, false).trim_end()
         ));
     }
+
     let hint = format!(
         "\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue"
     );
     line(styled(&hint, Tone::Faint));
     out
+}
+
+fn settings_table(spec: &Value) -> String {
+    let settings: Vec<_> = spec.as_object().into_iter().flatten().collect();
+    Columns::new(&settings)
+        .column("SETTING", |(name, _)| name.as_str())
+        .column("VALUE", |(_, value)| match value {
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        })
+        .render()
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let label = loaded.label();
     let LoadedLimit { limit, workers, .. } = &loaded;
     let all = loaded.all();
+
     let holders = |kind| {
         let entries = all.iter().flat_map(|it| leases::entries(it));
         let entries = entries.map(|(lease, _)| lease);
@@ -75,11 +76,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }));
         holder_info.extend(known);
     }
+
     let now = Micros(server.clock.micros());
     if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
     notes.extend(problems(&server, &all, now).await);
+
     let mut items = rows::holders(limit, &holder_info, now);
     for limit in workers {
         let worker = limit
@@ -92,21 +95,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             ..row
         }));
     }
-    for (kind, until) in [
-        (
-            "Job",
-            "a deleted Job keeps its slots until its pods have terminated",
-        ),
-        (
-            "SlotClaim",
-            "a claim that was deleted without a release keeps its slots until its lease or hold would have expired",
-        ),
-    ] {
-        let is_gone = |it: &rows::HolderRow| it.phase.as_deref() == Some("Gone");
-        if items.iter().any(|it| it.kind == kind && is_gone(it)) {
-            notes.push(until.to_owned());
-        }
-    }
+    notes.extend(deletion_notes(&items));
+
     let list = HolderList {
         items,
         notes,
@@ -122,11 +112,31 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     })
 }
 
+/// Explains why deleted Jobs and claims are still listed.
+fn deletion_notes(items: &[rows::HolderRow]) -> Vec<String> {
+    let is_gone = |it: &rows::HolderRow| it.phase.as_deref() == Some("Gone");
+    let has_deleted = |kind: &str| items.iter().any(|it| it.kind == kind && is_gone(it));
+
+    let mut notes = Vec::new();
+    if has_deleted("Job") {
+        notes.push("a deleted Job keeps its slots until its pods have terminated".to_owned());
+    }
+    if has_deleted("SlotClaim") {
+        notes.push(
+            "a claim that was deleted without a release keeps its slots until its lease or hold \
+             would have expired"
+                .to_owned(),
+        );
+    }
+    notes
+}
+
 /// Describes the holders that are stuck, or are running after a forced release.
 async fn problems(server: &Server, limits: &[&LimitObject], now: Micros) -> Vec<String> {
     let mut report = unhealthy::inspect(&server.client, limits, None, now).await;
     report.unhealthy.retain(|it| it.stall().is_some());
     let mut notes = unhealthy::messages(&report.unhealthy);
+
     match released::running(&server.client, limits, Some(&server.namespace)).await {
         Ok(running) => notes.extend(
             running

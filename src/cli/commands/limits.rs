@@ -29,6 +29,7 @@ pub(in crate::cli) struct Arguments {
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let server = arguments.scope.open().await?;
     let namespace = (!arguments.all_namespaces).then_some(server.namespace.as_str());
+
     let mut names = LockNames::default();
     let mut found =
         limits::list_both_named(&server.client, &server.clock, namespace, &mut names).await?;
@@ -37,11 +38,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .iter()
         .map(|it| rows::named_limit(it, &names))
         .collect();
+
     let controllers = Controllers::read(&server.client, &server.clock).await;
     let mut notes = controllers.warnings(items.iter().map(|it| it.namespace.as_str()));
     // A family's notes cover its workers.
     let standalone = found.iter().filter(|it| it.owner.is_none());
     notes.extend(standalone.flat_map(named_slots::notes));
+
     if items.is_empty() && arguments.output.format == output::Format::Table {
         if let Some(name) = namespace
             && limits::namespace_is_missing(&server, name).await
@@ -54,11 +57,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         )]);
         return Ok(());
     }
+
     arguments.output.list(&items, &notes, || {
         let displayed = items.iter().cloned();
-        let displayed = displayed.map(|it| {
-            let health = controllers.health_of(&it.namespace);
-            it.with_health(&health)
+        let displayed = displayed.map(|row| {
+            let health = controllers.health_of(&row.namespace);
+            row.with_health(&health)
         });
         rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
     })

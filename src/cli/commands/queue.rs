@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::api::worker;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
-use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::output::table::{Cell, Columns, Tone};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::request;
 use crate::cli::query::read::limits;
@@ -112,6 +113,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let namespaces = BTreeSet::from([server.namespace.clone(), key.namespace.to_string()]);
     let mut snapshot =
         Snapshot::read(&server, &namespaces, Vec::new(), arguments.max_priority).await?;
+
     let waiters = snapshot.ledger.waiters(&key);
     let overdue: Vec<_> = waiters
         .iter()
@@ -119,6 +121,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .map(|it| (it.uid.clone(), it.namespace.clone()))
         .collect();
     snapshot.load_events(&server, overdue).await;
+
     let mut items = queue(&snapshot, &waiters);
     let label = snapshot.lock_names.label(&key);
     if !snapshot.has_read(&key) {
@@ -131,29 +134,21 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if items.is_empty() && !snapshot.limits.contains_key(&key) {
         return Err(limits::missing(&server, &key).await);
     }
+
     let mut notes = snapshot.controllers.warnings([key.namespace.as_str()]);
     notes.extend_from_slice(&snapshot.visibility.notes);
-    notes.extend(
-        snapshot
-            .limits
-            .get(&key)
-            .into_iter()
-            .flat_map(named_slots::notes),
-    );
+    if let Some(limit) = snapshot.limits.get(&key) {
+        notes.extend(named_slots::notes(limit));
+    }
+
     if arguments.output.format == Format::Table {
         if items.is_empty() {
             output::print_notes(&notes);
-            let limit = snapshot.limits.get(&key);
-            let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
-            if waiting > 0 && snapshot.is_partly_read(&key) {
-                return output::print_line(&format!(
-                    "{} waiting for {label}; you do not have permission to read the queue",
-                    format::counted(waiting, "request")
-                ));
-            }
-            return output::print_line(&format!("no pods or claims are waiting for {label}"));
+            return output::print_line(&empty_message(&snapshot, &key, &label));
         }
+
         output::print_notes(halted_note(&snapshot, &key, &label).as_slice());
+        // A message can be the controller's text from an event or a claim, which has only the key.
         for item in &mut items {
             item.brief = item.brief.replace(&key.to_string(), &label);
         }
@@ -162,9 +157,22 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             snapshot.now,
         ));
     }
+
     arguments.output.list(&items, &notes, || {
         table(snapshot.now, &key, &items, &waiters)
     })
+}
+
+/// Returns the message for a queue in which no request is visible.
+fn empty_message(snapshot: &Snapshot, key: &LimitKey, label: &str) -> String {
+    let limit = snapshot.limits.get(key);
+    let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
+    if waiting > 0 && snapshot.is_partly_read(key) {
+        let requests = format::counted(waiting, "request");
+        format!("{requests} waiting for {label}; you do not have permission to read the queue")
+    } else {
+        format!("no pods or claims are waiting for {label}")
+    }
 }
 
 /// Returns a note if the limit or lock grants nothing even when slots are free.
@@ -184,19 +192,22 @@ pub(in crate::cli) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<Queu
 fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
     let status = request_status(snapshot, &waiter.uid).unwrap_or_else(RequestStatus::unevaluated);
     let (slots, mode) = waiter.amount.map(format::parts).unwrap_or_default();
-    let read = snapshot.requests.get(&waiter.uid);
+    let request = snapshot.requests.get(&waiter.uid);
+
     QueueRow {
-        position: waiter
-            .position
-            .filter(|_| !snapshot.is_partly_read(&waiter.limit)),
+        position: if snapshot.is_partly_read(&waiter.limit) {
+            None
+        } else {
+            waiter.position
+        },
         kind: request::kind(waiter.kind),
         namespace: waiter.namespace.to_string(),
         name: waiter.name.to_string(),
         uid: waiter.uid.to_string(),
         key: waiter.limit.short(),
-        holder: read.and_then(|it| it.holder.clone()),
-        user: holds::user_and_end(read.map(|it| &**it), snapshot.now).0,
-        owner: read.and_then(|it| it.owner.clone()),
+        holder: request.and_then(|it| it.holder.clone()),
+        user: holds::user_and_end(request.map(|it| &**it), snapshot.now).0,
+        owner: request.and_then(|it| it.owner.clone()),
         slots,
         mode,
         priority: waiter.priority,
@@ -215,51 +226,57 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
 fn is_overdue(snapshot: &Snapshot, waiter: &Waiter) -> bool {
     let status = snapshot.ledger.told(&waiter.uid, |_| true);
     snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
-        && status.is_some_and(|it| {
-            it.phase() != RequestPhase::Waiting || it.reason() == Reason::LimitPending
+        && status.is_some_and(|status| {
+            status.phase() != RequestPhase::Waiting || status.reason() == Reason::LimitPending
         })
 }
 
 fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) -> String {
-    let mut table = Table::new(
-        "POSITION NAMESPACE NAME KEY WANTS PRIORITY WAITING OVERTAKABLE USER HOLDER BLOCKED-BY",
-    );
-    for (item, waiter) in items.iter().zip(waiters) {
-        let tone = if item.needs_attention {
-            Tone::Bad
-        } else {
-            Tone::Plain
-        };
-        let position = item.position.map(|it| it.to_string());
-        table.row([
-            position.as_deref().unwrap_or("-").into(),
-            item.namespace.as_str().into(),
-            request::short(waiter.kind, &item.name).into(),
-            crate::api::worker::with_names(&item.key).into(),
-            waiter.amount.map(format::amount).unwrap_or_default().into(),
-            item.priority.to_string().into(),
-            format::age(now, waiter.arrival).into(),
-            item.overtakable.cell(now).unwrap_or_default().into(),
-            item.user.as_deref().unwrap_or_default().into(),
-            item.holder.as_deref().unwrap_or_default().into(),
-            Cell::toned(
-                format!(
-                    "{}: {}",
-                    item.reason,
-                    crate::api::worker::with_names(&item.brief)
-                ),
-                tone,
-            ),
-        ]);
-    }
-    let (own, short) = (key.namespace.as_str(), key.short());
-    table.keep_if(items.iter().any(|it| it.namespace != own), "NAMESPACE");
-    table.keep_if(items.iter().any(|it| it.key != short), "KEY");
-    let is_overtakable = |it: &QueueRow| it.overtakable != Overtakable::default();
-    table.keep_if(items.iter().any(is_overtakable), "OVERTAKABLE");
-    table.keep_if(items.iter().any(|it| it.user.is_some()), "USER");
-    table.keep_if(items.iter().any(|it| it.holder.is_some()), "HOLDER");
-    table.render()
+    let short_key = key.short();
+    let has_other_namespaces = items
+        .iter()
+        .any(|it| it.namespace != key.namespace.as_str());
+    let has_other_keys = items.iter().any(|it| it.key != short_key);
+    let has_overtakable = items
+        .iter()
+        .any(|it| it.overtakable != Overtakable::default());
+
+    let rows: Vec<_> = items.iter().zip(waiters).collect();
+    Columns::new(&rows)
+        .column("POSITION", |(item, _)| {
+            item.position.map_or("-".to_owned(), |it| it.to_string())
+        })
+        .column_if(has_other_namespaces, "NAMESPACE", |(item, _)| {
+            &item.namespace
+        })
+        .column("NAME", |(item, waiter)| {
+            request::short(waiter.kind, &item.name)
+        })
+        .column_if(has_other_keys, "KEY", |(item, _)| {
+            worker::with_names(&item.key)
+        })
+        .column("WANTS", |(_, waiter)| {
+            waiter.amount.map(format::amount).unwrap_or_default()
+        })
+        .column("PRIORITY", |(item, _)| item.priority.to_string())
+        .column("WAITING", |(_, waiter)| format::age(now, waiter.arrival))
+        .column_if(has_overtakable, "OVERTAKABLE", |(item, _)| {
+            item.overtakable.cell(now).unwrap_or_default()
+        })
+        .optional_column("USER", |(item, _)| item.user.as_deref())
+        .optional_column("HOLDER", |(item, _)| item.holder.as_deref())
+        .column("BLOCKED-BY", |(item, _)| blocked_by(item))
+        .render()
+}
+
+fn blocked_by(item: &QueueRow) -> Cell {
+    let tone = if item.needs_attention {
+        Tone::Bad
+    } else {
+        Tone::Plain
+    };
+    let brief = worker::with_names(&item.brief);
+    Cell::toned(format!("{}: {brief}", item.reason), tone)
 }
 
 #[cfg(test)]
