@@ -19,6 +19,7 @@ pub(in crate::cli) fn now() -> Moment {
     let clock = ClockId::CLOCK_BOOTTIME;
     #[cfg(not(target_os = "linux"))]
     let clock = ClockId::CLOCK_MONOTONIC;
+
     let millis = clock_gettime(clock).ok().and_then(|time| {
         let seconds = u64::try_from(time.tv_sec()).ok()?;
         let nanos = u64::try_from(time.tv_nsec()).ok()?;

@@ -119,7 +119,8 @@ impl DeadlineTracker {
     pub(in crate::cli) fn on_loss(&mut self, now: Moment) {
         if !self.terminating {
             self.deadlines = self.deadlines.shortened(now);
-            (self.checked_at, self.catch_up_until) = (Some(now), None);
+            self.checked_at = Some(now);
+            self.catch_up_until = None;
         }
     }
 
@@ -138,6 +139,7 @@ impl DeadlineTracker {
         if !self.terminating && self.catch_up_until.is_some_and(|it| now < it) {
             return DeadlineAction::Wait;
         }
+
         if now >= self.deadlines.kill_at {
             self.terminating = true;
             return DeadlineAction::Kill;

@@ -25,6 +25,7 @@ pub(in crate::cli) fn record_inherited(own: &[RawFd]) {
     let mut open: Vec<RawFd> = listed
         .filter_map(|it| it.file_name().to_str()?.parse().ok())
         .collect();
+
     // The list includes the descriptor used to read `/dev/fd`, which is closed by now.
     let is_open = |it: &RawFd| std::fs::symlink_metadata(format!("/dev/fd/{it}")).is_ok();
     open.retain(|it| *it > STANDARD_ERROR && !own.contains(it) && is_open(it));
@@ -34,7 +35,7 @@ pub(in crate::cli) fn record_inherited(own: &[RawFd]) {
 /// Closes the descriptors found by [`record_inherited`].
 pub(in crate::cli) fn close_inherited() {
     let inherited = std::mem::take(&mut *INHERITED.lock().unwrap_or_else(PoisonError::into_inner));
-    for it in inherited {
-        let _ = close(it);
+    for descriptor in inherited {
+        let _ = close(descriptor);
     }
 }

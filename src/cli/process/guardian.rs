@@ -48,6 +48,7 @@ impl Guardian {
         let (output, events) = io::pipe()?;
         let child = spawn(&control, &events, environment)?;
         drop((control, events));
+
         input.write_all(&encode(request))?;
         let (sender, events) = mpsc::channel(CHANNEL_CAPACITY);
         std::thread::spawn(move || messages(output).try_for_each(|it| sender.blocking_send(it)));
@@ -89,6 +90,7 @@ fn spawn(
     // Pass the pipes by descriptor number, since stdin and stdout belong to the command.
     fcntl(control, FcntlArg::F_SETFD(FdFlag::empty()))?;
     fcntl(events, FcntlArg::F_SETFD(FdFlag::empty()))?;
+
     let mut command = current_exe_command();
     for (name, value) in environment {
         match value {

@@ -76,6 +76,7 @@ pub(in crate::cli) fn run(pipes: &Pipes) -> u8 {
     let sluice = Pid::parent();
     descriptors::record_inherited(&[pipes.control_fd, pipes.events_fd]);
     signals::unblock_all();
+
     match set_up(pipes, sluice) {
         Ok(Some((mut event_loop, receiver))) => {
             event_loop.watch(&receiver);
@@ -102,10 +103,12 @@ fn set_up(
     let Some(request) = ipc::next::<SpawnRequest>(&mut input) else {
         return Ok(None);
     };
+
     processes::adopt_orphans();
     // Prevent other processes in this pod from taking over the claim until the command exits.
     let name = LockedName::by(&request.claim);
     let witness = Witness::start()?;
+
     let command = match spawn_command(&request.command) {
         Ok(command) => command,
         Err(error) => {
@@ -116,11 +119,13 @@ fn set_up(
             return Ok(None);
         }
     };
+
     let survivors = Survivors::new();
     // Fails only for a process group leader, which means the guardian was started manually.
     let _ = setsid();
     // Leave the command as the only owner, so that its `close` takes effect.
     descriptors::close_inherited();
+
     let (sender, receiver) = sync_channel(CHANNEL_CAPACITY);
     let control_sender = sender.clone();
     std::thread::spawn(move || read_control(input, &control_sender));
@@ -142,6 +147,7 @@ fn set_up(
         kills: 0,
         _name: name,
     };
+
     // Detach from the standard streams, so that readers see EOF when the command closes them.
     if let Ok(dev_null) = File::options().read(true).write(true).open("/dev/null") {
         let _ = dup2_stdin(&dev_null).and_then(|()| dup2_stdout(&dev_null));
@@ -171,6 +177,7 @@ fn spawn_command(command: &[OsString]) -> io::Result<Pid> {
         }
         started => started,
     };
+
     // `reap_children` waits for the child instead, because std does not report stopped children.
     let pid = i32::try_from(started?.id()).map_err(io::Error::other)?;
     Ok(Pid::from_raw(pid))
@@ -233,6 +240,7 @@ impl GuardianLoop {
                 .signal_log
                 .next_timeout(now)
                 .map_or(timeout, |it| it.min(timeout));
+
             match receiver.recv_timeout(timeout.max(Duration::from_millis(1))) {
                 Ok(GuardianEvent::Control(ControlMessage::Until(deadlines))) => {
                     self.watch.on_renewal(deadlines)
@@ -240,8 +248,10 @@ impl GuardianLoop {
                 Ok(GuardianEvent::Control(ControlMessage::Lost) | GuardianEvent::ParentExited) => {
                     self.stop()
                 }
-                Ok(GuardianEvent::Control(ControlMessage::Signal(it))) => match it.try_into() {
-                    Ok(it) if self.survivors.is_reported() && signals::is_terminating(it) => {
+                Ok(GuardianEvent::Control(ControlMessage::Signal(raw))) => match raw.try_into() {
+                    Ok(signal)
+                        if self.survivors.is_reported() && signals::is_terminating(signal) =>
+                    {
                         self.stop()
                     }
                     Ok(signal) => self
@@ -259,6 +269,7 @@ impl GuardianLoop {
                 Ok(GuardianEvent::Control(ControlMessage::Done)) => break,
                 Err(_) => {}
             }
+
             self.forward_signals();
             self.descendants.refresh();
             if self.signal_access.is_due(clock::now()) {
@@ -270,6 +281,7 @@ impl GuardianLoop {
                 self.report_exit();
             }
         }
+
         if let Some(witness) = self.witness.take() {
             witness.kill();
         }
@@ -288,6 +300,7 @@ impl GuardianLoop {
         if self.exit_reported || !matches!(self.exit_status, Some(ChildEvent::Killed(_))) {
             return false;
         }
+
         let remaining = self.remaining();
         let Some(survivor) = self.survivors.find(&remaining) else {
             return false;
@@ -302,7 +315,9 @@ impl GuardianLoop {
     /// it, the slots are not released cleanly, and the processes left behind by the command are
     /// terminated too.
     fn report_exit(&mut self) {
-        if let Some(end) = self.exit_status.filter(|_| !self.exit_reported) {
+        if !self.exit_reported
+            && let Some(end) = self.exit_status
+        {
             self.exit_reported = true;
             self.send(end);
         }
@@ -348,6 +363,7 @@ impl GuardianLoop {
         if status.pid() != Some(self.command) {
             return;
         }
+
         match status {
             WaitStatus::Exited(_, code) => self.exit_status = Some(ChildEvent::Exited(code)),
             WaitStatus::Signaled(_, signal, _) => {
@@ -381,15 +397,18 @@ impl GuardianLoop {
         if !self.signal_log.is_due(now) {
             return;
         }
+
         for signal in self.witness.iter_mut().flat_map(|it| it.take_signals()) {
             self.signal_log.record(Recipient::Witness, signal, now);
         }
+
         let group = |pid| getpgid(Some(pid)).ok();
         // Without `sluice`, a command that left its group would miss signals sent to that group.
         // But if `sluice` is the group leader, the command would have been the leader, and a leader
         // cannot leave its group.
         let in_group =
             group(self.sluice) == group(self.command) || group(self.sluice) != Some(self.sluice);
+
         let mut before = None;
         for signal in self.signal_log.missed(in_group, now) {
             if let Some(before) = before.replace(signal) {
@@ -406,6 +425,7 @@ impl GuardianLoop {
         if due != DeadlineAction::Wait && !std::mem::replace(&mut self.has_lost, true) {
             self.send(ChildEvent::Overdue);
         }
+
         match due {
             DeadlineAction::Wait => {}
             DeadlineAction::Term => {
@@ -420,6 +440,7 @@ impl GuardianLoop {
                     self.unsignallable(unsignallable);
                     return std::thread::sleep(UNKILLABLE_POLL_INTERVAL);
                 }
+
                 self.unsignallable(unsignallable);
                 self.kills = self.kills.saturating_add(1);
                 if self.kills > KILLS_MAX && self.exit_status.is_none() {

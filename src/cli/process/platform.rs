@@ -32,12 +32,14 @@ pub(super) fn output(program: &str, arguments: &[&str]) -> Option<(Pid, String)>
         .stderr(Stdio::null())
         .spawn()
         .ok()?;
+
     let mut bytes = Vec::new();
     let read = child.stdout.take().map(|mut it| it.read_to_end(&mut bytes));
     // The guardian's reaper thread may collect this child first. `Command::output` would then fail
     // and discard the output.
     let _ = child.wait();
     read?.ok()?;
+
     let pid = Pid::from_raw(i32::try_from(child.id()).ok()?);
     Some((pid, String::from_utf8_lossy(&bytes).into_owned()))
 }

@@ -111,10 +111,10 @@ pub(in crate::cli) fn descendants_of(all: &[Process], roots: &[Pid]) -> Vec<Pid>
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
         next = next.saturating_add(1);
-        for it in all.iter().filter(|it| it.parent == parent) {
+        for child in all.iter().filter(|it| it.parent == parent) {
             // The table is not an atomic snapshot, so it may contain a cycle.
-            if !found.contains(&it.pid) {
-                found.push(it.pid);
+            if !found.contains(&child.pid) {
+                found.push(child.pid);
             }
         }
     }
@@ -127,6 +127,7 @@ pub(in crate::cli) fn in_session(session: Pid) -> Vec<Process> {
     if !platform::is_linux() {
         return Vec::new();
     }
+
     // `getsid` is much cheaper than reading the status of every process.
     let members = procfs::pids().filter(|it| getsid(Some(*it)) == Ok(session));
     let members = members.filter_map(Process::of);
@@ -207,14 +208,15 @@ pub(in crate::cli) fn reap_zombies() {
     if std::process::id() != 1 {
         return;
     }
+
     std::thread::spawn(|| {
         let mut before = Vec::new();
         loop {
             std::thread::sleep(REAP_INTERVAL);
             let mut zombies = table().processes();
             zombies.retain(|it| it.parent == Pid::this() && it.has_exited());
-            for it in zombies.iter().filter(|it| before.contains(*it)) {
-                let _ = waitpid(it.pid, Some(WaitPidFlag::WNOHANG));
+            for zombie in zombies.iter().filter(|it| before.contains(*it)) {
+                let _ = waitpid(zombie.pid, Some(WaitPidFlag::WNOHANG));
             }
             before = zombies;
         }

@@ -41,6 +41,7 @@ impl SignalAccess {
         if self.reported.is_some() || now < self.next_check {
             return false;
         }
+
         self.delay = self.delay.saturating_mul(2);
         self.next_check = now.after(self.delay);
         true

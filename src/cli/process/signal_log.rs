@@ -50,6 +50,7 @@ impl SignalLog {
         if self.0.len() >= ENTRIES_MAX {
             self.0.remove(0);
         }
+
         self.0.push(ReceivedSignal {
             recipient,
             signal,
@@ -81,19 +82,22 @@ impl SignalLog {
                 .iter()
                 .any(|it| it.recipient == recipient && it.signal == signal)
         };
+
         let mut missed = Vec::new();
-        for it in self.0.iter_mut() {
-            if it.settled || it.at.after(SETTLE_TIME) > now {
+        for entry in self.0.iter_mut() {
+            if entry.settled || entry.at.after(SETTLE_TIME) > now {
                 continue;
             }
-            it.settled = true;
-            let to_group = was_received_by(Recipient::Witness, it.signal);
-            let reached = to_group && (in_group || was_received_by(Recipient::Guardian, it.signal));
+            entry.settled = true;
+
+            let to_group = was_received_by(Recipient::Witness, entry.signal);
+            let reached =
+                to_group && (in_group || was_received_by(Recipient::Guardian, entry.signal));
             // A signal received by both `sluice` and the guardian is forwarded only once.
-            let is_duplicate = it.recipient == Recipient::Guardian
-                && was_received_by(Recipient::Sluice, it.signal);
+            let is_duplicate = entry.recipient == Recipient::Guardian
+                && was_received_by(Recipient::Sluice, entry.signal);
             if !reached && !is_duplicate {
-                missed.push(it.signal);
+                missed.push(entry.signal);
             }
         }
         missed

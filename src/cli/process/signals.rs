@@ -65,10 +65,11 @@ impl Signals {
         let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let ignored = ignored();
         let mut streams = Vec::new();
-        for it in HANDLED.into_iter().filter(|it| !is_in(ignored, *it)) {
-            let kind = SignalKind::from_raw(it as i32);
-            streams.push((it, signal(kind).map_err(CliError::Signal)?));
+        for handled in HANDLED.into_iter().filter(|it| !is_in(ignored, *it)) {
+            let kind = SignalKind::from_raw(handled as i32);
+            streams.push((handled, signal(kind).map_err(CliError::Signal)?));
         }
+
         let task_sender = sender.clone();
         // Use a single task to preserve order: of several tasks woken together, the last may run
         // first.
@@ -82,14 +83,16 @@ impl Signals {
                 tokio::time::sleep(COALESCE_WINDOW).await;
                 pending
                     .extend(poll_fn(|context| Poll::Ready(received(&mut streams, context))).await);
+
                 pending.sort();
-                for it in pending {
-                    if task_sender.send(it).await.is_err() {
+                for signal in pending {
+                    if task_sender.send(signal).await.is_err() {
                         return;
                     }
                 }
             }
         });
+
         Ok(Self {
             receiver,
             sender,
@@ -103,8 +106,11 @@ impl Signals {
     /// to the command. While no command is running, Ctrl-Z stops this process as usual and ignored
     /// signals stay ignored.
     pub(in crate::cli) fn forward_blocked(&self) {
-        let (sender, has_command) = (self.sender.clone(), Arc::clone(&self.has_command));
-        let (forwarded_set, ignores_stops) = (forwarded_set(), is_in(ignored(), Signal::SIGTSTP));
+        let sender = self.sender.clone();
+        let has_command = Arc::clone(&self.has_command);
+        let forwarded_set = forwarded_set();
+        let ignores_stops = is_in(ignored(), Signal::SIGTSTP);
+
         std::thread::spawn(move || {
             while let Ok(signal) = forwarded_set.wait() {
                 if has_command.load(Ordering::Relaxed) {
@@ -159,6 +165,7 @@ impl Signals {
                 output = &mut future => return Some(output),
                 signal = self.next_terminating() => signal,
             };
+
             let is_repeated = |at: Instant| at.elapsed() >= REPEAT_WINDOW;
             let is_second =
                 signal == Signal::SIGINT && self.interrupted_at.is_some_and(is_repeated);
@@ -227,6 +234,7 @@ pub(in crate::cli) fn stop(signal: Signal) {
         let _ = raise(signal);
         return;
     }
+
     // If the signal is blocked, unblock it for this thread only.
     if let Ok(before) = SigSet::from(signal).thread_swap_mask(SigmaskHow::SIG_UNBLOCK) {
         let _ = raise(signal);
@@ -248,6 +256,7 @@ pub(super) fn install_handlers() -> io::Result<signal_hook::iterator::Signals> {
 pub(super) fn record_all() -> nix::Result<Arc<AtomicU64>> {
     let all: SigSet = HANDLED.into_iter().chain(STOPS).collect();
     all.thread_block()?;
+
     let mask = Arc::new(AtomicU64::new(0));
     let recorded = Arc::clone(&mask);
     std::thread::spawn(move || {
@@ -265,6 +274,7 @@ pub(in crate::cli) fn reraise(signal: i32) {
     if std::process::id() == 1 {
         return;
     }
+
     // A core dump of `sluice` would overwrite that of the command.
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_dumpable(false);
@@ -292,6 +302,7 @@ fn probe_ignored(wrapper: &[&str]) -> u64 {
         r#"for s in {}; do trap "echo $s" $s; kill -$s $$; done; echo done"#,
         numbers.join(" ")
     );
+
     let command = [wrapper, &["/bin/sh", "-c", &script]].concat();
     let output = command
         .split_first()
@@ -299,6 +310,7 @@ fn probe_ignored(wrapper: &[&str]) -> u64 {
     let Some((_, trapped)) = output.filter(|it| it.1.lines().any(|it| it == "done")) else {
         return 0;
     };
+
     let ignored =
         probed.filter(|signal| !trapped.lines().any(|it| it.parse() == Ok(*signal as i32)));
     ignored.fold(0, |mask, it| mask | bit(it))
@@ -331,6 +343,7 @@ fn mask(process: &str, name: &str) -> Option<u64> {
     if !platform::is_linux() {
         return None;
     }
+
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|it| it.strip_prefix(name))?;
     u64::from_str_radix(line.trim(), 16).ok()

@@ -32,7 +32,7 @@ impl Survivors {
     pub(super) fn find(&mut self, remaining: &[Pid]) -> Option<Pid> {
         let mut remaining = remaining.iter().copied();
         let found =
-            remaining.find(|it| getsid(Some(*it)).is_ok_and(|it| Some(it) == self.session))?;
+            remaining.find(|pid| getsid(Some(*pid)).is_ok_and(|it| Some(it) == self.session))?;
         self.since.get_or_insert_with(clock::now);
         Some(found)
     }

@@ -48,6 +48,7 @@ impl Witness {
             .stdout(Stdio::from(OwnedFd::from(output)))
             .stderr(Stdio::null())
             .spawn()?;
+
         socket.set_read_timeout(Some(STARTUP_TIMEOUT))?;
         let mut witness = Self {
             child,
@@ -61,15 +62,17 @@ impl Witness {
 
     /// Returns the signals received since the last query. Empty if the witness has exited.
     pub(super) fn take_signals(&mut self) -> Vec<Signal> {
-        let mut mask = 0;
         if self.socket.write_all(b"?").is_ok() {
             self.outstanding = self.outstanding.saturating_add(1);
         }
+
+        let mut mask = 0;
         let mut response = [0_u8; 8];
         while self.outstanding > 0 && self.socket.read_exact(&mut response).is_ok() {
             self.outstanding = self.outstanding.saturating_sub(1);
             mask |= u64::from_le_bytes(response);
         }
+
         Signal::iterator()
             .filter(|it| signals::is_in(mask, *it))
             .collect()
@@ -96,6 +99,7 @@ pub(in crate::cli) fn run() -> u8 {
     let Ok(mask) = signals::record_all() else {
         return exit::FAILED;
     };
+
     let mut query = [0_u8; 1];
     while io::stdin().read_exact(&mut query).is_ok() {
         // The kernel has delivered the signal by now. Give the signal thread time to record it.

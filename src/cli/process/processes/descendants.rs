@@ -59,11 +59,14 @@ impl Descendants {
             // The table was unreadable, which does not prove that anything exited.
             return Vec::new();
         }
-        let is_ours =
-            |it: &&Process| marked.contains(&it.pid) || self.known.contains(&it.identity());
+
+        let is_ours = |process: &&Process| {
+            marked.contains(&process.pid) || self.known.contains(&process.identity())
+        };
         let mut found: Vec<Pid> = all.iter().filter(is_ours).map(|it| it.pid).collect();
         found.push(self.root);
         found.extend(descendants_of(&all, &found));
+
         all.retain(|it| it.pid != self.root && found.contains(&it.pid) && !it.has_exited());
         self.known = all.iter().map(Process::identity).collect();
         self.known.iter().map(|it| it.pid()).collect()

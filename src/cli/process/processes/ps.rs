@@ -63,6 +63,7 @@ fn rows(options: &[&str], columns: &[&str]) -> Vec<(Pid, String)> {
     let Some((own, text)) = platform::output("/bin/ps", &options.collect::<Vec<_>>()) else {
         return Vec::new();
     };
+
     let rows = text.lines().filter_map(|line| {
         let (pid, row) = line.trim_start().split_once(' ')?;
         Some((Pid::from_raw(pid.parse().ok()?), row.trim().to_owned()))
@@ -73,7 +74,10 @@ fn rows(options: &[&str], columns: &[&str]) -> Vec<(Pid, String)> {
 fn parse(pid: Pid, row: &str) -> Option<Process> {
     let mut fields = row.split_whitespace();
     let mut number = || fields.next()?.parse::<i32>().ok().map(Pid::from_raw);
-    let (parent, group, foreground) = (number()?, number()?, number()?);
+    let parent = number()?;
+    let group = number()?;
+    let foreground = number()?;
+
     Some(Process {
         pid,
         parent,
