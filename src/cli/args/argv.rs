@@ -32,8 +32,10 @@ pub(in crate::cli) fn split_connection_flags(words: &[OsString]) -> (&[OsString]
 
 /// Moves connection flags that precede a subcommand behind it. `words` excludes the program name.
 pub(in crate::cli) fn flags_after_subcommand(root: &Command, words: &[OsString]) -> Vec<OsString> {
-    let (mut command, mut rest) = (root, words);
-    let (mut path, mut flags) = (Vec::new(), Vec::new());
+    let mut command = root;
+    let mut rest = words;
+    let mut path = Vec::new();
+    let mut flags = Vec::new();
     while command.has_subcommands() {
         let (leading, after) = split_connection_flags(rest);
         let next = after.split_first();
@@ -42,9 +44,11 @@ pub(in crate::cli) fn flags_after_subcommand(root: &Command, words: &[OsString])
             // Without the flags, clap reports the missing subcommand or prints the help.
             return [&path, after].concat();
         };
+
         flags.extend_from_slice(leading);
         path.push(name.clone());
-        (command, rest) = (subcommand, tail);
+        command = subcommand;
+        rest = tail;
     }
     [&path, &flags, rest].concat()
 }
@@ -59,10 +63,12 @@ pub(in crate::cli) fn join_kind(
     if name.starts_with('-') {
         return None;
     }
+
     // The first word is the subcommand, and `lock` is both a subcommand and a kind.
     let mut pairs = words.iter().zip(words.iter().skip(1)).enumerate().skip(1);
     let (index, (kind, _)) =
         pairs.find(|(_, (kind, next))| *next == name && kind.to_str().is_some_and(&is_kind))?;
+
     let mut joined = words.to_vec();
     let key = format!("{}/{name}", kind.to_string_lossy());
     joined.splice(index..index + 2, [key.into()]);

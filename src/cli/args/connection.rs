@@ -90,7 +90,9 @@ impl Connection {
         if let Some(config) = self.config.get() {
             return Ok(config.clone());
         }
-        let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
+
+        let file = self.kubeconfig.as_deref();
+        let context = self.context.as_deref();
         let mut config = client::configuration_of(file, context).await?;
         config
             .headers

@@ -38,7 +38,8 @@ pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
 /// Like kubectl, ignores case and accepts the plural and a group suffix, as in `deployment.apps`
 /// and `jobs.v1.batch`.
 pub(in crate::cli) fn matches_kind(input: &str, name: &str, group: &str, short: &str) -> bool {
-    let (input, name) = (input.to_lowercase(), name.to_lowercase());
+    let input = input.to_lowercase();
+    let name = name.to_lowercase();
     let (input, rest) = input.split_once('.').unwrap_or((input.as_str(), group));
     let is_version = |it: &str| it.starts_with('v') && it.ends_with('.');
     let version = rest.strip_suffix(group);

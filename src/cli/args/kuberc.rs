@@ -53,6 +53,7 @@ fn check_policy_file(plugin: &str, file: &Path, is_named: bool) -> Result<(), Cl
         }
         Err(error) => return Err(denied(plugin, file, &error.to_string())),
     };
+
     let path = std::env::var_os("PATH").unwrap_or_default();
     evaluate(&text, plugin, &path).map_err(|reason| denied(plugin, file, &reason))
 }
@@ -71,6 +72,7 @@ fn file() -> Option<(PathBuf, bool)> {
     if off("KUBECTL_KUBERC", "false") || off("KUBERC", "off") {
         return None;
     }
+
     let named = std::env::var_os("KUBERC").filter(|it| !it.is_empty());
     named
         .map(|it| (PathBuf::from(it), true))
@@ -99,6 +101,7 @@ fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
         let Some(preference) = preference.filter(|it| it.kind == "Preference") else {
             continue;
         };
+
         return match preference.credential_plugin_policy.as_str() {
             "" | "AllowAll" => Ok(()),
             "DenyAll" => Err("credentialPluginPolicy is DenyAll".to_owned()),
@@ -129,6 +132,7 @@ fn resolve(program: &str, path: &OsStr) -> Option<PathBuf> {
     if program.contains('/') {
         return std::path::absolute(program).ok();
     }
+
     let mut files = std::env::split_paths(path).map(|folder| folder.join(program));
     files.find(|file| {
         let metadata = file.metadata();

@@ -49,6 +49,7 @@ pub(in crate::cli) async fn resolve(
     let Some((name, named)) = named else {
         return reference;
     };
+
     let name = quoted(name);
     match (exists(client, &named).await, reference) {
         (Ok(true), Ok(reference)) if matches!(exists(client, &reference).await, Ok(true)) => {

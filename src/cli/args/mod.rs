@@ -4,6 +4,7 @@
 //! - [`connection`]: the server and namespace, by kubectl's rules.
 //! - `kuberc`: the allowlist of credential plugins.
 //! - [`kind`], [`target`]: a limit or lock as an argument. [`lock_name`]: a lock by its name.
+//! - `target_args`: the KEY argument, which accepts both.
 //! - [`seconds`]: a duration in seconds or with units.
 //! - [`names`]: validated names of namespaces, objects and labels.
 
@@ -16,7 +17,8 @@ pub(super) mod moment;
 pub(super) mod names;
 pub(super) mod seconds;
 pub(super) mod target;
+mod target_args;
 
 pub(super) use connection::{Connection, Scope, Server};
 pub(super) use names::{Namespace, ObjectName, namespaces_exist};
-pub(super) use target::TargetArgs;
+pub(super) use target_args::TargetArgs;

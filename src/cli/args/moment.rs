@@ -57,21 +57,23 @@ impl std::str::FromStr for Moment {
 
     fn from_str(text: &str) -> Result<Self, InvalidMoment> {
         // The parsers for local times ignore an offset, and read `12` as a time of day.
-        let is_clock = |it: &str| {
-            it.contains(':')
-                && it
+        let is_clock = |part: &str| {
+            part.contains(':')
+                && part
                     .bytes()
                     .all(|it| it.is_ascii_digit() || b":.".contains(&it))
         };
-        let padded = |it: &str| match it.find(':') {
-            Some(1) => format!("0{it}"),
-            _ => it.to_owned(),
+        let padded = |clock: &str| match clock.find(':') {
+            Some(1) => format!("0{clock}"),
+            _ => clock.to_owned(),
         };
+
         let (date, rest) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
         let (clock, zone) = match rest.split_once(' ') {
             Some((clock, zone)) => (clock, Some(zone.to_owned())),
             None => (rest, None),
         };
+
         let moment = if let Ok(time) = text.parse() {
             Some(Self::Exact(time))
         } else if is_clock(text) {
@@ -93,6 +95,7 @@ fn parse_age(text: &str) -> Option<Duration> {
     let Some((days, rest)) = text.split_once('d') else {
         return parse_duration(text).ok();
     };
+
     let days = Duration::from_secs(u64::from(days.parse::<u16>().ok()?) * 86_400);
     match rest {
         "" => Some(days),
@@ -127,6 +130,7 @@ impl Moment {
                 in_zone(local, None, zone)?
             }
         };
+
         let micros = u64::try_from(time.as_microsecond());
         micros.map(Micros).map_err(|_| InvalidMoment::Range)
     }
@@ -145,6 +149,7 @@ fn in_zone(
     let (Ok(earlier), Ok(later)) = (ambiguous.clone().earlier(), ambiguous.later()) else {
         return Err(InvalidMoment::Range);
     };
+
     match abbreviation {
         Some(name) => {
             let mut both = [earlier, later].into_iter();

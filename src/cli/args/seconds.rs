@@ -9,6 +9,7 @@ pub(in crate::cli) fn parse<T: FromStr>(text: &str) -> Result<T, String> {
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
     }
+
     if text.parse::<f64>().is_err() {
         let duration = parse_timeout(text).map_err(|reason| reason.to_string())?;
         if let Ok(seconds) = duration.as_secs_f64().to_string().parse() {

@@ -8,46 +8,17 @@
 //! | `licences/matlab` | a limit in another namespace |
 //! | `lock/production`, `slock/production`, `climit/build` | a kind and a key, as in kubectl and `sluice quarantine` |
 //! | `lock/licences/matlab` | a kind, a namespace and a key |
-//! | `lock/feature/ABC_12` | a lock that was created on demand; see [`lock_name`] |
+//! | `lock/feature/ABC_12` | a lock that was created on demand; see [`super::lock_name`] |
 //!
 //! A first segment that names a kind is always parsed as the kind. For a namespace called `lock`,
 //! use `--namespace`.
 
-use super::{kind, lock_name};
+use super::kind;
 use crate::api::key::{Key, QualifiedKey};
 use crate::api::worker;
-use crate::cli::args::{Scope, Server};
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::ledger::{LimitKey, LimitKind};
-
-/// Arguments that identify a limit or lock.
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct TargetArgs {
-    /// Limit or lock, such as matlab, build:worker-1, licences/ansys or lock/production.
-    #[arg(value_name = "KEY")]
-    key: String,
-    /// Treat KEY as a lock, as if it were prefixed with lock/.
-    #[arg(long)]
-    lock: bool,
-}
-
-impl TargetArgs {
-    /// Connects and resolves KEY, which may be the name of an existing lock. An invalid key is
-    /// reported before connecting.
-    pub(in crate::cli) async fn open(&self, scope: &Scope) -> Result<(Server, LimitKey), CliError> {
-        lock_name::check(&self.key, self.lock)?;
-        let server = scope.open().await?;
-        let (client, namespace) = (&server.client, &server.namespace);
-        let target = lock_name::resolve(client, &self.key, self.lock, namespace).await?;
-        Ok((server, target))
-    }
-
-    /// Parses KEY as a key, using `namespace` if KEY has none.
-    pub(in crate::cli) fn target(&self, namespace: &str) -> Result<LimitKey, CliError> {
-        parse(&self.key, self.lock, namespace)
-    }
-}
 
 /// Parses a KEY argument. Does not check that the limit or lock exists.
 pub(in crate::cli) fn parse(
@@ -62,6 +33,7 @@ pub(in crate::cli) fn parse(
              build:worker-1, licences/ansys, or lock/production for a lock"
         ))
     };
+
     let kind_first = text
         .split_once('/')
         .and_then(|(kind, rest)| Some((kind::parse(kind)?, rest)));
@@ -73,6 +45,7 @@ pub(in crate::cli) fn parse(
         None if is_lock => (LimitKind::Lock, text),
         None => (LimitKind::Limit, text),
     };
+
     let QualifiedKey {
         namespace: own,
         key,
@@ -83,6 +56,7 @@ pub(in crate::cli) fn parse(
     if kind == LimitKind::Lock {
         key.check_lock().map_err(|cause| bad(&cause))?;
     }
+
     let namespace = own.as_deref().unwrap_or(namespace);
     Ok(of(kind, namespace, &key))
 }
