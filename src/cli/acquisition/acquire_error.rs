@@ -4,8 +4,7 @@
 //! use. Reads the requested limits and locks to identify a missing one. Tested against a real
 //! control plane in `tests/it/cli/getting_started.rs`.
 
-use super::backend::limit_key;
-use super::request_args::{Subcommand, ValidatedRequest, key};
+use super::request_args::{Subcommand, ValidatedRequest, key, limit_key};
 use crate::api::request::Mention;
 use crate::api::worker;
 use crate::cli::args::{Server, kind};
@@ -34,6 +33,7 @@ pub(in crate::cli) async fn to_cli_error(
             return with_exit_code(exit::TIMEOUT, worker::with_names(&message));
         }
     };
+
     let message = match &error {
         AcquireError::Timeout { waited, .. } => {
             controller_warning(server, request).await.map(|cause| {
@@ -52,6 +52,7 @@ pub(in crate::cli) async fn to_cli_error(
         AcquireError::Missing { .. } => describe_missing(server, request).await,
         _ => None,
     };
+
     let message = message.unwrap_or_else(|| with_advice(&error, request));
     with_exit_code(exit_code(&error), worker::with_names(&message))
 }
@@ -124,9 +125,11 @@ async fn describe_missing(server: &Server, request: &ValidatedRequest) -> Option
         if matches!(family::family(server, &target, None).await, Ok(Some(_))) {
             continue;
         }
+
         if let Some(advice) = misread_as(server, mention, &target, request.subcommand).await {
             return Some(format!("{target} does not exist, but {advice}"));
         }
+
         let mut message = limits::missing(server, &target).await.to_string();
         if target.kind == LimitKind::Lock {
             message.push_str("; to create the lock on demand, add --create");
@@ -159,6 +162,7 @@ async fn misread_as(
         _ => (mention.clone(), target.other_kind()),
     };
     limits::find(server, &meant).await.ok()??;
+
     let key = key(&mention);
     let form = match (meant.kind, subcommand) {
         (LimitKind::Limit, Subcommand::Run) => format!("--slots {key}"),

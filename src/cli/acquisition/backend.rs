@@ -12,14 +12,13 @@ use tokio::sync::{Mutex, OnceCell};
 
 use super::held::{Held, RELEASE_TIMEOUT};
 use super::outage::IfUnavailable;
-use super::progress::INITIAL_DELAY;
+pub(in crate::cli) use super::request_args::limit_key;
 use super::request_args::{ValidatedRequest, key};
 use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
 use crate::api::key::{Key, quoted};
 use crate::api::request::{Amount, Mention, MentionKind};
 use crate::api::worker;
-use crate::cli::args::target;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
@@ -30,7 +29,9 @@ use crate::cli::query::read::limits;
 use crate::client::store::Retryable as _;
 use crate::client::store::Wanted;
 use crate::client::{self, Client, Health, Pod, Request, TryAcquireError};
-use crate::ledger::{LimitKey, LimitKind};
+
+/// Delay before any progress is displayed, since most requests are granted immediately.
+pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout for closing the client if the API server is not responding. Its claims are left to
 /// expire.
@@ -113,6 +114,7 @@ impl Backend {
             if let Some(pod) = &self.pod {
                 builder = builder.pod(pod.clone());
             }
+
             Ok::<_, CliError>(Connected {
                 client: builder
                     .connect()
@@ -131,18 +133,23 @@ impl Backend {
     }
 
     /// Acquires slots and locks, waiting until they are granted.
-    pub(in crate::cli) async fn acquire(&self, ask: &ValidatedRequest) -> Result<Held, CliError> {
-        let ask = self.prepare(ask).await?;
-        let it = self.connected().await?;
-        let sdk_request = sdk_request(&it.client, &ask);
-        let result = if ask.timeout == Some(Duration::ZERO) {
+    pub(in crate::cli) async fn acquire(
+        &self,
+        request: &ValidatedRequest,
+    ) -> Result<Held, CliError> {
+        let request = self.prepare(request).await?;
+        let connected = self.connected().await?;
+
+        let sdk_request = sdk_request(&connected.client, &request);
+        let result = if request.timeout == Some(Duration::ZERO) {
             sdk_request.try_acquire().await
         } else {
             sdk_request.acquire().await.map_err(TryAcquireError::from)
         };
+
         match result {
             Ok(slots) => {
-                if let Some((requested, (_, lease))) = ask.lease.zip(slots.lease())
+                if let Some((requested, (_, lease))) = request.lease.zip(slots.lease())
                     && lease < requested
                 {
                     (self.warn)(&format!(
@@ -152,27 +159,31 @@ impl Backend {
                         lease.as_secs()
                     ));
                 }
+
                 // On failure, dropping the guard releases the slots, and `close` waits for that.
                 let name_variables =
-                    name_variables::build(&ask.mentions, &slots.names_by_segment())?;
+                    name_variables::build(&request.mentions, &slots.names_by_segment())?;
                 Ok(Held {
-                    grace: ask.outage.grace_for(&it.server, &slots).await?,
-                    on_loss: ask.outage.on_loss,
+                    grace: request.outage.grace_for(&connected.server, &slots).await?,
+                    on_loss: request.outage.on_loss,
                     slots,
                     name_variables,
                     namespace: self.namespace().to_owned(),
                     was_release_awaited: Arc::clone(&self.was_release_awaited),
                 })
             }
-            Err(error) => Err(acquire_error::to_cli_error(&it.server, &ask, error).await),
+            Err(error) => {
+                Err(acquire_error::to_cli_error(&connected.server, &request, error).await)
+            }
         }
     }
 
     /// Consumes slots from a rate limit.
     pub(in crate::cli) async fn take(&self, request: &ValidatedRequest) -> Result<(), CliError> {
         let request = self.prepare(request).await?;
-        let it = self.connected().await?;
-        let mut rate = it.client.rate_limit(Vec::<String>::new());
+        let connected = self.connected().await?;
+
+        let mut rate = connected.client.rate_limit(Vec::<String>::new());
         for mention in &request.mentions {
             if let Amount::Slots(slots) | Amount::Rate(slots) = mention.amount {
                 rate = rate.slots(key(mention), slots);
@@ -185,6 +196,7 @@ impl Backend {
         if let Some(priority) = request.priority {
             rate = rate.priority(priority);
         }
+
         let result = match request.timeout {
             Some(Duration::ZERO) => rate.try_acquire().await,
             Some(timeout) => rate.timeout(timeout).acquire().await.map_err(Into::into),
@@ -192,7 +204,9 @@ impl Backend {
         };
         match result {
             Ok(()) => Ok(()),
-            Err(error) => Err(acquire_error::to_cli_error(&it.server, &request, error).await),
+            Err(error) => {
+                Err(acquire_error::to_cli_error(&connected.server, &request, error).await)
+            }
         }
     }
 
@@ -204,6 +218,7 @@ impl Backend {
     ) -> Result<ValidatedRequest, CliError> {
         let started = Instant::now();
         self.log_in(request, request.timeout).await?;
+
         let remaining = || {
             let timeout = request.timeout.filter(|it| !it.is_zero())?;
             // A zero timeout would mean a single attempt.
@@ -242,6 +257,7 @@ impl Backend {
         } else {
             preparing.await?
         };
+
         prepared.timeout = remaining().or(request.timeout);
         Ok(prepared)
     }
@@ -255,6 +271,7 @@ impl Backend {
         let (Some(plugin), Some(timeout)) = (client::plugin_of(&self.config), timeout) else {
             return self.connected().await.map(drop);
         };
+
         let allowed = client::login_timeout(timeout);
         let Ok(connected) = tokio::time::timeout(allowed, self.connected()).await else {
             let cause = client::login_timed_out(plugin, allowed);
@@ -275,6 +292,7 @@ impl Backend {
         let Some(worker) = request.worker.take().or_else(from_environment) else {
             return Ok(request);
         };
+
         let mut is_used = false;
         let retry_window = match (request.timeout, request.outage.if_unavailable) {
             (Some(Duration::ZERO), IfUnavailable::Fail) => CONNECT_TIMEOUT_MIN,
@@ -285,6 +303,7 @@ impl Backend {
             if mention.kind() == MentionKind::Lock {
                 continue;
             }
+
             let key = limit_key(mention, self.namespace());
             let is_family =
                 match poll::retry(deadline, async || limits::find(server, &key).await).await {
@@ -298,6 +317,7 @@ impl Backend {
                 is_used = true;
             }
         }
+
         if is_explicit && !is_used {
             request.warnings.push(format!(
                 "--worker {worker} has no effect, because no requested limit has perWorker"
@@ -332,11 +352,13 @@ impl Backend {
         else {
             return String::new();
         };
+
         let request = self.resolved.get().unwrap_or(request);
         let prefix = match detail {
             Detail::Full => format!("waiting for {request}"),
             Detail::Brief => "waiting".to_owned(),
         };
+
         let mut controller_warning = self.controller_warning.lock().await;
         if controller_warning
             .as_ref()
@@ -350,6 +372,7 @@ impl Backend {
         if let Some((_, Some(reason))) = &*controller_warning {
             return format!("{prefix}: {reason}");
         }
+
         let reason = match reported {
             Some(reason) => reason,
             None => self.obstacles(request, waited, detail).await,
@@ -380,9 +403,10 @@ impl Backend {
         let Some(Connected { client, .. }) = self.connected.get() else {
             return String::new();
         };
-        let wanted = request.mentions.iter().map(|it| Wanted {
-            lock: it.kind() == MentionKind::Lock,
-            key: key(it),
+
+        let wanted = request.mentions.iter().map(|mention| Wanted {
+            lock: mention.kind() == MentionKind::Lock,
+            key: key(mention),
         });
         match detail {
             Detail::Full => client.obstacles(wanted.collect(), waited).await,
@@ -395,6 +419,7 @@ impl Backend {
         let Some(Connected { client, .. }) = self.connected.into_inner() else {
             return;
         };
+
         // The warning about the outage has covered a claim that cannot be released.
         let is_reported = client.health() != Health::Healthy;
         let can_release =
@@ -404,6 +429,7 @@ impl Backend {
         } else {
             OUTAGE_CLOSE_TIMEOUT
         };
+
         let report = client.close(timeout).await;
         if !report.is_clean() && !is_reported {
             output::print_stderr(format_args!(
@@ -432,11 +458,11 @@ fn without_subject<'a>(reason: &'a str, mention: &Mention) -> &'a str {
 }
 
 /// Builds the equivalent SDK request.
-fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
+fn sdk_request(client: &Client, request: &ValidatedRequest) -> Request {
     let mut sdk_request = client.request();
-    for mention in &ask.mentions {
+    for mention in &request.mentions {
         let key = key(mention);
-        if let Some(lock) = ask.on_demand_lock(mention) {
+        if let Some(lock) = request.on_demand_lock(mention) {
             sdk_request = sdk_request.lock_on_demand(lock);
             continue;
         }
@@ -447,32 +473,23 @@ fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
             Amount::Shared => sdk_request.lock_shared(key),
         };
     }
+
     sdk_request = sdk_request
-        .holder(ask.holder.clone())
-        .if_missing(ask.if_missing)
-        .on_loss(ask.outage.on_loss.into())
-        .if_unavailable(ask.outage.if_unavailable.into());
-    if let Some(timeout) = ask.timeout.filter(|it| !it.is_zero()) {
+        .holder(request.holder.clone())
+        .if_missing(request.if_missing)
+        .on_loss(request.outage.on_loss.into())
+        .if_unavailable(request.outage.if_unavailable.into());
+    if let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) {
         sdk_request = sdk_request.timeout(timeout);
     }
-    if let Some(lease) = ask.lease {
+    if let Some(lease) = request.lease {
         sdk_request = sdk_request.lease(lease);
     }
-    if let Some(priority) = ask.priority {
+    if let Some(priority) = request.priority {
         sdk_request = sdk_request.priority(priority);
     }
-    if let Some(name) = &ask.only_latest {
+    if let Some(name) = &request.only_latest {
         sdk_request = sdk_request.only_latest(name);
     }
     sdk_request
-}
-
-/// Returns the limit or lock that `mention` refers to. `namespace` is the default namespace.
-pub(in crate::cli) fn limit_key(mention: &Mention, namespace: &str) -> LimitKey {
-    let kind = match mention.kind() {
-        MentionKind::Limit => LimitKind::Limit,
-        MentionKind::Lock => LimitKind::Lock,
-    };
-    let namespace = mention.namespace.as_deref().unwrap_or(namespace);
-    target::of(kind, namespace, &mention.key)
 }

@@ -36,7 +36,7 @@ pub(in crate::cli) fn fail_in_shell(
     is_exported: bool,
     result: Result<u8, CliError>,
 ) -> Result<u8, CliError> {
-    if let Some(error) = result.as_ref().err().filter(|_| is_exported) {
+    if is_exported && let Err(error) = &result {
         output::print(&failing_command(error.code()))?;
     }
     result

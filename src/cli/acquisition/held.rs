@@ -60,8 +60,11 @@ impl Held {
         // Read the clock first, so that a delay between these lines moves the deadlines earlier
         // rather than later.
         let now = clock::now();
-        let lease = self.slots.lease().filter(|_| self.on_loss == OnLoss::Stop);
-        let (remaining, lease) = lease.unwrap_or((UNLIMITED_LEASE, UNLIMITED_LEASE));
+        let (remaining, lease) = match self.slots.lease() {
+            Some(lease) if self.on_loss == OnLoss::Stop => lease,
+            _ => (UNLIMITED_LEASE, UNLIMITED_LEASE),
+        };
+
         let deadlines = Deadlines::of(lease, remaining, now);
         self.grace.map_or(deadlines, |grace| {
             deadlines.with_grace(grace.period, grace.lock_delay)
@@ -83,6 +86,7 @@ impl Held {
                 Err(_) => std::future::pending().await,
             }
         };
+
         let released = tokio::select! {
             biased;
             released = self.slots.release() => released.map_err(|error| error.to_string()),

@@ -34,21 +34,22 @@ pub(super) fn parse(
             )));
         }
     }
+
     let slots: Vec<String> = slots
         .iter()
         .map(|it| with_segments(it).into_owned())
         .collect();
     let mut mentions = parse_list(names::SLOTS, slots_label, &slots)?;
+
     let mut on_demand = OnDemandNames::new();
     if options.create {
         for name in locks {
             let key = on_demand_key(name)?;
             on_demand.insert(key.clone(), name.clone());
-            let (namespace, amount) = (None, Amount::Exclusive);
             mentions.push(Mention {
-                namespace,
+                namespace: None,
                 key,
-                amount,
+                amount: Amount::Exclusive,
             });
         }
     } else {
@@ -60,6 +61,7 @@ pub(super) fn parse(
             .filter(|it| it.kind() == MentionKind::Lock);
         locks.for_each(|it| it.amount = Amount::Shared);
     }
+
     if mentions.is_empty() {
         let reason = "no slots and no locks requested: use --slots or --lock";
         return Err(CliError::Usage(reason.to_owned()));
@@ -72,6 +74,7 @@ fn parse_list(annotation: &str, label: &str, entries: &[String]) -> Result<Vec<M
     if entries.is_empty() {
         return Ok(Vec::new());
     }
+
     // An empty value is rejected rather than ignored. It usually comes from an unset variable, and
     // the command must not run with fewer slots than intended.
     let parsed = request::parse(&[(annotation.to_owned(), entries.join(","))].into());
@@ -111,6 +114,7 @@ pub(super) fn literal_name_warning(name: &str) -> Option<String> {
     } else {
         return None;
     };
+
     Some(format!(
         "with --create, all of {} is the name of a separate lock; {advice}",
         quoted(name)
@@ -141,19 +145,22 @@ pub(super) fn split_by_kind(
     is_lock: bool,
     is_on_demand: bool,
 ) -> Result<(Vec<String>, Vec<String>), CliError> {
-    let (mut slots, mut locks) = (Vec::new(), Vec::new());
+    let mut slots = Vec::new();
+    let mut locks = Vec::new();
     let mut rest = Some(text);
     while let Some(text) = rest {
         let prefixed = text.trim_start().split_once('/');
         let lock = prefixed.filter(|(prefix, _)| kind::parse(prefix) == Some(LimitKind::Lock));
         let lock = lock.map(|(_, name)| name).or(is_lock.then_some(text));
-        if let Some(name) = lock.filter(|_| is_on_demand) {
+        if is_on_demand && let Some(name) = lock {
             locks.push(name.to_owned());
             break;
         }
+
         let split = text.split_once(',');
         let entry = split.map_or(text, |(entry, _)| entry).trim();
         rest = split.map(|(_, rest)| rest);
+
         let suffix = entry.find('=').or_else(|| lock.and(mode_suffix(entry)));
         let (key, suffix) = entry.split_at(suffix.unwrap_or(entry.len()));
         let target = target::parse(key.trim_end(), is_lock, "")?;

@@ -22,6 +22,7 @@ pub(in crate::cli) fn build(
         .filter(|it| it.kind() == MentionKind::Limit);
     let unset = limits.map(|it| (variable_name(&it.key.to_string()), None));
     let mut variables: NameVariables = unset.collect();
+
     let mut segments = BTreeMap::new();
     for (segment, names) in granted {
         let variable = variable_name(segment);

@@ -7,8 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::backend::limit_key;
-use super::request_args::ValidatedRequest;
+use super::request_args::{ValidatedRequest, limit_key};
 use crate::api::request::Amount as Requested;
 use crate::cli::args::Server;
 use crate::cli::output::table::printable;
@@ -26,6 +25,7 @@ fn inherited_claims() -> BTreeSet<String> {
     let Ok(nearest) = std::env::var(VARIABLE) else {
         return BTreeSet::new();
     };
+
     // Each level of nesting overwrites the variable.
     let entries = processes::ancestors().into_iter();
     let outer = entries
@@ -46,26 +46,29 @@ pub(super) async fn warning(server: &Server, request: &ValidatedRequest) -> Opti
     if claims.is_empty() {
         return None;
     }
+
     for mention in &request.mentions {
         let target = limit_key(mention, &server.namespace);
         let Ok(Some(object)) = limits::find(server, &target).await else {
             continue;
         };
+
         let capacity = object.data["spec"]["slots"].as_u64().unwrap_or(0);
         let limit = translate::limit(target.kind, object);
         let mut leases: Vec<&Lease> = leases::entries(&limit).map(|(lease, _)| lease).collect();
         leases.retain(|it| it.kind == HolderKind::Claim && claims.contains(it.name.as_str()));
+
         // A lease outlives the release of its claim for a moment.
         let keys = request::keys(leases.iter().copied());
         let holders = lookup::by_uid(&server.client, HolderKind::Claim, &keys).await;
-        leases.retain(|it| {
-            let holder = holders.get(&it.uid).and_then(Option::as_ref);
+        leases.retain(|lease| {
+            let holder = holders.get(&lease.uid).and_then(Option::as_ref);
             holder.is_some_and(|it| it.phase == "Granted")
         });
+
         let held: Vec<Amount> = leases.iter().map(|it| it.amount).collect();
-        if let Some(lease) = leases
-            .first()
-            .filter(|_| blocks(&held, mention.amount, capacity))
+        if let Some(lease) = leases.first()
+            && blocks(&held, mention.amount, capacity)
         {
             return Some(printable(&format!(
                 "this command waits for its own caller, which holds {target} as claim {} \
@@ -84,7 +87,7 @@ fn blocks(held: &[Amount], requested: Requested, capacity: u64) -> bool {
         Requested::Exclusive => !held.is_empty(),
         Requested::Shared => held.contains(&Amount::Exclusive),
         Requested::Slots(slots) | Requested::Rate(slots) => {
-            let held = held.iter().map(|it| match it {
+            let held = held.iter().map(|amount| match amount {
                 Amount::Slots(slots) => u64::from(*slots),
                 _ => 0,
             });

@@ -87,8 +87,11 @@ impl OutageOptions {
         let Some(period) = self.grace.map(|it| Duration::from_secs(it.into())) else {
             return Ok(None);
         };
+
         let mut lock_delay = Duration::ZERO;
-        if let Some((_, lease)) = slots.lease().filter(|_| self.on_loss == OnLoss::Stop) {
+        if let Some((_, lease)) = slots.lease()
+            && self.on_loss == OnLoss::Stop
+        {
             lock_delay = shortest_lock_delay(server, slots, lease).await;
             let longest = Deadlines::longest_grace(lease, lock_delay);
             if period > longest {
@@ -117,6 +120,7 @@ async fn shortest_lock_delay(server: &Server, slots: &Slots, lease: Duration) ->
         let expiry = lease.as_secs() + lease.as_secs().div_ceil(EXPIRY_MARGIN);
         Some(Duration::from_millis(linger.0).saturating_sub(Duration::from_secs(expiry)))
     };
+
     let mut delays = Vec::new();
     for token in slots.tokens() {
         let kind = if token.lock {

@@ -10,15 +10,13 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::backend::{Backend, Detail};
+use super::backend::{Backend, Detail, INITIAL_DELAY};
 use super::request_args::{self, ValidatedRequest};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::poll::WaitLog;
 use crate::cli::process::signals::Signals;
 
-/// Delay before any progress is displayed, since most requests are granted immediately.
-pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// How often the status line is redrawn.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the requested limits and locks are read.
@@ -59,6 +57,7 @@ pub(in crate::cli) async fn with_explanation<T>(
         tokio::time::sleep(delay).await;
         explain(since.elapsed(), detail).await
     };
+
     let mut reading = std::pin::pin!(poll_after(INITIAL_DELAY));
     let mut draws = tokio::time::interval(REDRAW_INTERVAL);
     loop {

@@ -8,12 +8,13 @@ use super::keys::{self, OnDemandNames};
 use super::outage::OutageOptions;
 use crate::api::claim::{MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS};
 use crate::api::duration::{parse_duration, parse_timeout};
-use crate::api::request::{Amount, Mention};
+use crate::api::request::{Amount, Mention, MentionKind};
 use crate::api::{ClaimIfMissing, request};
-use crate::cli::args::{ObjectName, Scope};
+use crate::cli::args::{ObjectName, Scope, target};
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::client::OnDemandLock;
+use crate::ledger::{LimitKey, LimitKind};
 
 /// The requested limits and locks, and the options for acquiring them.
 #[derive(Debug, Default, clap::Args)]
@@ -185,6 +186,7 @@ impl RequestArgs {
         }
         let (mentions, on_demand) =
             keys::parse(self.subcommand, &self.slots, &self.lock, terms.locks)?;
+
         let lease = terms
             .lease
             .as_deref()
@@ -197,6 +199,7 @@ impl RequestArgs {
                 shortest.as_secs()
             )));
         }
+
         let only_latest = terms.only_latest.as_deref().map(|name| {
             let parsed = request::parse_only_latest(name);
             parsed.map_err(|reason| {
@@ -208,16 +211,21 @@ impl RequestArgs {
                 CliError::Usage(format!("--only-latest: {reason}{hint}"))
             })
         });
-        let is_long = |it: &&String| it.chars().count() > MAX_HOLDER_LENGTH;
-        let truncated = terms.holder.iter().filter(is_long);
-        let mut warnings: Vec<String> = truncated
-            .map(|_| format!("--holder is truncated to {MAX_HOLDER_LENGTH} characters"))
-            .collect();
+
+        let mut warnings = Vec::new();
+        if let Some(holder) = &terms.holder
+            && holder.chars().count() > MAX_HOLDER_LENGTH
+        {
+            warnings.push(format!(
+                "--holder is truncated to {MAX_HOLDER_LENGTH} characters"
+            ));
+        }
         warnings.extend(
             on_demand
                 .values()
                 .filter_map(|name| keys::literal_name_warning(name)),
         );
+
         let holder = terms.holder.unwrap_or_else(|| default_holder.to_owned());
         Ok(ValidatedRequest {
             subcommand: self.subcommand,
@@ -280,12 +288,12 @@ impl ValidatedRequest {
 
 impl std::fmt::Display for ValidatedRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let texts = self.mentions.iter().map(|it| {
+        let texts = self.mentions.iter().map(|mention| {
             let key = self
                 .on_demand
-                .get(&it.key)
-                .map_or_else(|| key(it), |name| printable(name));
-            match it.amount {
+                .get(&mention.key)
+                .map_or_else(|| key(mention), |name| printable(name));
+            match mention.amount {
                 Amount::Slots(1) | Amount::Rate(1) => key,
                 Amount::Slots(slots) | Amount::Rate(slots) => format!("{key}={slots}"),
                 Amount::Exclusive => format!("lock/{key}"),
@@ -302,6 +310,16 @@ pub(in crate::cli) fn key(mention: &Mention) -> String {
         Some(namespace) => format!("{namespace}/{}", mention.key),
         None => mention.key.to_string(),
     }
+}
+
+/// Returns the limit or lock that `mention` refers to. `namespace` is the default namespace.
+pub(in crate::cli) fn limit_key(mention: &Mention, namespace: &str) -> LimitKey {
+    let kind = match mention.kind() {
+        MentionKind::Limit => LimitKind::Limit,
+        MentionKind::Lock => LimitKind::Lock,
+    };
+    let namespace = mention.namespace.as_deref().unwrap_or(namespace);
+    target::of(kind, namespace, &mention.key)
 }
 
 #[cfg(test)]

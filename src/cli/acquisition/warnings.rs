@@ -28,10 +28,11 @@ pub(super) fn forward_from_sdk(warn: Warn) {
 }
 
 fn subscriber(warn: impl Fn(&str) + Send + Sync + 'static) -> impl Subscriber + Send + Sync {
-    let is_forwarded = |it: &Metadata<'_>| {
-        let has = |name| it.fields().field(name).is_some();
-        it.target() == "sluice::client" && (has("priority") || has("outage"))
+    let is_forwarded = |metadata: &Metadata<'_>| {
+        let has = |name| metadata.fields().field(name).is_some();
+        metadata.target() == "sluice::client" && (has("priority") || has("outage"))
     };
+
     let filter = filter_fn(move |it| *it.level() == Level::WARN && is_forwarded(it));
     let filter = filter.with_max_level_hint(Level::WARN);
     tracing_subscriber::registry().with(Forward(warn).with_filter(filter))
@@ -43,6 +44,7 @@ impl<S: Subscriber, F: Fn(&str) + 'static> Layer<S> for Forward<F> {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut text = Text::default();
         event.record(&mut text);
+
         if event.metadata().fields().field("outage").is_some() {
             return (self.0)(&output::table::printable(&text.message));
         }
