@@ -28,10 +28,12 @@ pub(super) fn describe(error: &kube::Error) -> String {
     } else {
         status.message.clone()
     };
+
     if status.code == 403 {
         let advice = Denial::of(&message).advice();
         return advice.map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"));
     }
+
     let hint = match status.code {
         401 => "; log in again, or select another context with --context",
         404 => not_found_hint(status),

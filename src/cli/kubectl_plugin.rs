@@ -58,6 +58,7 @@ fn parse(command: &Command, argv0: &OsStr, words: &[OsString]) -> Result<ArgMatc
             .clone()
             .try_get_matches_from(std::iter::once(argv0).chain(words))
     };
+
     let words = argv::flags_after_subcommand(command, words);
     attempt(&words).or_else(|error| {
         let is_kind = |word: &str| {
@@ -82,6 +83,7 @@ pub(super) fn try_complete(root: impl Fn() -> Command) -> bool {
     if !by_kubectl && words.next_if(|it| it == candidates::SUBCOMMAND).is_none() {
         return false;
     }
+
     let words: Vec<String> = words.map(|it| it.to_string_lossy().into_owned()).collect();
     // If stdout is closed, there is no command line to complete.
     let _ = candidates::run(root(), &words);
@@ -104,6 +106,7 @@ fn rewrite_examples(mut command: Command) -> Command {
         let text = rewrite_example_lines(&text.to_string());
         command = command.after_help(StyledStr::from(text));
     }
+
     let names: Vec<String> = command
         .get_subcommands()
         .map(|it| it.get_name().to_owned())

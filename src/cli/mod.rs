@@ -155,6 +155,7 @@ pub fn main() -> u8 {
     if kubectl_plugin::try_complete(Cli::command) {
         return 0;
     }
+
     let command = parse_args().command;
     // These subcommands fail with a dedicated code, since the user's command may exit with 1.
     let holds_slots = matches!(
@@ -165,6 +166,7 @@ pub fn main() -> u8 {
             | Subcommands::Hold(_)
             | Subcommands::RateLimit(_)
     );
+
     match dispatch(command) {
         Ok(code) => code,
         Err(error) => {
@@ -206,6 +208,7 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
                 process::signals::block_forwarded();
             }
+
             let runtime = runtime().map_err(CliError::Runtime)?;
             let result = runtime.block_on(dispatch_async(command));
             // Don't join the threads: one may be blocked on stdin forever.

@@ -67,6 +67,7 @@ pub(super) async fn list_matching<K: Resource + Clone + DeserializeOwned>(
         }
         Ok(())
     };
+
     let mut result = Ok(());
     let listed = list_as(api, what, params, |object: Box<RawValue>| {
         if result.is_ok() {
@@ -110,6 +111,7 @@ where
         field_manager: Some(crate::api::names::FIELD_MANAGER.to_owned()),
         ..PatchParams::default()
     };
+
     let patched = api.patch(name, &params, &patch).await;
     apiserver::optional(api, name, patched).await.map(drop)
 }

@@ -30,6 +30,7 @@ pub(super) async fn poll_until<T, E>(
         if value.is_some() || Instant::now() > deadline {
             return Ok(value);
         }
+
         if let Some(line) = log.reminder("waiting for a controller", since.elapsed()) {
             output::print_stderr(line);
         }
@@ -53,6 +54,7 @@ pub(super) async fn retry<T>(
             ));
         }
     };
+
     let attempt = || async { request().await.inspect_err(report) };
     Retry::for_all_of(remaining()).run(attempt).await
 }
@@ -75,6 +77,7 @@ impl WaitLog {
         if reason == self.reason {
             return self.reminder(reason, waited);
         }
+
         reason.clone_into(&mut self.reason);
         self.printed_after = waited;
         Some(reason.to_owned())
