@@ -7,14 +7,10 @@ use kube::api::{Api, PostParams};
 use serde_json::json;
 
 use super::deployment::Release;
-use super::preflight::{LEGACY_MANIFEST, MANIFEST};
+use super::preflight::{LEGACY_MANIFEST, MANIFEST, WEBHOOK_VALUES};
 use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::cli::api_error;
-
-/// Advice for clusters whose API servers cannot reach the webhook at its default address.
-pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's \
-     webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
 
 /// Checks that a pod that requests slots gets the gate and the label, and that an invalid request is denied.
 pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> [Finding; 2] {
@@ -22,6 +18,7 @@ pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> 
     let namespace = served.first().map_or("default", String::as_str);
     let mechanism = release.map_or("", Release::gate_mechanism);
     let port = release.and_then(Release::webhook_port);
+
     let response = create_dry_run(context, namespace, "gpu").await;
     let is_unreachable =
         matches!(&response, Err(Error::Api(it)) if is_webhook_failure(&it.message));
@@ -29,6 +26,7 @@ pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> 
         Some(release) if is_unreachable && port.is_none() => leftover_webhook(release),
         _ => evaluate_gates(namespace, mechanism, port, response),
     };
+
     [
         gates,
         evaluate_guards(create_dry_run(context, namespace, "not a key").await),
@@ -67,6 +65,7 @@ async fn create_dry_run(
         },
     });
     let pod: Pod = serde_json::from_value(pod).map_err(Error::SerdeError)?;
+
     let params = PostParams {
         dry_run: true,
         ..PostParams::default()
@@ -86,6 +85,7 @@ fn evaluate_gates(
         "install the chart with admission.policy=auto; without Helm, apply {MANIFEST}, or \
          {LEGACY_MANIFEST} before Kubernetes 1.36"
     );
+
     match response {
         Ok(pod) if is_gated(&pod) => Finding::ok(
             check,
@@ -177,6 +177,7 @@ impl Rejection {
         if webhook.is_some_and(|(name, _)| name.ends_with(names::GROUP)) {
             return Self::WebhookUnreachable;
         }
+
         match quoted("ValidatingAdmissionPolicy '", '\'').filter(|it| it.0.ends_with("-request")) {
             Some((_, rest)) if rest.contains("schedulingGates") => Self::MissingGate,
             Some(_) => Self::InvalidRequest,

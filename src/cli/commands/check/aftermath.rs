@@ -9,8 +9,8 @@ use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
 use super::admission::is_webhook_failure;
-use super::cluster_state::join_truncated;
 use super::deployment::Release;
+use super::finding::join_truncated;
 use super::{CheckContext, Finding};
 use crate::cli::output::table::printable;
 use crate::ledger::{LimitObject, Mode};
@@ -27,6 +27,7 @@ pub(super) async fn oom_kills(context: &CheckContext, release: &Release) -> Opti
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &release.deployment.namespace()?);
     // The `placement` check reports a missing permission.
     let pods = pods.list(&replicas.limit(READ_MAX)).await.ok()?;
+
     let killed: Vec<String> = pods
         .iter()
         .filter(|it| was_oom_killed(it))
@@ -57,8 +58,12 @@ fn was_oom_killed(pod: &Pod) -> bool {
 
 /// Reports limits and locks that admit everything.
 pub(super) fn disabled(limits: &[LimitObject]) -> Option<Finding> {
-    let is_disabled =
-        |it: &&LimitObject| it.spec.read().is_some_and(|it| it.mode == Mode::Disabled);
+    let is_disabled = |limit: &&LimitObject| {
+        limit
+            .spec
+            .read()
+            .is_some_and(|it| it.mode == Mode::Disabled)
+    };
     let keys = limits.iter().filter(is_disabled).map(|it| &it.key);
     // A worker's limit follows its family.
     let names = keys.filter(|it| it.parent().is_none());
@@ -88,13 +93,17 @@ pub(super) async fn backoffs(context: &CheckContext) -> Option<Finding> {
             .ok()
             .map(|it| it.items)
     };
+
     let now = i64::try_from(context.clock.micros()).ok()?;
     let mut failures = of_reason("FailedCreate").await?;
-    failures.retain(|it| {
-        is_webhook_failure(it.message.as_deref().unwrap_or_default())
-            && now.saturating_sub(last_seen(it)) < BACKOFF_MAX
+    failures.retain(|failure| {
+        is_webhook_failure(failure.message.as_deref().unwrap_or_default())
+            && now.saturating_sub(last_seen(failure)) < BACKOFF_MAX
     });
-    failures.first()?;
+    if failures.is_empty() {
+        return None;
+    }
+
     let workloads = backing_off(&failures, &of_reason("SuccessfulCreate").await?);
     (!workloads.is_empty()).then(|| {
         Finding::warning(
@@ -112,18 +121,20 @@ pub(super) async fn backoffs(context: &CheckContext) -> Option<Finding> {
 /// Returns the workloads that have created no pod since their failure.
 fn backing_off(failures: &[Event], successes: &[Event]) -> Vec<String> {
     let has_recovered = |failure: &Event| {
-        successes.iter().any(|it| {
-            it.involved_object.uid == failure.involved_object.uid
-                && last_seen(it) >= last_seen(failure)
+        successes.iter().any(|success| {
+            success.involved_object.uid == failure.involved_object.uid
+                && last_seen(success) >= last_seen(failure)
         })
     };
+
     let objects = failures
         .iter()
         .filter(|it| !has_recovered(it))
         .map(|it| &it.involved_object);
-    let names = objects.map(|it| {
-        let [kind, namespace, name] =
-            [&it.kind, &it.namespace, &it.name].map(|it| it.as_deref().unwrap_or_default());
+    let names = objects.map(|object| {
+        let kind = object.kind.as_deref().unwrap_or_default();
+        let namespace = object.namespace.as_deref().unwrap_or_default();
+        let name = object.name.as_deref().unwrap_or_default();
         printable(&format!("{kind} {namespace}/{name}"))
     });
     names.collect::<BTreeSet<_>>().into_iter().collect()

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster_state::read_failure;
-use super::finding::CheckStatus;
+use super::finding::{CheckStatus, read_failure};
 use super::{CheckContext, Finding, holders};
 use crate::cli::args::Server;
 use crate::cli::live::history::History;

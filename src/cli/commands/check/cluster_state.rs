@@ -6,10 +6,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
+use super::finding::{join_truncated, read_failure};
 use super::{CheckContext, Finding};
 use crate::api::{self, names, served};
 use crate::apiserver;
-use crate::cli::error::CliError;
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
 use crate::cli::query::read::controller_health::{
@@ -26,8 +26,6 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const VERSION_LABEL: &str = "app.kubernetes.io/version";
 /// The message for a cluster without uncounted pods.
 const COUNTED: &str = "all pods that request slots or locks are counted";
-/// The maximum number of names listed in a message. The rest are only counted.
-const NAMED_MAX: usize = 3;
 
 /// Checks that the CRDs are served and match the version of this binary.
 pub(super) async fn crds(context: &CheckContext) -> Finding {
@@ -44,22 +42,26 @@ pub(super) async fn crds(context: &CheckContext) -> Finding {
             }
             Err(error) => return Finding::from_error("crds", &error),
         };
+
         let conditions = found.status.iter().flat_map(|it| &it.conditions).flatten();
         let mut established = conditions.filter(|it| it.type_ == "Established");
         if !established.any(|it| it.status == "True") {
             let remedy = format!("run `kubectl describe crd {name}` for details");
             return Finding::failed("crds", format!("{name} is not served"), remedy);
         }
+
         versions.extend(found.labels().get(VERSION_LABEL).cloned());
         let [ours, found] = [&ours, &found].map(|it| serde_json::to_value(it).unwrap_or_default());
         missing.push(served::crd_lacks(&ours, &found));
     }
+
     missing.retain(|it| !it.is_empty());
     if !missing.is_empty() {
         let found = format!("older than this CLI; missing {}", missing.join(", "));
         let remedy = "apply the CRDs that match the controller's version; `sluice crds` prints those of this CLI";
         return Finding::warning("crds", found, remedy);
     }
+
     let versions: Vec<String> = versions.into_iter().collect();
     match &versions[..] {
         [] => Finding::ok("crds", "served, version unknown"),
@@ -84,12 +86,14 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
         Ok(found) => found,
         Err(error) => return vec![read_failure("limits", &error)],
     };
+
     let mut holders = BTreeSet::new();
     for status in found.iter().filter_map(|it| it.status.read()) {
         holders.extend(status.entries().map(|it| it.uid.clone()));
     }
-    let (limits, unguarded) = (limits(&found), found.iter().find_map(unguarded));
-    let mut findings = vec![limits];
+
+    let mut findings = vec![limits(&found)];
+    let unguarded = found.iter().find_map(unguarded);
     findings.extend(super::aftermath::disabled(&found));
     findings.extend(super::families::unmatched_settings(&found));
     findings.extend(super::attention::check(context, &found).await);
@@ -97,13 +101,6 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     findings.extend(pods(context, found, &holders).await);
     findings.extend(unguarded);
     findings
-}
-
-pub(super) fn read_failure(check: &'static str, error: &CliError) -> Finding {
-    match error {
-        CliError::Server { source, .. } => Finding::from_error(check, source),
-        other => Finding::failed(check, other.to_string(), "run the command again"),
-    }
 }
 
 fn limits(limits: &[LimitObject]) -> Finding {
@@ -175,7 +172,9 @@ async fn pods(
 ) -> Vec<Finding> {
     let live = ListParams::default().fields("status.phase!=Succeeded,status.phase!=Failed");
     let controllers = Controllers::read(&context.client, &context.clock).await;
-    let (mut uncounted, mut unserved) = (Vec::new(), BTreeSet::new());
+
+    let mut uncounted = Vec::new();
+    let mut unserved = BTreeSet::new();
     let api = requests::api(&context.client, HolderKind::Pod, None);
     let listed = list_as(&api, "pods", live, |pod: PodWire| {
         let namespace = pod.metadata.namespace.clone();
@@ -189,6 +188,7 @@ async fn pods(
             uncounted.push(translate::pod(pod, None));
         }
     });
+
     let counted = match listed.await {
         Err(error) => read_failure("pods", &error),
         Ok(()) if uncounted.is_empty() && !unserved.is_empty() => {
@@ -203,8 +203,12 @@ async fn pods(
             bypassed_admission(&snapshot, &uncounted)
         }
     };
-    let unserved = (!unserved.is_empty()).then(|| gated_in_unserved(&unserved));
-    unserved.into_iter().chain([counted]).collect()
+
+    if unserved.is_empty() {
+        vec![counted]
+    } else {
+        vec![gated_in_unserved(&unserved), counted]
+    }
 }
 
 /// Reports gated pods in namespaces that no controller serves.
@@ -228,7 +232,9 @@ fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
 fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
     const CAUSE: &str = "they were annotated after their creation, they were created while the \
          admission policies were missing, or their gates were removed";
-    let (mut soon, mut never) = (Vec::new(), Vec::new());
+
+    let mut soon = Vec::new();
+    let mut never = Vec::new();
     for pod in pods {
         let name = format!("{}/{}", pod.namespace, pod.name);
         let uncounted = snapshot.ledger.uncounted(&pod.uid).unwrap_or_default();
@@ -239,9 +245,11 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
             None => {}
         }
     }
+
     if soon.is_empty() && never.is_empty() {
         return Finding::ok("pods", COUNTED);
     }
+
     let more = "run `sluice why POD -n NAMESPACE` for details";
     if never.is_empty() {
         return Finding::warning(
@@ -253,6 +261,7 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
             ),
         );
     }
+
     let mut found = format!(
         "running without slots and cannot be counted as configured: {}",
         join_truncated(&never)
@@ -278,16 +287,8 @@ fn is_uncounted(pod: &PodWire, holders: &BTreeSet<Uid>) -> bool {
     if !requests || mirror || annotations.contains_key(names::GRANTED) {
         return false;
     }
-    pod.gate_index().is_none() && !holders.contains(pod.metadata.uid.as_str())
-}
 
-/// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
-pub(super) fn join_truncated(names: &[String]) -> String {
-    let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
-    match names.len().saturating_sub(NAMED_MAX) {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
+    pod.gate_index().is_none() && !holders.contains(pod.metadata.uid.as_str())
 }
 
 #[cfg(test)]
@@ -374,12 +375,5 @@ mod tests {
         let annotation = (names::QUARANTINE.to_owned(), "drill".to_owned());
         limit.annotations_mut().extend([annotation]);
         assert!(remedy(&limit).contains("--end"));
-    }
-
-    #[test]
-    fn long_lists_are_truncated() {
-        let names: Vec<String> = (1..=5).map(|it| format!("p{it}")).collect();
-        assert_eq!(join_truncated(&names), "p1, p2, p3 and 2 more");
-        assert_eq!(join_truncated(&names[..2]), "p1, p2");
     }
 }

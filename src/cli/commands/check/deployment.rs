@@ -23,6 +23,7 @@ pub(super) async fn find(
         let found = format!("no controller found{scope}");
         return Err(Finding::failed("controller", found, "install the chart"));
     }
+
     match overlap(&found) {
         None => Ok(found),
         Some(overlap) => Err(Finding::failed(
@@ -78,6 +79,7 @@ impl Release {
         let status = self.deployment.status.as_ref();
         let ready = status.and_then(|it| it.ready_replicas).unwrap_or(0);
         let desired = desired.unwrap_or(1);
+
         let place = namespaced_name(&self.deployment);
         let served = match self.namespaces().as_slice() {
             [] => String::new(),
@@ -92,6 +94,7 @@ impl Release {
             self.deployment.namespace().unwrap_or_default(),
             self.deployment.name_any()
         );
+
         match ready {
             0 => Finding::failed("controller", found, remedy),
             _ if ready < desired => Finding::warning("controller", found, remedy),
@@ -119,6 +122,7 @@ impl Release {
             }
             Err(error) => return Finding::from_error("leader", &error),
         };
+
         let remedy = "nothing is granted until a leader is elected; check the controller logs";
         Finding::failed("leader", found, remedy)
     }

@@ -7,7 +7,8 @@ use crate::ledger::LimitObject;
 /// Returns a warning for each of the first families that have such an override or pod label.
 pub(super) fn unmatched_settings(limits: &[LimitObject]) -> impl Iterator<Item = Finding> {
     let findings = limits.iter().filter_map(|limit| {
-        let (key, warning) = (&limit.key, limit.unmatched_setting.as_ref()?);
+        let key = &limit.key;
+        let warning = limit.unmatched_setting.as_ref()?;
         let remedy = format!(
             "run `kubectl edit climit {} -n {}`",
             key.name, key.namespace

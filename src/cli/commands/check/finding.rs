@@ -4,7 +4,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::cli::api_error;
-use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::error::CliError;
+use crate::cli::output::table::{Cell, Columns, Tone};
+
+/// The maximum number of names listed in a message. The rest are only counted.
+const NAMED_MAX: usize = 3;
 
 /// The outcome of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -81,23 +85,37 @@ impl Finding {
     }
 }
 
+pub(super) fn read_failure(check: &'static str, error: &CliError) -> Finding {
+    match error {
+        CliError::Server { source, .. } => Finding::from_error(check, source),
+        other => Finding::failed(check, other.to_string(), "run the command again"),
+    }
+}
+
+/// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
+pub(super) fn join_truncated(names: &[String]) -> String {
+    let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
 /// Renders a table with one row per finding.
 pub(super) fn table(findings: &[Finding]) -> String {
-    let mut table = Table::new("RESULT CHECK FOUND");
-    for finding in findings {
-        let (label, tone) = match finding.result {
-            CheckStatus::Ok => ("ok", Tone::Good),
-            CheckStatus::Warning => ("warning", Tone::Notable),
-            CheckStatus::Failed => ("FAILED", Tone::Bad),
-            CheckStatus::Unknown => ("unknown", Tone::Faint),
-        };
-        let found = match &finding.remedy {
+    Columns::new(findings)
+        .column("RESULT", |finding| match finding.result {
+            CheckStatus::Ok => Cell::toned("ok", Tone::Good),
+            CheckStatus::Warning => Cell::toned("warning", Tone::Notable),
+            CheckStatus::Failed => Cell::toned("FAILED", Tone::Bad),
+            CheckStatus::Unknown => Cell::toned("unknown", Tone::Faint),
+        })
+        .column("CHECK", |finding| finding.check)
+        .column("FOUND", |finding| match &finding.remedy {
             Some(remedy) => format!("{}: {remedy}", finding.found),
             None => finding.found.clone(),
-        };
-        table.row([Cell::toned(label, tone), finding.check.into(), found.into()]);
-    }
-    table.render()
+        })
+        .render()
 }
 
 #[cfg(test)]
@@ -123,5 +141,12 @@ mod tests {
                 "FAILED   crds     locks.sluice.dev does not exist: install the chart",
             ]
         );
+    }
+
+    #[test]
+    fn long_lists_are_truncated() {
+        let names: Vec<String> = (1..=5).map(|it| format!("p{it}")).collect();
+        assert_eq!(join_truncated(&names), "p1, p2, p3 and 2 more");
+        assert_eq!(join_truncated(&names[..2]), "p1, p2");
     }
 }

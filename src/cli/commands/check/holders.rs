@@ -1,7 +1,6 @@
 //! Reports holders that are stuck or are waiting for proof of termination. Tested in `tests/it/cli/unhealthy.rs`.
 
-use super::cluster_state::read_failure;
-use super::finding::CheckStatus;
+use super::finding::{CheckStatus, read_failure};
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
 use crate::cli::query::read::released;

@@ -69,6 +69,7 @@ struct CheckContext {
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let (client, clock) = arguments.connection.open().await?;
     let context = CheckContext { client, clock };
+
     let mut findings = vec![preflight::server(&context).await?];
     if arguments.pre {
         let namespace = arguments.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
@@ -76,6 +77,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     } else {
         findings.extend(check_installation(&context, arguments.namespace.as_deref()).await);
     }
+
     let print = || table(&findings);
     arguments.output.list(&findings, &[], print)?;
     let failed = findings.iter().any(|it| it.result == CheckStatus::Failed);
@@ -104,6 +106,7 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
             findings.push(finding);
         }
     }
+
     findings.extend(cluster_state::limits_and_pods(context).await);
     findings.extend(aftermath::backoffs(context).await);
     findings

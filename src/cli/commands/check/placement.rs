@@ -25,6 +25,7 @@ async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<
     let (Some(selector), Some(template)) = (selector, release.pod()) else {
         return Ok(None);
     };
+
     let namespace = deployment.namespace().unwrap_or_default();
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
     let replicas = ListParams::default()
@@ -35,14 +36,18 @@ async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<
     let Some(node) = only_node(&pods) else {
         return Ok(None);
     };
+
     let labels = template.node_selector.iter().flatten();
-    let labels: Vec<String> = labels.map(|(key, it)| format!("{key}={it}")).collect();
+    let labels: Vec<String> = labels
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
     let others = ListParams::default()
         .labels(&labels.join(","))
         .fields(&format!("spec.unschedulable=false,metadata.name!={node}"))
         .limit(READ_MAX);
     let nodes: Api<Node> = Api::all(context.client.clone());
     let others = nodes.list(&others).await?.items;
+
     let name = deployment.name_any();
     Ok(others.iter().any(|it| can_run(it, template)).then(|| {
         Finding::warning(

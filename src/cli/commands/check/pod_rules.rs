@@ -10,8 +10,8 @@ use kube::api::{DynamicObject, ListParams};
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
-use super::cluster_state::{join_truncated, read_failure};
 use super::deployment::Release;
+use super::finding::{join_truncated, read_failure};
 use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::api::request::{self, Amount, Mention, MentionKind};
@@ -64,6 +64,7 @@ pub(super) async fn check(context: &CheckContext, release: &Release) -> Vec<Find
             return vec![Finding::failed(CHECK, found, remedy)];
         }
     };
+
     let findings = evaluate_all(context, release, &rules).await;
     findings.unwrap_or_else(|error| vec![read_failure(CHECK, &error)])
 }
@@ -83,6 +84,7 @@ async fn evaluate_all(
         labels,
         Micros(context.clock.micros()),
     );
+
     let mut findings = Vec::new();
     for (rule, entries) in rules.iter() {
         let pods = pods.remove(rule).unwrap_or_default();
@@ -111,8 +113,8 @@ async fn list_pods(
     // An earlier chart does not record the selectors.
     let selectors = variable(release, SELECTORS).and_then(|it| serde_json::from_str(it).ok());
     let selectors: BTreeMap<String, Selectors> = selectors.unwrap_or_default();
-    let selectors = selectors.into_iter().filter_map(|(rule, it)| {
-        let selector = Selector::try_from(it.namespaces).ok()?;
+    let selectors = selectors.into_iter().filter_map(|(rule, of_rule)| {
+        let selector = Selector::try_from(of_rule.namespaces).ok()?;
         let selected = labels.iter().filter(|(_, labels)| {
             selector.matches(
                 &labels
@@ -122,9 +124,10 @@ async fn list_pods(
             )
         });
         let namespaces: BTreeSet<&str> = selected.map(|it| it.0.as_str()).collect();
-        Some((rule, namespaces, Selector::try_from(it.pods).ok()?))
+        Some((rule, namespaces, Selector::try_from(of_rule.pods).ok()?))
     });
     let selectors: Vec<_> = selectors.collect();
+
     let api = requests::api(&context.client, HolderKind::Pod, None);
     let mut all: BTreeMap<String, RulePods> = BTreeMap::new();
     let is_relevant = |pod: &MetaWire| {
@@ -134,6 +137,7 @@ async fn list_pods(
                 namespaces.contains(pod.namespace.as_str()) && selector.matches(&pod.labels)
             })
     };
+
     list_matching(&api, "pods", ListParams::default(), is_relevant, |pod| {
         let record = pod.annotations().get(names::RULES).into_iter();
         let applied: BTreeSet<&str> = record.flat_map(|it| recorded(it)).map(|it| it.0).collect();
@@ -143,6 +147,7 @@ async fn list_pods(
             let view = pods::read(&pod, None).ok().map(|it| it.view);
             of_rule.waiting.extend(view.filter(|it| !it.is_gate_open()));
         }
+
         let namespace = pod.namespace().unwrap_or_default();
         for (rule, namespaces, selector) in &selectors {
             let is_selected =
@@ -180,8 +185,8 @@ fn uncounted(
     pods: &RulePods,
 ) -> Option<Finding> {
     let counts = |mention: &Mention, namespace: &str| {
-        let in_scope = |it: &&LimitObject| {
-            mention.namespace.is_some() || it.key.namespace.as_str() == namespace
+        let in_scope = |limit: &&LimitObject| {
+            mention.namespace.is_some() || limit.key.namespace.as_str() == namespace
         };
         let limit = limits
             .iter()
@@ -192,6 +197,7 @@ fn uncounted(
                 .and_then(|it| it.spec.read())
                 .is_some_and(|it| it.startup_timeout.is_none())
     };
+
     let pods = pods
         .unmatched
         .iter()
@@ -220,7 +226,8 @@ fn missing(mentions: &[Mention], limits: &[LimitObject]) -> Vec<String> {
         .filter(|mention| !limits.iter().any(|it| serves(it, mention)));
     let describe = |mention: &Mention| {
         let namespace = mention.namespace.as_ref().map(|it| format!("{it}/"));
-        let (kind, namespace) = (kind(mention).word(), namespace.unwrap_or_default());
+        let namespace = namespace.unwrap_or_default();
+        let kind = kind(mention).word();
         format!("{kind} {namespace}{}", mention.key)
     };
     missing.map(describe).collect()
@@ -261,6 +268,7 @@ fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot
             "matching pods wait until you create what is missing, or correct admission.podRules and delete them",
         );
     }
+
     let blocked = pods.waiting.iter().filter_map(|pod| {
         let status = snapshot
             .ledger

@@ -5,7 +5,6 @@ use k8s_openapi::api::authorization::v1::{SelfSubjectAccessReview, SelfSubjectAc
 use kube::api::{Api, PostParams};
 use kube::{Client, Error};
 
-use super::admission::WEBHOOK_VALUES;
 use super::rbac::attributes;
 use super::{CheckContext, Finding};
 use crate::apiserver;
@@ -20,6 +19,10 @@ const ADMISSION: &str = "admissionregistration.k8s.io";
 pub(super) const MANIFEST: &str = "install.yaml";
 /// The manifest to apply without Helm on older clusters.
 pub(super) const LEGACY_MANIFEST: &str = "install-before-1.36.yaml";
+
+/// Advice for clusters whose API servers cannot reach the webhook at its default address.
+pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's \
+     webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
 
 /// The chart's cluster-scoped resources, as (group, resource).
 const CLUSTER_RESOURCES: [(&str, &str); 6] = [
@@ -50,10 +53,9 @@ enum GateMechanism {
 pub(super) async fn server(context: &CheckContext) -> Result<Finding, CliError> {
     let version = context.client.apiserver_version().await;
     let version = version.map_err(|source| failed("failed to get the server version", source))?;
-    let (major, minor) = (
-        leading_number(&version.major),
-        leading_number(&version.minor),
-    );
+    let major = leading_number(&version.major);
+    let minor = leading_number(&version.minor);
+
     let found = format!("Kubernetes {}", version.git_version);
     if has_namespace_race(&version.git_version) {
         let found = format!(
@@ -68,6 +70,7 @@ pub(super) async fn server(context: &CheckContext) -> Result<Finding, CliError> 
     if (major, minor) >= MIN_VERSION {
         return Ok(Finding::ok("server", found));
     }
+
     let (major, minor) = MIN_VERSION;
     let remedy = format!("Sluice requires {major}.{minor} or newer; upgrade the cluster");
     Ok(Finding::failed("server", found, remedy))
@@ -114,6 +117,7 @@ pub(super) async fn all(context: &CheckContext, namespace: &str) -> Vec<Finding>
         ),
         Err(error) => Finding::from_error("admission", error),
     };
+
     vec![
         admission,
         check_permissions(context, gate_mechanism.ok(), namespace).await,
@@ -159,6 +163,7 @@ async fn check_permissions(
     let namespaced = NAMESPACED_RESOURCES
         .into_iter()
         .map(|it| (it, Some(namespace)));
+
     let mut missing = Vec::new();
     for ((group, resource), namespace) in cluster.chain(namespaced) {
         match can_create(&context.client, group, resource, namespace).await {
@@ -167,6 +172,7 @@ async fn check_permissions(
             Err(error) => return Finding::from_error("rights", &error),
         }
     }
+
     if missing.is_empty() {
         let found = format!("you have permission to install the chart into namespace {namespace}");
         return Finding::ok("rights", found);

@@ -24,6 +24,7 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
         [] => vec![None],
         listed => listed.iter().map(|it| Some(it.as_str())).collect(),
     };
+
     let mut missing = Vec::new();
     for served in served {
         for permission in permissions(&rules()) {
@@ -34,6 +35,7 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
             }
         }
     }
+
     if missing.is_empty() {
         return Finding::ok("rights", format!("{user} has the required permissions"));
     }
@@ -50,6 +52,7 @@ fn rules() -> Vec<PolicyRule> {
     let template = CHART
         .split_once(RULES_START)
         .map_or("", |(_, template)| template);
+
     let mut depth = 0_usize;
     let mut yaml = String::new();
     for line in template.lines() {
@@ -60,6 +63,7 @@ fn rules() -> Vec<PolicyRule> {
             }
             continue;
         };
+
         let code = code.trim_start_matches('-').trim();
         if ["if ", "with ", "range "]
             .iter()
@@ -73,6 +77,7 @@ fn rules() -> Vec<PolicyRule> {
             }
         }
     }
+
     serde_yaml::from_str(&yaml).unwrap_or_default()
 }
 
@@ -110,6 +115,7 @@ async fn is_allowed(
         },
         ..SubjectAccessReview::default()
     };
+
     let reviews: Api<SubjectAccessReview> = Api::all(client.clone());
     let response = reviews.create(&PostParams::default(), &review).await?;
     Ok(response.status.is_some_and(|it| it.allowed))
