@@ -151,6 +151,7 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
             arguments.parent
         )));
     }
+
     let mut signals = Signals::listen()?;
     let mut keeper = KeeperProcess::start()?;
     let quiet = arguments.options.quiet;
@@ -162,12 +163,12 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
             return Err(error.unless_quiet(quiet));
         }
     };
+
     match arguments.output.format {
         _ if arguments.export => {
-            let (claim, tokens) = (&acquired.claim, &acquired.tokens);
             output::print(&export::commands(
-                claim,
-                tokens,
+                &acquired.claim,
+                &acquired.tokens,
                 &acquired.lock_tokens,
                 &variables,
             ))?;
@@ -175,6 +176,7 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
         Format::Table => output::print_line(&acquired.claim)?,
         Format::Json | Format::Yaml => arguments.output.one(&acquired, String::new)?,
     }
+
     keeper.detach()?;
     Ok(0)
 }
@@ -214,6 +216,7 @@ impl KeeperProcess {
         let (flags, rest) = argv::split_connection_flags(&words);
         // Skip `acquire`.
         let arguments = flags.iter().chain(rest.iter().skip(1));
+
         let mut child = command
             .arg(NAME)
             .args(arguments)
@@ -225,6 +228,7 @@ impl KeeperProcess {
             .stderr(Stdio::null())
             .spawn()
             .map_err(failed)?;
+
         let output = child.stdout.take();
         let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
         let (sender, receiver) = tokio::sync::mpsc::channel(CHANNEL_CAPACITY);

@@ -60,9 +60,11 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
         // The handler outlasts the stream. Unlike a signal mask, credential plugins do not inherit it.
         drop(signal(SignalKind::from_raw(stray as i32)).map_err(CliError::Signal)?);
     }
+
     let Some(parent) = Parent::of(arguments.parent) else {
         return Ok(exit::USAGE);
     };
+
     let confirmation = read_confirmation();
     let warn = |warning: &str| drop(send(&KeeperMessage::Warning(warning.to_owned())));
     let backend = match Backend::open(&arguments.options.scope, None, warn).await {
@@ -72,6 +74,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     // Must follow reading the kubeconfig, which may be an inherited descriptor:
     // `KUBECONFIG=<(...)`.
     descriptors::close_inherited();
+
     let code = keep(arguments, &parent, &backend, confirmation).await;
     backend.close().await;
     code
@@ -83,7 +86,8 @@ async fn keep(
     backend: &Backend,
     mut confirmation: oneshot::Receiver<bool>,
 ) -> Result<u8, CliError> {
-    let (pid, on_loss) = (arguments.parent, arguments.on_loss);
+    let pid = arguments.parent;
+    let on_loss = arguments.on_loss;
     let held = tokio::select! {
         held = acquire(arguments, backend) => held,
         _ = &mut confirmation => return Ok(exit::FAILED),
@@ -93,6 +97,7 @@ async fn keep(
         Ok(held) => held,
         Err(error) => return send_error(&error),
     };
+
     let lease = held.slots.lease().map(|(_, lease)| lease);
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
     let listener = ReleaseListener::bind(backend.namespace(), &held.claim());
@@ -103,10 +108,12 @@ async fn keep(
             Err(_) => std::future::pending().await,
         }
     };
+
     let watcher = (on_loss != OnLoss::Nothing).then(|| {
         let message = WatcherMessage::Held(held.deadlines(), Vec::new());
         Watcher::start(pid, &message)
     });
+
     let granted = KeeperMessage::Granted(acquired(&held, backend), held.name_variables.clone());
     // Once the grant is reported the script may start programs, so its exit alone no longer
     // releases the slots.
@@ -149,14 +156,16 @@ async fn hold(
             }
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
+
         programs.poll();
         if programs.have_exited() && !parent.is_running() {
             return release(held).await;
         }
-        if let Some(it) = &mut watcher {
+
+        if let Some(watcher) = &mut watcher {
             let message = WatcherMessage::Held(held.deadlines(), programs.running());
-            if !it.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
-                *it = Watcher::start(parent.pid().as_raw(), &message);
+            if !watcher.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
+                *watcher = Watcher::start(parent.pid().as_raw(), &message);
             }
         }
     }
@@ -170,6 +179,7 @@ async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliErr
     if arguments.on_loss == OnLoss::Continue {
         request.outage.on_loss = outage::OnLoss::Continue;
     }
+
     let since = Instant::now();
     let mut log = WaitLog::default();
     let mut acquired = std::pin::pin!(backend.acquire(&request));
@@ -180,6 +190,7 @@ async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliErr
             held = &mut acquired => return held,
             () = tokio::time::sleep(delay) => {}
         }
+
         delay = PROGRESS_INTERVAL;
         let reason = backend
             .explain_wait(&request, since.elapsed(), Detail::Full)

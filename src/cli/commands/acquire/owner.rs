@@ -54,10 +54,12 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
         let keepers = processes::with_variable(VARIABLE, script);
         keepers.into_iter().any(|it| !inherits(it))
     };
+
     let hold_owner = owner_of_hold(claim);
     let is_owner = |pid: Pid| {
         script_of(pid).is_some_and(|it| hold_owner.as_ref() == Some(&it) || has_keeper(&it))
     };
+
     let mut has_inheritor = false;
     for ancestor in processes::ancestors() {
         if is_owner(ancestor) {
@@ -66,6 +68,7 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
         if !inherits(ancestor) {
             return false;
         }
+
         let arguments = arguments(ancestor);
         if arguments.first().map(Vec::as_slice) == Some(guardian::PROGRAM.as_bytes()) {
             return true;

@@ -79,6 +79,7 @@ pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity
         programs.push(program.pid());
         programs.extend(descendants(program.pid()));
     }
+
     let mut is_dropped = false;
     if let Some(script) = script.filter(|it| it.is_running()) {
         let ignores = ignores(script.pid, Signal::SIGTERM);
@@ -89,6 +90,7 @@ pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity
         programs.extend(script.programs(ignores.unwrap_or(true), since));
         let _ = kill(script.pid, Signal::SIGTERM);
     }
+
     // Many programs treat a second SIGTERM as a request to abort their cleanup.
     programs.sort();
     programs.dedup();

@@ -39,6 +39,7 @@ impl Programs {
         let depth = ancestors.iter().position(|it| *it == script).unwrap_or(0);
         let callers: Vec<Pid> = ancestors.into_iter().take(depth).chain([script]).collect();
         let running = table.iter().filter(|it| callers.contains(&it.pid));
+
         Self {
             script,
             session,
@@ -70,6 +71,7 @@ impl Programs {
         self.running.retain(|it| present.contains(it));
         self.suspects
             .retain(|(it, since)| present.contains(it) && since.elapsed() < self.lease);
+
         let is_script_gone = !self.running.iter().any(|it| it.pid() == self.script);
         let mut new = table.clone();
         new.retain(|it| !self.seen.contains(&it.identity()));
@@ -83,6 +85,7 @@ impl Programs {
                 self.suspects.push((orphan.identity(), Instant::now()));
             }
         }
+
         let roots: Vec<Pid> = self.running.iter().map(|it| it.pid()).collect();
         let descendants = processes::descendants_of(&table, &roots);
         let started = new.iter().filter(|it| descendants.contains(&it.pid));

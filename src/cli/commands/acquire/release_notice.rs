@@ -60,6 +60,7 @@ impl ReleaseListener {
                 sleep(TIMEOUT).await;
                 continue;
             };
+
             let is_allowed = stream
                 .peer_cred()
                 .is_ok_and(|it| [0, self.user].contains(&it.uid()));

@@ -65,6 +65,7 @@ impl Watcher {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
+
         let input = child.stdin.take();
         let input = input.ok_or_else(|| io::Error::other("stdin is not piped"))?;
         let mut watcher = Self { child, input };
@@ -95,11 +96,13 @@ pub(in crate::cli) fn run(arguments: &WatcherArgs) -> u8 {
     let _ = setsid();
     // Some signals go to every process of a job. The watcher exits when the keeper has.
     let _ = SigSet::all().thread_block();
+
     // The script may already be gone while its programs are still running.
     let parent = Parent::of(arguments.parent);
     let mut programs = Vec::new();
     let (sender, receiver) = sync_channel(CHANNEL_CAPACITY);
     std::thread::spawn(move || messages(io::stdin()).try_for_each(|it| sender.send(it)));
+
     let never = Moment(u64::MAX);
     let mut tracker = DeadlineTracker::new(Deadlines {
         term_at: never,
@@ -122,6 +125,7 @@ pub(in crate::cli) fn run(arguments: &WatcherArgs) -> u8 {
             }
             Err(RecvTimeoutError::Timeout) => {}
         }
+
         if tracker.due(clock::now()) != DeadlineAction::Wait {
             while !terminate(parent.as_ref(), arguments.since, &programs) {
                 std::thread::sleep(RETRY_INTERVAL);
