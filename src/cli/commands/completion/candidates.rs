@@ -75,6 +75,7 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
         .split_last()
         .map_or(("", words), |(it, rest)| (it, rest));
     let typed = &reordered(&command, typed);
+
     let (command, kind, key) = classify(&command, typed, last);
     let mut found = match kind {
         CompletionKind::Value(arg) if arg.get_possible_values().is_empty() => {
@@ -82,6 +83,7 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
         }
         known => static_candidates(command, known),
     };
+
     found.retain(|it| it.starts_with(last));
     found.push(NO_FILES.to_owned());
     output::print(&(found.join("\n") + "\n"))
@@ -96,6 +98,7 @@ fn reordered(command: &Command, typed: &[String]) -> Vec<String> {
         // Any subcommand with connection flags completes their values.
         return [&["limits".to_owned()], typed].concat();
     }
+
     let words = argv::flags_after_subcommand(command, &words).into_iter();
     words.map(|it| it.to_string_lossy().into_owned()).collect()
 }
@@ -103,11 +106,12 @@ fn reordered(command: &Command, typed: &[String]) -> Vec<String> {
 /// Returns the subcommand typed so far, the kind of word expected next, and the first positional
 /// argument.
 fn classify<'a>(
-    command: &'a Command,
+    mut command: &'a Command,
     typed: &'a [String],
     last: &str,
 ) -> (&'a Command, CompletionKind<'a>, Option<&'a str>) {
-    let (mut command, mut flag, mut positionals) = (command, None, Vec::new());
+    let mut flag = None;
+    let mut positionals = Vec::new();
     for word in typed {
         if flag.take().is_some() {
             continue;
@@ -117,11 +121,13 @@ fn classify<'a>(
             flag = command.get_arguments().find(|it| matches_flag(it, word));
             flag = flag.filter(takes_value);
         } else if let Some(next) = command.find_subcommand(word) {
-            (command, positionals) = (next, Vec::new());
+            command = next;
+            positionals.clear();
         } else {
             positionals.push(word.as_str());
         }
     }
+
     let kind = match flag {
         Some(flag) => CompletionKind::Value(flag),
         None if last.starts_with('-') => CompletionKind::Flag,
@@ -160,9 +166,9 @@ fn static_candidates(command: &Command, kind: CompletionKind<'_>) -> Vec<String>
         }
         CompletionKind::Subcommand => {
             let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
-            let line = |it: &Command| match it.get_about() {
-                Some(about) => format!("{}\t{about}", it.get_name()),
-                None => it.get_name().to_owned(),
+            let line = |subcommand: &Command| match subcommand.get_about() {
+                Some(about) => format!("{}\t{about}", subcommand.get_name()),
+                None => subcommand.get_name().to_owned(),
             };
             visible.map(line).collect()
         }
@@ -175,6 +181,7 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
         let contexts = Kubeconfig::read().map(|it| it.contexts).unwrap_or_default();
         return contexts.into_iter().map(|it| it.name).collect();
     }
+
     let names = arg.get_value_names().unwrap_or_default();
     let lookup = match (arg.get_id().as_str(), key) {
         ("namespace", _) => Lookup::Namespaces,
@@ -188,6 +195,7 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
         _ if names.iter().any(|it| it.as_str() == "KEY") => Lookup::Keys,
         _ => return Vec::new(),
     };
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -197,11 +205,12 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
     let Ok(TypedScope { scope }) = TypedScope::try_parse_from(scope_flags(typed)) else {
         return Vec::new();
     };
-    let read = runtime.block_on(async {
-        let read = tokio::time::timeout(TIMEOUT, list_names(&scope, lookup));
-        read.await.ok()?.ok()
+
+    let listed = runtime.block_on(async {
+        let listing = tokio::time::timeout(TIMEOUT, list_names(&scope, lookup));
+        listing.await.ok()?.ok()
     });
-    read.unwrap_or_default()
+    listed.unwrap_or_default()
 }
 
 /// Extracts the connection and namespace flags. Their parser would stop at the first unrelated
@@ -235,16 +244,18 @@ async fn list_names(scope: &Scope, lookup: Lookup<'_>) -> Result<Vec<String>, Cl
             .filter_map(|it| it.metadata.name)
             .collect());
     }
+
     let found = limits::list_both(&server.client, &server.clock, Some(&server.namespace)).await?;
     if lookup == Lookup::Locks {
         let locks = found.iter().filter(|it| it.key.kind == LimitKind::Lock);
         return Ok(locks.map(|it| it.key.text()).collect());
     }
+
     let mut names: Vec<String> = found.iter().map(|it| it.key.short()).collect();
     if lookup == Lookup::KeysAndHolds {
         let api: Api<SlotClaim> = Api::namespaced(server.client, &server.namespace);
-        let is_live_hold = |it: &SlotClaim| {
-            it.spec.is_hold() && !it.status.as_ref().is_some_and(|it| it.phase.is_final())
+        let is_live_hold = |claim: &SlotClaim| {
+            claim.spec.is_hold() && !claim.status.as_ref().is_some_and(|it| it.phase.is_final())
         };
         let holds = list_all(&api, "slotclaims", is_live_hold).await;
         let holds = holds
@@ -268,6 +279,7 @@ async fn list_slot_names(
         (None, Some(own)) => (own, None),
         (None, None) => return Ok(Vec::new()),
     };
+
     let limit = translate::limit(key.kind, object);
     if !only_paused {
         return Ok(named_slots::listed(&limit));
