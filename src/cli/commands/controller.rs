@@ -160,8 +160,10 @@ impl Arguments {
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     init_logging(arguments.log_format)?;
     memory_limit::disable_huge_pages();
+
     let timing = arguments.timing()?;
     let required_policies = arguments.required_policies();
+
     let mut server = client::configuration().await?;
     server.connect_timeout = Some(CONNECT_TIMEOUT);
     server.read_timeout = Some(READ_TIMEOUT);
@@ -169,10 +171,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let agent = HeaderValue::from_static(USER_AGENT);
     server.headers.push((header::USER_AGENT, agent));
     let (client, clock) = client::connect_with(server)?;
+
     let host = std::env::var("HOSTNAME").ok();
     let webhook = arguments.webhook;
     let webhook_configuration = webhook.configuration();
     let webhook = webhook.start(&client, &clock, host.clone()).await?;
+
     let election = arguments.leader_elect.then(|| Election {
         namespace: arguments.lease_namespace.map_or_else(
             || client.default_namespace().to_owned(),
@@ -205,11 +209,14 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         election,
         also_ready: webhook.as_ref().map(Webhook::trusted),
     };
+
     let stop = stop_on_signal()?;
     let running = controller::run(config, transport, stop.clone());
     // Spawned, because worker threads wake each other faster than they wake the main thread.
     let result = tokio::spawn(running).await.map_err(CliError::Broken)?;
-    if let Some(webhook) = webhook.filter(|_| *stop.borrow()) {
+
+    let is_stopping = *stop.borrow();
+    if is_stopping && let Some(webhook) = webhook {
         webhook.linger().await;
     }
     Ok(result?)
@@ -224,6 +231,7 @@ fn init_logging(format: LogFormat) -> Result<(), CliError> {
     let filter = log::from_environment().map_err(|error| CliError::Usage(error.to_string()))?;
     let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
     let coloured = is_terminal && format == LogFormat::Text;
+
     let guard = Arc::default();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -49,6 +49,7 @@ fn parse_filter(text: &str) -> Result<EnvFilter, InvalidLogFilter> {
         text: text.to_owned(),
         entry: entry.to_owned(),
     };
+
     if let Some(word) = entries
         .iter()
         .find(|it| !it.contains(['=', '[']) && !is_known_directive(it))
@@ -62,6 +63,7 @@ fn parse_filter(text: &str) -> Result<EnvFilter, InvalidLogFilter> {
     {
         return Err(invalid(first));
     }
+
     let entries = match entries.as_slice() {
         [] => DEFAULT.to_owned(),
         entries => entries.join(","),

@@ -37,6 +37,7 @@ impl StallGuard {
         }
         *writing_since = Some(Instant::now());
         drop(writing_since);
+
         let result = write();
         *lock() = None;
         self.finished.notify_all();
@@ -84,6 +85,7 @@ impl<W: Write> Write for OneLine<W> {
             }
         }
         line.push('\n');
+
         self.guard.run(|| self.inner.write_all(line.as_bytes()))?;
         Ok(record.len())
     }

@@ -51,12 +51,14 @@ impl WebhookArguments {
         ) else {
             return Ok(None);
         };
+
         let settings = Settings {
             address,
             configuration: configuration.to_string(),
             host: name.to_string(),
             replica: host.unwrap_or_else(|| format!("{:08x}", random::bits() >> 96)),
         };
+
         let rules = self.pod_rules.unwrap_or_default();
         let started =
             Webhook::start_with_rules(settings, rules, client.clone(), clock.clone()).await;
