@@ -132,6 +132,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     for warning in overridden_options(&arguments) {
         warnings::print(&warning);
     }
+
     if arguments.dry_run {
         let as_yaml = Output {
             format: match arguments.output.format {
@@ -141,10 +142,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         };
         return as_yaml.one(&manifest, String::new);
     }
+
     let server = arguments.scope.open().await?;
     let target = arguments.named.target(&server.namespace)?;
     manifest["metadata"]["namespace"] = target.namespace.as_str().into();
     ensure_not_in_family(&server, &target).await?;
+
     let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
     let api = limits::api(&server.client, &target);
     let created = pruning::create(&api, &target, &object).await?;
@@ -162,9 +165,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         };
         let names = arguments.names.as_ref();
         let names = names.map(|it| format!(" (names: {})", named_slots::summary(it.names())));
+        let names = names.unwrap_or_default();
         let refill = arguments.decay.as_ref();
         let refill = refill.map(|rate| format!(" and a refill rate of {}", rate.trim()));
-        let (names, refill) = (names.unwrap_or_default(), refill.unwrap_or_default());
+        let refill = refill.unwrap_or_default();
         let startup = if arguments.until_ready {
             " for starting pods"
         } else {
@@ -209,6 +213,7 @@ fn overridden_options(arguments: &Arguments) -> Vec<String> {
     if arguments.settle_seconds.is_some() && policy == Some("Confirmed") {
         warnings.push("--settle-seconds has no effect with --release-policy Confirmed".to_owned());
     }
+
     let mut overrides = BTreeMap::new();
     for (worker, slots) in arguments
         .overrides
@@ -253,6 +258,7 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
     // Only a family maps the names of workers, so no request could name such a limit.
     let written = crate::api::worker::with_names(&target.text());
     Key::parse(&written).map_err(|cause| format!("invalid limit {written}: {cause}"))?;
+
     match target.kind {
         LimitKind::Lock if arguments.names.is_some() => {
             return Err(format!(
@@ -315,11 +321,16 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
 /// Builds the manifest of the object to create.
 fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
     check_options(arguments, target)?;
+
     let slot_names = arguments.names.as_ref();
     let slots = arguments.slots.or(slot_names.map(SlotNames::count));
     let allowed = arguments.allow_namespaces.as_deref().map(allowed);
     let decay = arguments.decay.as_deref().map(decay);
-    let idle = arguments.idle_seconds.filter(|_| !arguments.per_worker);
+    let idle = if arguments.per_worker {
+        None
+    } else {
+        arguments.idle_seconds
+    };
     let family = arguments.per_worker.then(|| family(arguments));
     let spec = json_object([
         ("slots", number(slots)),
@@ -352,6 +363,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
     if slot_names.is_some() {
         names::validate(target, &spec)?;
     }
+
     let metadata = json_object([
         ("name", Some(target.name.as_str().into())),
         (
@@ -393,6 +405,7 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
     if let Some(label) = &arguments.pod_label {
         check_label(label).map_err(|reason| format!("--pod-label {label:?}: {reason}"))?;
     }
+
     let mut overrides = Map::new();
     for entry in &arguments.overrides {
         let pair = entry.split_once('=');
@@ -404,6 +417,7 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
             .map_err(|why| format!("--override {entry}: invalid worker name {worker:?}; {why}"))?;
         overrides.insert(worker.to_owned(), slots.into());
     }
+
     // Server-side apply cannot take over an empty `perWorker` from client-side apply.
     let pod_label = arguments.pod_label.as_deref();
     let pod_label = pod_label.unwrap_or(crate::api::names::WORKER);
@@ -430,6 +444,7 @@ fn allowed(text: &str) -> Result<Value, String> {
     if matches!(text, "Same" | "All") {
         return Ok(json!({"from": text}));
     }
+
     let invalid = |reason: &str| {
         format!(
             "--allow-namespaces {text:?}: {reason}expected Same, All, or labels such as team=a,tier=gold"
@@ -438,7 +453,8 @@ fn allowed(text: &str) -> Result<Value, String> {
     let mut labels = Map::new();
     for pair in text.split(',') {
         let (name, value) = pair.split_once('=').ok_or_else(|| invalid(""))?;
-        let (name, value) = (name.trim(), value.trim());
+        let name = name.trim();
+        let value = value.trim();
         check_label(name).map_err(|reason| invalid(&format!("label {name:?}: {reason}; ")))?;
         check_label_value(value)
             .map_err(|reason| invalid(&format!("value {value:?}: {reason}; ")))?;

@@ -29,11 +29,13 @@ pub(super) async fn create(
         let preview = super::post(api, target, &dry_run, object).await?;
         ensure_stored(target, object, &preview)?;
     }
+
     let created = super::post(api, target, &PostParams::default(), object).await?;
     // The CRDs may have been replaced since the dry run.
     let Err(pruned) = ensure_stored(target, object, &created) else {
         return Ok(created);
     };
+
     let params = DeleteParams::default().preconditions(Preconditions {
         uid: created.metadata.uid,
         resource_version: None,
