@@ -164,6 +164,7 @@ impl Arguments {
         {
             return Ok(None);
         }
+
         let name: ObjectName = name
             .parse()
             .map_err(|reason| CliError::Usage(format!("invalid claim name {name:?}: {reason}")))?;
@@ -182,6 +183,7 @@ impl Arguments {
         let Some(until) = &self.until else {
             return Ok(EndTime::After(self.duration.unwrap_or_default()));
         };
+
         let now = Timestamp::now();
         let at = until.resolve(&moment::local_zone()?, now, Occurrence::Next)?;
         let seconds = timestamp(at).duration_since(now).as_secs();
@@ -200,6 +202,7 @@ impl Arguments {
             let message = "--name: a hold gets any free slot name and cannot choose one; to name the claim, use --id";
             return Err(CliError::Usage(message.to_owned()));
         }
+
         let options = AcquireOptions {
             timeout: self.new.timeout.clone(),
             worker: self.new.worker.clone(),
@@ -209,6 +212,7 @@ impl Arguments {
             locks: self.new.locks,
             ..AcquireOptions::default()
         };
+
         let request =
             RequestArgs::positional(Subcommand::Hold, &self.keys, self.new.lock, options)?;
         Ok(ValidatedRequest {
@@ -226,11 +230,15 @@ async fn extend(arguments: &Arguments, name: &str) -> Result<(), CliError> {
 }
 
 async fn acquire(arguments: &Arguments) -> Result<(), CliError> {
-    let (request, end) = (arguments.request()?, arguments.end_time()?);
-    let (scope, quiet) = (&arguments.options.scope, arguments.options.quiet);
+    let request = arguments.request()?;
+    let end = arguments.end_time()?;
+    let scope = &arguments.options.scope;
+    let quiet = arguments.options.quiet;
+
     let mut signals = Signals::listen()?;
     let backend = Backend::open(scope, None, warnings::print).await?;
     let waiter = Waiter::new(&backend, scope, request.id.as_ref());
+
     let holding = async {
         let hold = waiter.acquire(&request, end).await?;
         let is_changed = |reason: &&String| **reason != hold.claim.spec.holder;
@@ -241,6 +249,7 @@ async fn acquire(arguments: &Arguments) -> Result<(), CliError> {
     };
     let explain = async |waited, detail| waiter.explain(&request, waited, detail).await;
     let hold = progress::with_explanation(holding, explain, &request, &mut signals, quiet).await;
+
     let result = hold
         .and_then(|hold| receipt::print(arguments, backend.namespace(), &hold, &request.on_demand));
     let result = match result {

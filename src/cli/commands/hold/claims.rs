@@ -74,6 +74,7 @@ impl Claims {
                 return Ok(Micros(micros));
             }
         }
+
         Err(with_exit_code(
             exit::FAILED,
             format!(

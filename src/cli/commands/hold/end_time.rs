@@ -61,17 +61,20 @@ pub(super) async fn extend(
     let what = format!("failed to set the end time of claim/{name}");
     let mut uid = uid.map(str::to_owned);
     let mut rejected: Option<(i64, StoreError)> = None;
+
     for _ in 0..ATTEMPTS_MAX {
         let claim = claims.get(name).await?;
         let claim = claim.filter(|it| it.uid == *uid.get_or_insert_with(|| it.uid.clone()));
         let claim = claim.ok_or_else(|| not_found(claims, name))?;
         let now = claims.now().await?;
         check(&claim, end.duration(now))?;
+
         let seq = claim.spec.renew.seq;
         // If nothing has changed, the rejection was not caused by a concurrent write.
         if let Some((_, error)) = rejected.take().filter(|(last, _)| *last == seq) {
             return Err(failed(&what, error));
         }
+
         let until = end
             .timestamp(now)
             .max(claim.spec.hold_until().unwrap_or_default());
@@ -96,6 +99,7 @@ pub(super) async fn extend(
             Err(error) => return Err(failed(&what, error)),
         }
     }
+
     let message = format!("{what}: another client keeps renewing it; run the command again");
     Err(with_exit_code(exit::FAILED, message))
 }
@@ -120,7 +124,8 @@ pub(super) fn ensure_stored(claim: &ClaimVersion) -> Result<(), CliError> {
 
 /// Fails unless `claim` is a granted hold that can last for `duration`.
 fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
-    let (name, status) = (&claim.name, &claim.status);
+    let name = &claim.name;
+    let status = &claim.status;
     let lease = status.lease_duration_seconds.unwrap_or(0).unsigned_abs();
     let (code, problem) = if claim.is_ending() {
         let cause = match status.phase {
@@ -185,7 +190,8 @@ fn not_found(claims: &Claims, name: &str) -> CliError {
 
 /// Returns an error that names the claim's owner, if that is not the current user.
 async fn other_user(claims: &Claims, claim: &ClaimVersion) -> Option<CliError> {
-    let (owner, user) = (&claim.spec.user, claims.user().await.ok()?);
+    let owner = &claim.spec.user;
+    let user = claims.user().await.ok()?;
     (*owner != user).then(|| {
         with_exit_code(
             exit::REFUSED,

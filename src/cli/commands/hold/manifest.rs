@@ -55,6 +55,7 @@ pub(super) fn spec(
         },
         ..SlotClaimSpec::default()
     };
+
     for mention in &request.mentions {
         let lock = |mode| ClaimLock {
             lock: key(mention),
@@ -88,6 +89,7 @@ pub(super) fn ensure_same_hold(
         entries.sort_by(|a, b| a.0.cmp(&b.0));
         Some(entries)
     };
+
     let old = &existing.spec;
     let difference = if old.user != new.user {
         format!("belongs to {:?}, and you are {:?}", old.user, new.user)
@@ -98,6 +100,7 @@ pub(super) fn ensure_same_hold(
     } else {
         return Ok(());
     };
+
     let name = &existing.name;
     Err(with_exit_code(
         exit::REFUSED,

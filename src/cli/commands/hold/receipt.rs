@@ -60,6 +60,7 @@ pub(super) fn print(
             .map(|it| (display_key(&token(it), namespace), it.slot_names.clone()))
             .collect(),
     };
+
     if arguments.export {
         let HoldOutput {
             claim,
@@ -70,6 +71,7 @@ pub(super) fn print(
         let commands = export::commands(claim, tokens, lock_tokens, &variables(grants)?);
         return output::print(&(commands + &owner::export_hold(claim)));
     }
+
     arguments.output.one(&result, || {
         let held: Vec<String> = grants
             .iter()
@@ -100,6 +102,7 @@ fn describe(grant: &ClaimGrant, namespace: &str, on_demand: &OnDemandNames) -> S
     let key = display_key(&token(grant), namespace);
     let name = on_demand.iter().find(|(it, _)| it.as_str() == key);
     let key = name.map_or(key, |(_, name)| name.clone());
+
     let requested = match (grant.mode, grant.slots) {
         (Some(LockMode::Shared), _) => format!("lock/{key}:shared"),
         (Some(LockMode::Exclusive), _) => format!("lock/{key}"),

@@ -95,9 +95,11 @@ impl<'a> Waiter<'a> {
             let remaining = end.duration(Micros(now));
             self.backend.log_in(request, Some(remaining)).await?;
         }
+
         let request = self.backend.prepare(request).await?;
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);
+
         let timeout = match request.timeout {
             Some(Duration::ZERO) => DECISION_TIMEOUT,
             timeout => timeout.unwrap_or(Duration::MAX),
@@ -117,6 +119,7 @@ impl<'a> Waiter<'a> {
                     Ok(None)
                 }
             };
+
             let result = match granted {
                 Ok(Some(claim)) => {
                     match end_time::extend(claims, &self.name, Some(&claim.uid), end).await {
@@ -129,11 +132,13 @@ impl<'a> Waiter<'a> {
                     return Err(self.timed_out(claims, &request, since.elapsed()).await);
                 }
             };
+
             // A cancelled command releases its claim, even if its retry is waiting for that claim
             // or is about to confirm the grant.
             if result.is_ok() || !self.is_joined_claim_released(claims).await {
                 return result;
             }
+
             self.origin.set(Origin::Created);
             warnings::print(&format!(
                 "claim/{}, which an earlier command created, was released; queueing again",
@@ -151,6 +156,7 @@ impl<'a> Waiter<'a> {
     /// Returns once `timeout` has passed and is not deferred.
     async fn expire(&self, timeout: Duration) {
         tokio::time::sleep(timeout).await;
+
         let mut undecided_until = self.undecided_until.subscribe();
         loop {
             let deadline = *undecided_until.borrow_and_update();
@@ -177,6 +183,7 @@ impl<'a> Waiter<'a> {
                 (remaining, remaining)
             }
         };
+
         let granting = async {
             check_limits(claims, request, duration).await?;
             self.granted(claims, request).await
@@ -205,9 +212,10 @@ impl<'a> Waiter<'a> {
         let Ok(claim) = claims.get(&self.name).await else {
             return false;
         };
+
         let joined = claim.filter(|it| self.session.borrow().as_ref() == Some(&it.spec.session));
-        joined.is_none_or(|it| {
-            it.spec.release || it.deleting || it.status.phase == ClaimPhase::TimedOut
+        joined.is_none_or(|claim| {
+            claim.spec.release || claim.deleting || claim.status.phase == ClaimPhase::TimedOut
         })
     }
 
@@ -255,6 +263,7 @@ impl<'a> Waiter<'a> {
             if claim.status.phase == ClaimPhase::Granted && !claim.is_ending() {
                 return Ok(claim);
             }
+
             let is_missing = Reason::parse(&claim.status.reason) == Reason::LimitNotFound;
             if !is_missing || request.on_demand.is_empty() || recreations == RECREATIONS_MAX {
                 return Err(self.not_granted(claims, request, claim).await);
@@ -275,6 +284,7 @@ impl<'a> Waiter<'a> {
             name: self.name.as_str().into(),
             spec: Box::new(spec),
         };
+
         loop {
             match claims.get(&self.name).await? {
                 // The response to an earlier create was lost.
@@ -321,15 +331,17 @@ impl<'a> Waiter<'a> {
         if request.timeout == Some(Duration::ZERO) && claim.spec.timeout_seconds != Some(0) {
             return Ok(Some(claim));
         }
-        let report = |read: Result<&ClaimVersion, &StoreError>| {
-            if read.is_ok_and(|claim| !claim.status.reason.is_empty()) {
+
+        let report = |observed: Result<&ClaimVersion, &StoreError>| {
+            if observed.is_ok_and(|claim| !claim.status.reason.is_empty()) {
                 self.is_blocked.set(true);
                 self.defer_timeout(Duration::ZERO);
             }
-            let message = match read.map(|it| &it.status) {
-                Ok(it)
-                    if it.phase != ClaimPhase::Pending
-                        || Reason::parse(&it.reason).is_capacity() =>
+
+            let message = match observed.map(|it| &it.status) {
+                Ok(status)
+                    if status.phase != ClaimPhase::Pending
+                        || Reason::parse(&status.reason).is_capacity() =>
                 {
                     None
                 }
@@ -338,6 +350,7 @@ impl<'a> Waiter<'a> {
             };
             self.reported.replace(message.filter(|it| !it.is_empty()));
         };
+
         let locks = request
             .mentions
             .iter()
@@ -345,6 +358,7 @@ impl<'a> Waiter<'a> {
         let last = external::wait(&claims.store, claim, locks.collect(), report).await;
         let mut last =
             last.map_err(|it| failed(&format!("failed to wait for claim/{}", self.name), it))?;
+
         if let Some(claim) = &mut last {
             claim.deleting |= claim.status.phase == ClaimPhase::Pending;
         }
@@ -358,8 +372,11 @@ impl<'a> Waiter<'a> {
         request: &ValidatedRequest,
         claim: ClaimVersion,
     ) -> CliError {
-        let (summary, is_ending) = (request.to_string(), claim.is_ending());
-        let (reason, detail) = (claim.status.reason, claim.status.message);
+        let summary = request.to_string();
+        let is_ending = claim.is_ending();
+        let reason = claim.status.reason;
+        let detail = claim.status.message;
+
         let error = match claim.status.phase {
             ClaimPhase::Denied if Reason::parse(&reason) == Reason::LimitNotFound => {
                 AcquireError::Missing {
@@ -390,6 +407,7 @@ impl<'a> Waiter<'a> {
                 return with_exit_code(exit::FAILED, message);
             }
         };
+
         to_cli_error(&claims.server, request, error).await
     }
 
@@ -449,10 +467,12 @@ impl<'a> Waiter<'a> {
         if self.origin.get() == Origin::Confirmed && !matches!(error, CliError::Killed { .. }) {
             return error;
         }
+
         let releasing = tokio::time::timeout(RELEASE_TIMEOUT, self.release(claims, &session));
         if matches!(signals.unless_interrupted(releasing).await, Some(Ok(true))) {
             return error;
         }
+
         let remedy = format!(
             "claim/{name} may still be waiting or held; run `sluice release claim/{name} -n {}`",
             claims.namespace(),
@@ -488,6 +508,7 @@ impl<'a> Waiter<'a> {
             if self.has_id && seq > 0 {
                 return false;
             }
+
             let at = claim.at();
             match claims.retry(|| claims.store.release_after(&at, seq)).await {
                 Ok(claim) if claim.status.phase == ClaimPhase::TimedOut => {}
@@ -512,6 +533,7 @@ async fn check_limits(
             .run(|| limits::find(&claims.server, &target))
             .await;
         let object = object.ok().flatten();
+
         if let Some(disabled) = object
             .as_ref()
             .and_then(|it| Inactive::disabled(&target, it))
@@ -521,6 +543,7 @@ async fn check_limits(
                 disabled.command()
             ));
         }
+
         let lease = object.and_then(|it| it.data["spec"]["leaseDurationSeconds"].as_u64());
         if let Some(seconds) = lease.filter(|it| *it < duration.as_secs()) {
             return Err(end_time::too_long(&target.to_string(), seconds));
@@ -537,6 +560,7 @@ async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliEr
         tokio::time::sleep(CONFLICT_DELAY).await;
         return Ok(());
     }
+
     match claims
         .retry(|| claims.store.delete(&claim.name, &claim.uid))
         .await
@@ -565,6 +589,7 @@ async fn not_created(claims: &Claims, error: StoreError) -> CliError {
             error,
         );
     };
+
     let message = if limits::namespace_is_missing(&claims.server, namespace).await {
         limits::no_namespace(namespace).to_string()
     } else {
