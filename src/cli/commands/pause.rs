@@ -56,7 +56,8 @@ pub(in crate::cli) struct ResumeArgs {
 }
 
 pub(in crate::cli) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
-    let (target, scope) = (&arguments.named, &arguments.scope);
+    let target = &arguments.named;
+    let scope = &arguments.scope;
     match arguments.slot_names.as_slice() {
         [] => set_mode(target, scope, "Paused").await,
         slot_names => names::pause(target, scope, slot_names, arguments.reason.as_deref()).await,
@@ -64,7 +65,8 @@ pub(in crate::cli) async fn pause(arguments: PauseArgs) -> Result<(), CliError> 
 }
 
 pub(in crate::cli) async fn resume(arguments: ResumeArgs) -> Result<(), CliError> {
-    let (target, scope) = (&arguments.named, &arguments.scope);
+    let target = &arguments.named;
+    let scope = &arguments.scope;
     match arguments.slot_names.as_slice() {
         [] => set_mode(target, scope, "Active").await,
         slot_names => names::resume(target, scope, slot_names).await,
@@ -89,11 +91,13 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
              this worker, or `sluice {verb} {family}` to {verb} all of its workers"
         )));
     }
+
     let label = LockNames::of(&target, &object).label(&target);
     let before = object.data["spec"]["mode"].as_str().unwrap_or("Active");
     let patch = json!({"spec": {"mode": mode}});
     let changed = limits::merge(&server, &target, &object, patch).await?;
     let limit = translate::limit(target.kind, changed.clone());
+
     let text = match (before == mode, mode) {
         (true, "Paused") => format!("{label} is already paused"),
         (true, _) => format!("{label} is already active"),
@@ -112,13 +116,16 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
         (false, _) => format!("{label} is active (was {before})"),
     };
     output::print_line(&text)?;
+
     if mode == "Active" && limit.set_aside.is_some() {
         output::print_notes(&[format!(
             "{label} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
             qualified_args(&target)
         )]);
     }
-    if let Some(paused) = named_slots::paused_note(&limit).filter(|_| mode == "Active") {
+    if mode == "Active"
+        && let Some(paused) = named_slots::paused_note(&limit)
+    {
         output::print_notes(&[format!("{paused}; use --name to resume them")]);
     }
     Ok(())

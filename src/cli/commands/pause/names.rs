@@ -76,6 +76,7 @@ async fn apply(
         let patch = json!({"spec": {"pausedNames": change.entries}});
         limits::merge(server, store, object, patch).await?;
     }
+
     output::print_line(&change.lines.join("\n"))?;
     output::print_notes(&change.notes);
     Ok(())
@@ -89,13 +90,19 @@ impl PauseTarget {
                 "{key} is a lock and has no slot names; remove --name"
             )));
         }
+
         let own = limits::find(server, &key).await?;
         let family = family::family(server, &key, own.as_ref()).await?;
         let (store, object, worker) = match (family, &own) {
-            (Some(it), _) => (it.target, it.object, Some(it.worker.to_string())),
+            (Some(family), _) => (
+                family.target,
+                family.object,
+                Some(family.worker.to_string()),
+            ),
             (None, Some(own)) => (key.clone(), own.clone(), None),
             (None, None) => return Err(limits::missing(server, &key).await),
         };
+
         let spec = limits::typed_spec(&store, &object)?;
         let names = SlotNames::parse(&spec.slot_names).map_err(|_| {
             CliError::Usage(format!(
@@ -103,6 +110,7 @@ impl PauseTarget {
                 command_line::set_names(&store)
             ))
         })?;
+
         let limit = own.map(|it| translate::limit(key.kind, it));
         Ok((
             Self {
@@ -128,6 +136,7 @@ impl PauseTarget {
             } else {
                 "paused"
             };
+
             if previous.is_none() || reason.is_some() {
                 let reason = reason.unwrap_or_default();
                 change.entries.insert(entry.clone(), reason.into());
@@ -140,6 +149,7 @@ impl PauseTarget {
                 command_line::resume_name(&self.key, name)
             ));
         }
+
         self.spec.checked_names().map_err(|cause| {
             CliError::Usage(format!("cannot pause names of {}: {cause}", self.key))
         })?;
@@ -153,7 +163,8 @@ impl PauseTarget {
     }
 
     fn resume(&self, names: &[String]) -> Result<Change, CliError> {
-        let (key, paused) = (&self.key, &self.spec.paused_names);
+        let key = &self.key;
+        let paused = &self.spec.paused_names;
         let mut change = Change::default();
         for name in names {
             if self.worker.is_some() && paused.contains_key(name) {
@@ -163,6 +174,7 @@ impl PauseTarget {
                     command_line::resume_name(&self.store, name)
                 )));
             }
+
             let entry = named_slots::paused_key(self.worker.as_deref(), name);
             let workers = self.workers_pausing(name);
             // A name that was removed from the list may still have an entry.
@@ -177,6 +189,7 @@ impl PauseTarget {
                     "not paused for all workers"
                 }
             };
+
             change
                 .lines
                 .push(format!("name {name} of {key} is {state}"));
@@ -195,8 +208,12 @@ impl PauseTarget {
 
     /// Returns the workers with a separate pause of `name`, if the user specified the family.
     fn workers_pausing(&self, name: &str) -> Vec<String> {
+        if self.worker.is_some() {
+            return Vec::new();
+        }
+
         let entries = self.spec.paused_names.keys().map(|it| split_paused_key(it));
-        let matching = entries.filter(|it| it.1 == name && self.worker.is_none());
+        let matching = entries.filter(|it| it.1 == name);
         matching.filter_map(|it| it.0.map(str::to_owned)).collect()
     }
 
@@ -220,6 +237,7 @@ impl PauseTarget {
                 qualified_args(&self.key)
             );
         }
+
         let leases = self.limit.iter().flat_map(leases::entries).map(|it| it.0);
         let holding = leases.filter(|lease| lease.names().iter().any(|it| it.as_str() == name));
         let clauses =
