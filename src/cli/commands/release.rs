@@ -103,6 +103,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let claim = arguments.own_claim()?;
     let server = arguments.scope.open().await?;
     let deadline = poll::deadline(arguments.wait_seconds);
+
     if let Some(name) = claim {
         for (flag, is_given) in [("--force", arguments.force), ("--lock", arguments.lock)] {
             if is_given {
@@ -119,16 +120,19 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
         return claim::release(&server, &name, arguments.ignore_not_found, deadline).await;
     }
+
     let key = arguments.key.as_deref().unwrap_or_default();
     let resolve =
         async || lock_name::resolve(&server.client, key, arguments.lock, &server.namespace).await;
     let target = poll::retry(deadline, resolve).await?;
+
     let reason = arguments.reason.as_deref().unwrap_or_default().trim();
     if reason.is_empty() || reason.chars().count() > REASON_CHARS_MAX {
         return Err(CliError::Usage(format!(
             "--reason: expected 1 to {REASON_CHARS_MAX} characters"
         )));
     }
+
     let input = arguments.holder.as_deref().unwrap_or_default();
     let read = async || read_holding_limit(&server, &target, input).await;
     let LoadedLimit { object, limit, .. } = poll::retry(deadline, read).await?;
@@ -139,6 +143,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             missing_force_message(&server, &target, &holder).await,
         ));
     }
+
     if holder.holds.is_some() {
         warn_if_it_can_run(&server, &holder).await;
         let recorded = async || record(&server, &target, &object, &holder, reason).await;
@@ -153,6 +158,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     } else {
         output::print_line(&format!("{target}: {holder} no longer holds any slots"))?;
     }
+
     let cleaned = async || clean_up_annotation(&server, &target, &limit.uid, &holder).await;
     poll::retry(deadline, cleaned).await
 }
@@ -243,13 +249,15 @@ fn find(limit: &LimitObject, target: &LimitKey, input: &str) -> Result<ReleaseTa
     let found: Vec<ReleaseTarget> = leases::entries(limit)
         .map(|(lease, _)| lease)
         .filter(|lease| {
-            let (uid, lease_name) = (lease.uid.as_str(), lease.name.as_str());
+            let uid = lease.uid.as_str();
+            let lease_name = lease.name.as_str();
             let full = format!("{}/{lease_name}", lease.namespace);
             let is_kind = kind.is_none_or(|kind| kind == lease.kind);
             is_kind && [uid, lease_name, full.as_str()].contains(&name)
         })
         .map(holder)
         .collect();
+
     match found.as_slice() {
         [one] => Ok(one.clone()),
         [] if limit.released.iter().any(|uid| uid.as_str() == name) => Ok(ReleaseTarget {
@@ -295,6 +303,7 @@ async fn warn_if_it_can_run(server: &Server, holder: &ReleaseTarget) {
     )]
     .into();
     let found = lookup::by_uid(&server.client, holder.kind, &keys).await;
+
     if let Some(command) = found
         .values()
         .flatten()
@@ -319,10 +328,11 @@ async fn missing_force_message(
     let keys = [(holder.uid.clone(), key)].into();
     let holders = lookup::by_uid(&server.client, holder.kind, &keys).await;
     let phase = match holders.get(&holder.uid) {
-        Some(Some(read)) => read.phase.as_str(),
+        Some(Some(request)) => request.phase.as_str(),
         Some(None) => "Gone",
         None => "unknown",
     };
+
     let holds = holder.holds.as_deref().unwrap_or("no slots");
     format!(
         "nothing was released: {holder} holds {holds} of {target}, and its phase is {phase}. \
@@ -356,6 +366,7 @@ async fn wait(
         let holds = leases::entries(&limit).any(|(lease, _)| lease.uid == holder.uid);
         Ok::<_, CliError>((!holds).then_some(()))
     });
+
     free.await?.ok_or_else(|| {
         CliError::Unfinished(format!(
             "{target}: {holder} still has its slots, because no controller has processed the \
@@ -388,6 +399,7 @@ async fn clean_up_annotation(
             }
         }
     };
+
     let Some(reason) = reason else {
         return annotate(server, target, limit_uid, &holder.uid, false).await;
     };
@@ -405,8 +417,8 @@ async fn clean_up_annotation(
 /// Returns `true` if a controller could recount `object`: it has this uid, and its termination is
 /// unconfirmed by the controller's rules. An unparsable object is assumed to be recountable.
 fn may_be_recounted(kind: HolderKind, object: &DynamicObject, uid: &Uid) -> bool {
-    lookup::read(kind, object).map_or(true, |read| {
-        read.view.uid == *uid && read.view.end() != End::Confirmed
+    lookup::read(kind, object).map_or(true, |request| {
+        request.view.uid == *uid && request.view.end() != End::Confirmed
     })
 }
 

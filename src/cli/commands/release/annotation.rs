@@ -30,6 +30,7 @@ pub(super) async fn annotate(
         else {
             return Ok(());
         };
+
         let version = &object.metadata.resource_version;
         let annotations = json!({(names::RELEASE): value});
         let patch = json!({"metadata": {"annotations": annotations, "resourceVersion": version}});
@@ -54,11 +55,13 @@ fn updated_value(before: &str, uid: &Uid, present: bool) -> Result<Option<Value>
     if uids.contains(&uid.as_str()) == present {
         return Ok(None);
     }
+
     if !present {
         uids.retain(|it| *it != uid.as_str());
         let rest = (!uids.is_empty()).then(|| uids.join(","));
         return Ok(Some(rest.into()));
     }
+
     if uids.len() >= RELEASES_MAX {
         return Err(format!(
             "annotation {} already has the maximum of {RELEASES_MAX} uids; remove those whose pods no longer exist",

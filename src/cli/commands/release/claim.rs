@@ -30,6 +30,7 @@ pub(super) async fn release(
     let api = requests::api(&server.client, HolderKind::Claim, Some(&server.namespace));
     let find = async || poll::retry(deadline, async || find(&api, name, &label).await).await;
     let stop_keeper = async || release_notice::send(&server.namespace, name).await;
+
     let found = match find().await {
         Err(error) if error.is_transient() => {
             return Err(still_held(&error, stop_keeper().await, None));
@@ -39,33 +40,26 @@ pub(super) async fn release(
     let Some(object) = found else {
         // The claim of a disconnected keeper expires, and is deleted later.
         let had_keeper = stop_keeper().await;
-        return match deleted_while_held(server, name, &label).await {
-            Some(error) => Err(error),
-            None if ignores_not_found || had_keeper => {
-                output::print_line(&format!("{label} does not exist"))
-            }
-            None => Err(CliError::Missing(format!(
-                "{label} does not exist, and may already have been released; use `kubectl get \
-                 slotclaims -n {}` to list claims, or add --ignore-not-found",
-                server.namespace
-            ))),
-        };
+        return report_missing(server, name, &label, ignores_not_found || had_keeper).await;
     };
-    let read = claims::read(object.clone(), None);
+
+    let claim = claims::read(object.clone(), None);
     let session = object.data["spec"]["session"].as_str().unwrap_or_default();
     let operations = json!([
         {"op": "test", "path": "/metadata/uid", "value": object.metadata.uid},
         {"op": "test", "path": "/spec/session", "value": session},
         {"op": "add", "path": "/spec/release", "value": true},
     ]);
-    if request::is_terminal(&read.phase) {
-        let has_expired = read.view.claim.as_ref().is_some_and(|it| it.expired);
+
+    if request::is_terminal(&claim.phase) {
+        let has_expired = claim.view.claim.as_ref().is_some_and(|it| it.expired);
         if !stop_keeper().await && has_expired {
             // Keeps a keeper on another host from queueing again. Only the claim's owner has permission.
             let _ = patch_json(&api, name, operations).await;
         }
-        return output::print_line(&format!("{label} has already finished ({})", read.phase));
+        return output::print_line(&format!("{label} has already finished ({})", claim.phase));
     }
+
     let released = poll::retry(deadline, async || {
         // This also succeeds if the controller has deleted the claim after an earlier attempt.
         let patched = patch_json(&api, name, operations.clone()).await;
@@ -73,30 +67,51 @@ pub(super) async fn release(
     });
     match released.await {
         Ok(()) => {}
-        Err(error) if error.is_forbidden() => return Err(denied(error, &read, &label)),
+        Err(error) if error.is_forbidden() => return Err(denied(error, &claim, &label)),
         Err(error) if error.is_transient() => {
-            return Err(still_held(
-                &error,
-                stop_keeper().await,
-                read.view.claim.as_ref(),
-            ));
+            let is_stopped = stop_keeper().await;
+            return Err(still_held(&error, is_stopped, claim.view.claim.as_ref()));
         }
         Err(error) => return Err(error),
     }
     stop_keeper().await;
+
     let free = poll::poll_until(deadline, async || {
         let now = find().await?;
         let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
         let is_free = same.is_none_or(|it| request::is_terminal(&claims::read(it, None).phase));
         Ok::<_, CliError>(is_free.then_some(()))
     });
-    match free.await? {
-        Some(()) => output::print_line(&format!("{label} is released, and its slots are free")),
-        None => Err(CliError::Unfinished(format!(
-            "{label} is released, but no controller has freed its slots yet; use `sluice check` \
-             to verify that one is running"
+    report_released(&label, free.await?.is_some())
+}
+
+/// Reports a claim that does not exist. Succeeds only if that is expected and no lease remains.
+async fn report_missing(
+    server: &Server,
+    name: &str,
+    label: &str,
+    is_expected: bool,
+) -> Result<(), CliError> {
+    match deleted_while_held(server, name, label).await {
+        Some(error) => Err(error),
+        None if is_expected => output::print_line(&format!("{label} does not exist")),
+        None => Err(CliError::Missing(format!(
+            "{label} does not exist, and may already have been released; use `kubectl get \
+             slotclaims -n {}` to list claims, or add --ignore-not-found",
+            server.namespace
         ))),
     }
+}
+
+/// Reports a released claim. Fails if no controller has freed its slots.
+fn report_released(label: &str, is_free: bool) -> Result<(), CliError> {
+    if is_free {
+        return output::print_line(&format!("{label} is released, and its slots are free"));
+    }
+    Err(CliError::Unfinished(format!(
+        "{label} is released, but no controller has freed its slots yet; use `sluice check` \
+         to verify that one is running"
+    )))
 }
 
 /// Adds to the error of a release that did not reach the server how long the slots stay held.
@@ -124,6 +139,7 @@ fn denied(error: CliError, claim: &RequestInfo, label: &str) -> CliError {
             claim.view.uid
         )
     });
+
     let commands: Vec<String> = commands.collect();
     if commands.is_empty() {
         error
@@ -147,6 +163,7 @@ async fn deleted_while_held(server: &Server, name: &str, label: &str) -> Option<
             && lease.name.as_str() == name
             && lease.namespace.as_str() == server.namespace
     });
+
     let held = leases.map(|(limit, lease)| {
         let expiry = lease.describe_expiry();
         let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));

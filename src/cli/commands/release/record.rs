@@ -30,6 +30,7 @@ pub(super) async fn record(
     let note = format!(
         "{user} requested the release of {holds} from {holder}, whose termination is not confirmed: {reason}"
     );
+
     let now = Micros(server.clock.micros());
     let event = event(target, object, &note, now);
     let event: Event = serde_json::from_value(event).map_err(render_error)?;
@@ -56,7 +57,8 @@ async fn user(server: &Server) -> String {
 
 fn event(target: &LimitKey, object: &DynamicObject, note: &str, now: Micros) -> Value {
     let time = format::timestamp(now);
-    let (name, namespace) = (target.name.as_str(), target.namespace.as_str());
+    let name = target.name.as_str();
+    let namespace = target.namespace.as_str();
     json!({
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
