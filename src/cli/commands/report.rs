@@ -74,6 +74,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     let mut last = report(&server, &target, &arguments.command).await?;
     print_count(&target, last)?;
+
     let Some(every) = every else { return Ok(()) };
     loop {
         tokio::time::sleep(every).await;
@@ -121,16 +122,19 @@ async fn report(
 ) -> Result<Count, CliError> {
     let object = limits::get(server, target).await?;
     ensure_reportable(target, &object)?;
+
     let counted_at = Timestamp::now();
     let uses = script::run(command).await?;
     // Read the holders after the script has run, since its output may include a pod that started in
     // the meantime.
     let object = limits::get(server, target).await?;
     let holders = holders::read(server, &translate::limit(target.kind, object.clone())).await?;
+
     let all = uses.iter().map(|it| it.number);
     let all = all.fold(0, Units::saturating_add);
     let by_holders = uses::used_by_holders(&uses, &holders);
     let outside = all.saturating_sub(by_holders);
+
     if is_due(&object, outside, counted_at) {
         write(server, target, &object, outside, counted_at).await?;
     }
@@ -169,6 +173,7 @@ fn is_due(object: &DynamicObject, outside: Units, now: Timestamp) -> bool {
     let Some((number, at)) = current else {
         return true;
     };
+
     let age = at.parse().map(|at: Timestamp| now.duration_since(at));
     let is_fresh = age.is_ok_and(|age| age.unsigned_abs() < REFRESH_INTERVAL);
     number != outside.to_string() || !is_fresh

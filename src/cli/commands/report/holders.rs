@@ -43,6 +43,7 @@ pub(super) async fn read(
             claims.insert(namespace, by_uid.collect());
         }
     }
+
     let own_host = nix::unistd::gethostname().ok();
     let own_host = own_host.map(|it| normalize_host(&it.to_string_lossy()));
     let holder = |lease: &Lease| {
@@ -58,6 +59,7 @@ pub(super) async fn read(
                 .unwrap_or_default(),
         });
         let mut names = names.unwrap_or_default();
+
         // A loopback address in the script's output means the machine that runs the script.
         if own_host.as_ref().is_some_and(|it| names.contains(it)) {
             names.insert(LOCALHOST.to_owned());
@@ -68,6 +70,7 @@ pub(super) async fn read(
             is_process: claim.is_some(),
         }
     };
+
     Ok(leases::entries(limit)
         .map(|(lease, _)| holder(lease))
         .collect())
@@ -80,6 +83,7 @@ fn claim_names(claim: &SlotClaim, pods: &PodHosts) -> BTreeSet<String> {
     let host = recorded(HOST).or_else(|| host_in_default_description(&claim.spec.holder));
     let addresses = recorded(ADDRESSES).into_iter().flat_map(|it| it.split(','));
     let pod = claim.spec.pod_ref.as_ref().map(|pod| pod.name.as_str());
+
     let own = host.into_iter().chain(addresses).chain(pod);
     let own: BTreeSet<String> = own
         .map(|it| normalize_host(it.trim()))
@@ -104,6 +108,7 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError>
     // The addresses of a terminated pod may belong to another pod by now.
     let running = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
     let running = kube::api::ListParams::default().fields(running);
+
     let mut pods = PodHosts::default();
     let listed = list_pages(&api, &what, running, |pod| {
         let names = names(&pod);
@@ -114,10 +119,14 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError>
                 .or_default()
                 .extend(names.iter().cloned());
         }
+
         // A pod on the host network shares its addresses with every process on the node.
         let shares_network = pod.spec.as_ref().and_then(|it| it.host_network) == Some(true);
-        let addresses = addresses(&pod).filter(|_| !shares_network);
-        for name in addresses.chain([pod.name_any()]) {
+        let mut own_names = vec![pod.name_any()];
+        if !shares_network {
+            own_names.extend(addresses(&pod));
+        }
+        for name in own_names {
             let known = pods.by_name.entry(normalize_host(&name)).or_default();
             known.extend(names.iter().cloned());
         }
@@ -128,7 +137,8 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError>
 
 /// Returns the name, host name and addresses of a pod, plus the name and addresses of its node.
 fn names(pod: &Pod) -> BTreeSet<String> {
-    let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
+    let spec = pod.spec.as_ref();
+    let status = pod.status.as_ref();
     let mut names = vec![pod.name_any()];
     names.extend(spec.and_then(|it| it.hostname.clone()));
     names.extend(spec.and_then(|it| it.node_name.clone()));

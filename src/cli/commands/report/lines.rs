@@ -75,6 +75,7 @@ pub(super) fn parse_uses(text: &str) -> Result<Vec<Use>, InvalidLine> {
     let lines = text.trim_start_matches('\u{feff}').lines().zip(1..);
     let lines = lines.filter(|(line, _)| !line.trim().is_empty());
     let has_several = lines.clone().nth(1).is_some();
+
     let mut total: Units = 0;
     let mut parse = |line| {
         let (host, count) = parse_line(line)?;
@@ -87,6 +88,7 @@ pub(super) fn parse_uses(text: &str) -> Result<Vec<Use>, InvalidLine> {
             Ok(Use::new(host, count))
         }
     };
+
     lines
         .map(|(line, number)| {
             parse(line).map_err(|problem| InvalidLine {
@@ -104,6 +106,7 @@ fn parse_line(line: &str) -> Result<(&str, Units), Problem> {
         return Err(Problem::Syntax);
     };
     let (host, port) = split_host(word)?;
+
     let is_placeholder = NOT_HOSTS.iter().any(|it| host.eq_ignore_ascii_case(it));
     let count = match count {
         Some(count) => count.parse().map_err(|_| Problem::Syntax)?,
@@ -130,6 +133,7 @@ fn split_host(word: &str) -> Result<(&str, Option<u16>), Problem> {
     if let Some(address) = address(word) {
         return Ok((address, None));
     }
+
     let (host, port) = match word.rsplit_once(':') {
         Some((host, port)) => (host, Some(port.parse().map_err(|_| Problem::Syntax)?)),
         None => (word, None),
@@ -151,6 +155,7 @@ fn address(text: &str) -> Option<&str> {
         let is_v4 = address.parse::<IpAddr>().ok()?.is_ipv4();
         return (length == if is_v4 { "32" } else { "128" }).then_some(address);
     }
+
     let zoned = text.split_once('%').filter(|(_, zone)| is_name(zone));
     Some(zoned.map_or(text, |it| it.0)).filter(|it| is_address(it))
 }

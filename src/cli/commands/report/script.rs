@@ -23,6 +23,7 @@ pub(super) async fn run(command: &[OsString]) -> Result<Vec<Use>, CliError> {
     let [program, arguments @ ..] = command else {
         return Err(CliError::Usage("no command specified".to_owned()));
     };
+
     let name = printable(&program.to_string_lossy());
     let failed =
         |reason: String| CliError::Unfinished(format!("{name} {reason}; nothing was reported"));
@@ -30,6 +31,7 @@ pub(super) async fn run(command: &[OsString]) -> Result<Vec<Use>, CliError> {
         .await
         .map_err(|_| failed(format!("timed out after {} s", TIMEOUT.as_secs())))?
         .map_err(|error| failed(format!("could not be run: {error}")))?;
+
     if printed.len() as u64 > BYTES_MAX {
         return Err(failed(format!("printed more than {BYTES_MAX} bytes")));
     }
@@ -51,6 +53,7 @@ async fn output(
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()?;
+
     let mut printed = Vec::new();
     if let Some(stdout) = child.stdout.take() {
         let mut bounded = stdout.take(BYTES_MAX + 1);

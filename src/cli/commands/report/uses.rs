@@ -44,12 +44,14 @@ pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
             by_name.entry(name).or_default().push(index);
         }
     }
+
     let mut remaining: Vec<Units> = holders.iter().map(|holder| holder.slots).collect();
     let mut matched: Vec<(&Vec<usize>, Units)> = uses
         .iter()
         .filter_map(|it| Some((by_name.get(it.name.as_str())?, it.number)))
         .collect();
     matched.sort_by_key(|(holders, _)| holders.len());
+
     let mut found: Units = 0;
     for (holders, mut number) in matched {
         for index in holders {
