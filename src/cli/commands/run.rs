@@ -129,9 +129,11 @@ async fn run_with_slots(
     request.outage = command_args.outage;
     let pod = command_args.pod.then(Pod::from_env).transpose();
     let pod = pod.map_err(|reason| CliError::Usage(format!("--pod: {reason}")))?;
+
     processes::reap_zombies();
     let mut signals = Signals::listen()?;
     signals.forward_blocked();
+
     let backend = Backend::open(&command_args.options.scope, pod, warnings::print).await?;
     let acquiring = backend.acquire(&request);
     let quiet = command_args.options.quiet;
@@ -141,6 +143,7 @@ async fn run_with_slots(
         Ok(held) => supervise::supervise(held, &command_args.command, &mut signals, quiet).await,
         Err(error) => Err(error.unless_quiet(quiet)),
     };
+
     // If a release fails, the slots are freed when the lease expires.
     let _ = signals.unless_interrupted(backend.close()).await;
     result

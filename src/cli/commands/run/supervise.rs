@@ -50,10 +50,12 @@ pub(super) async fn supervise(
             return Err(error);
         }
     };
+
     signals.set_command_running(true);
     let exit_status = supervisor.wait_for_exit(&held, signals).await;
     signals.set_command_running(false);
     let killed = supervisor.guardian.wait(exit_status.is_none());
+
     // If `sluice` itself was stopped for a while, this is the first place it can detect the loss.
     let loss = held.slots.check().err().map(|it| it.to_string());
     let overdue = supervisor.is_overdue.then(|| OVERDUE.to_owned());
@@ -68,6 +70,7 @@ pub(super) async fn supervise(
         };
         return Err(with_exit_code(exit::LOST, message));
     }
+
     let lease = held.slots.lease().map(|(_, lease)| lease.as_secs());
     let released = signals.unless_interrupted(held.release()).await;
     if let Err(reason) = released.unwrap_or_else(|| Err("interrupted by a signal".to_owned())) {
@@ -76,6 +79,7 @@ pub(super) async fn supervise(
             "failed to release the slots: {reason}; they are freed when the lease expires{within}"
         ));
     }
+
     // A signal may have killed the guardian before the command started.
     match exit_status.or(killed.map(ChildEvent::Killed)) {
         Some(ChildEvent::Exited(code)) => Ok(u8::try_from(code).unwrap_or(exit::FAILED)),
@@ -108,6 +112,7 @@ impl Supervisor {
             claim: held.claim(),
             command: command.to_vec(),
         };
+
         // If the guardian is killed, this process adopts its descendants.
         processes::adopt_orphans();
         let mut environment = vec![
@@ -125,12 +130,14 @@ impl Supervisor {
             let reason = format!("failed to start the command: {source}; nothing was run");
             with_exit_code(exit::FAILED, reason)
         })?;
+
         // Leave the command as the only owner of stdin, stdout and the inherited descriptors, so
         // that its `close` takes effect.
         descriptors::close_inherited();
         if let Ok(dev_null) = File::options().read(true).write(true).open("/dev/null") {
             let _ = dup2_stdin(&dev_null).and_then(|()| dup2_stdout(&dev_null));
         }
+
         Ok(Self {
             guardian,
             descendants: Descendants::new(Pid::this(), &request.claim),
@@ -184,6 +191,7 @@ impl Supervisor {
             }
             None => format!("the slots were lost, stopping the command: {reason}"),
         });
+
         self.deadlines = self.deadlines.shortened(clock::now());
         self.lost = Some(reason);
         self.guardian.send(ControlMessage::Lost);
@@ -222,6 +230,7 @@ impl Supervisor {
             }
             return;
         }
+
         let deadlines = held.deadlines();
         if deadlines.kill_at > self.deadlines.kill_at.after(POLL_INTERVAL) {
             self.deadlines = deadlines;
@@ -244,6 +253,7 @@ impl Supervisor {
             }
             tokio::time::sleep(POLL_INTERVAL / 10).await;
         }
+
         self.stop("the guardian process was killed".to_owned());
         let kill_at = self.deadlines.kill_at;
         processes::terminate(&self.remaining());
@@ -295,6 +305,7 @@ async fn on_command_stopped(signal: i32, process: i32) {
     else {
         return;
     };
+
     let has_terminal = command.foreground == Some(command.group);
     // SIGSTOP affects only the command, unless a shell is waiting on the terminal.
     let is_observable = match signal {
@@ -304,6 +315,7 @@ async fn on_command_stopped(signal: i32, process: i32) {
     if !command.is_stopped() || !is_observable {
         return;
     }
+
     signals::stop(signal);
     if has_terminal && own.group != command.group {
         // The command is a shell with its own process group. If the caller made our group the
