@@ -218,6 +218,7 @@ fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> Str
             ));
         }
     }
+
     if !exceeding.is_empty() {
         text.push_str(&format!(
             "; usage is {}, so no new requests are granted there until it fits the limit",

@@ -46,6 +46,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(warning) = named_slots::range_warning(&arguments.names) {
         warnings::print(&warning);
     }
+
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     super::ensure_is_limit(&target)?;
     let object = limits::find(&server, &target).await?;
@@ -58,6 +59,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Some(object) = object else {
         return Err(limits::missing(&server, &target).await);
     };
+
     let mut spec = limits::typed_spec(&target, &object)?;
     spec.slots = arguments
         .slots
@@ -66,12 +68,14 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let checked = check_key(&target.text()).and_then(|()| spec.checked_names());
     checked
         .map_err(|cause| CliError::Usage(format!("cannot set the names of {target}: {cause}")))?;
+
     let patch = json!({"spec": {"slots": spec.slots, "slotNames": spec.slot_names}});
     // Older CRDs would prune the names but apply the slots.
     let preview = limits::preview_merge(&server, &target, &object, patch.clone()).await?;
     limits::ensure_names_stored(&target, &preview)?;
     let changed = limits::merge(&server, &target, &object, patch).await?;
     limits::ensure_names_stored(&target, &changed)?;
+
     output::print_line(&format!(
         "{target} now has {}{} (names: {})",
         format::counted(spec.slots, "slot"),
@@ -112,6 +116,7 @@ fn notes(loaded: &LoadedLimit) -> Vec<String> {
             format::counted(unnamed, "holder")
         ));
     }
+
     let listed = named_slots::of(limit)
         .map(|it| it.list())
         .unwrap_or_default();
