@@ -70,6 +70,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let jobs = apis(&client, &arguments.namespaces);
         ensure_at_most(at_most, &pods, &jobs).await?;
     }
+
     let bindings = &arguments.remove_admission_binding;
     start_all(&client, bindings, &arguments.namespaces, Finalizers::Remove).await
 }
@@ -90,19 +91,22 @@ pub(super) async fn start_all(
     namespaces: &[Namespace],
     finalizers: Finalizers,
 ) -> Result<(), CliError> {
-    let (pods, jobs) = (apis(client, namespaces), apis(client, namespaces));
+    let pods = apis(client, namespaces);
+    let jobs = apis(client, namespaces);
     bindings::remove(client, bindings).await?;
     let policies_may_act_until = match bindings {
         [] => Instant::now(),
         _ => Instant::now() + POLICY_LAG,
     };
-    let (mut ungated, mut resumed) = (0_usize, 0_usize);
+
+    let mut ungated = 0_usize;
+    let mut resumed = 0_usize;
     let mut failed = BTreeMap::new();
     let mut reported = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
         failed.clear();
-        let mut record_failure = |kind: &str, it: String, error| {
-            failed.insert(format!("{kind} {it}"), api_error::describe(&error));
+        let mut record_failure = |kind: &str, name: String, error| {
+            failed.insert(format!("{kind} {name}"), api_error::describe(&error));
         };
         for job in jobs::waiting(&jobs).await? {
             match jobs::resume(client, &job).await {
@@ -120,33 +124,44 @@ pub(super) async fn start_all(
                 }
             }
         }
+
         let policies_may_act = Instant::now() < policies_may_act_until;
         let is_done = failed.is_empty() && !policies_may_act;
         if is_done
             && pods::gated(&pods, finalizers).await?.is_empty()
             && jobs::waiting(&jobs).await?.is_empty()
         {
-            let ungated = counted(ungated, "pod");
-            output::print_line(&match finalizers {
-                Finalizers::Remove => format!("removed Sluice's gate and finalizer from {ungated}"),
-                Finalizers::Retain => format!("removed Sluice's gate from {ungated}"),
-            })?;
-            if resumed > 0 {
-                output::print_line(&format!("resumed {}", counted(resumed, "Job")))?;
-            }
-            return Ok(());
+            return print_totals(ungated, resumed, finalizers);
         }
+
         for line in new_failures(&failed, &mut reported) {
             output::print_stderr(line);
         }
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
+
     Err(CliError::Unfinished(format!(
         "Sluice's gate or finalizer is still on {}; see the errors above. Run the command \
          again, or remove them manually as a user with the bypass verb on \
          concurrencylimits.sluice.dev",
         counted(failed.len(), "object")
     )))
+}
+
+fn print_totals(
+    ungated_pods: usize,
+    resumed_jobs: usize,
+    finalizers: Finalizers,
+) -> Result<(), CliError> {
+    let ungated = counted(ungated_pods, "pod");
+    output::print_line(&match finalizers {
+        Finalizers::Remove => format!("removed Sluice's gate and finalizer from {ungated}"),
+        Finalizers::Retain => format!("removed Sluice's gate from {ungated}"),
+    })?;
+    if resumed_jobs > 0 {
+        output::print_line(&format!("resumed {}", counted(resumed_jobs, "Job")))?;
+    }
+    Ok(())
 }
 
 /// Returns a line for each failed object that is not yet in `reported`, up to [`REPORTED_MAX`]
@@ -186,6 +201,7 @@ async fn ensure_at_most(
     if waiting <= at_most {
         return Ok(());
     }
+
     Err(CliError::Ended {
         code: exit::REFUSED,
         message: format!(

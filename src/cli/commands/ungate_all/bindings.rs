@@ -43,6 +43,7 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
     if gate_was_required {
         tokio::time::sleep(POLICY_LAG).await;
     }
+
     for name in names.iter().map(|it| &**it) {
         for (version, kind) in MUTATING_KINDS {
             if delete(client, version, kind, name).await? {

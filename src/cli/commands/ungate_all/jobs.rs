@@ -35,6 +35,7 @@ pub(super) async fn waiting(apis: &[Api<Job>]) -> Result<Vec<WaitingJob>, CliErr
             });
         }
     };
+
     for api in apis {
         let managed = ListParams::default().labels(names::MANAGED);
         match list_as(api, "jobs", managed, &mut visit).await {

@@ -42,6 +42,7 @@ pub(super) async fn gated(
             });
         }
     };
+
     for api in apis {
         list_as(api, "pods", ListParams::default(), &mut visit).await?;
     }
@@ -62,6 +63,7 @@ pub(super) async fn ungate(client: &Client, pod: &GatedPod) -> Result<(), Error>
         operations.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));
         operations.push(json!({"op": "add", "path": "/metadata/finalizers", "value": rest}));
     }
+
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
     patch_json(&api, &pod.name, Value::Array(operations)).await
 }
