@@ -68,7 +68,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if found.is_empty() {
         return output::print_line("no limits or locks found");
     }
-    let (mut changed, mut unchanged, mut failed) = (0_usize, 0_usize, 0_usize);
+
+    let mut changed = 0_usize;
+    let mut unchanged = 0_usize;
+    let mut failed = 0_usize;
     let deadline = poll::deadline(arguments.wait_seconds);
     for (key, object) in &found {
         let result = if arguments.end {
@@ -81,7 +84,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             Ok(false) => unchanged += 1,
             Err(error) => {
                 failed += 1;
-                let (kind, name) = (kind::short(key.kind), &key.name);
+                let kind = kind::short(key.kind);
+                let name = &key.name;
                 output::print_stderr(format_args!(
                     "{kind}/{name} in namespace {}: {error}",
                     key.namespace
@@ -89,6 +93,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             }
         }
     }
+
     let changed = counted(changed, "object");
     output::print_line(&if arguments.end {
         format!("{changed} released from quarantine, {unchanged} not quarantined")
@@ -114,6 +119,7 @@ async fn find(
 ) -> Result<Vec<(LimitKey, DynamicObject)>, CliError> {
     let namespace = arguments.namespace.as_deref();
     namespaces_exist(client, arguments.namespace.as_slice()).await?;
+
     let mut found = Vec::new();
     if arguments.all {
         for kind in kind::ALL {
@@ -128,11 +134,13 @@ async fn find(
         }
         return Ok(found);
     }
+
     if arguments.objects.len() > OBJECTS_MAX {
         return Err(CliError::Usage(format!(
             "more than {OBJECTS_MAX} objects specified; use --all, or specify fewer"
         )));
     }
+
     let namespace = namespace.unwrap_or_else(|| client.default_namespace());
     for argument in &arguments.objects {
         let key = lock_name::resolve(client, argument, false, namespace).await?;
@@ -153,10 +161,10 @@ fn is_quarantined(object: &DynamicObject) -> bool {
 fn is_observed(object: &DynamicObject) -> bool {
     let status = &object.data["status"];
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    let is_quarantine_condition = |it: &serde_json::Value| {
-        it["type"] == ConditionType::Quarantined.as_str()
-            && it["status"] == "True"
-            && it["reason"] == ConditionReason::SetAside.as_str()
+    let is_quarantine_condition = |condition: &serde_json::Value| {
+        condition["type"] == ConditionType::Quarantined.as_str()
+            && condition["status"] == "True"
+            && condition["reason"] == ConditionReason::SetAside.as_str()
     };
     conditions.any(is_quarantine_condition) && status["fenced"] != true
 }
@@ -186,6 +194,7 @@ async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool,
             None => Some(None),
         })
     });
+
     match observed.await? {
         Some(Some(object)) => annotate(client, key, &object, None).await,
         Some(None) => Ok(false),

@@ -60,7 +60,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let mut signals = Signals::listen()?;
     let request = validate(&arguments)?;
     let backend = Backend::open(&arguments.scope, None, warnings::print).await?;
-    let (acquiring, quiet) = (backend.take(&request), arguments.quiet);
+
+    let acquiring = backend.take(&request);
+    let quiet = arguments.quiet;
     let result = progress::with_progress(acquiring, &backend, &request, &mut signals, quiet).await;
     signals.unless_interrupted(backend.close()).await;
     result
@@ -79,6 +81,7 @@ fn validate(arguments: &Arguments) -> Result<ValidatedRequest, CliError> {
     let request = RequestArgs::positional(Subcommand::RateLimit, &arguments.keys, false, options)?;
     let mut request = request.validate(&request_args::default_holder("sluice rate-limit"))?;
     request.outage.if_unavailable = arguments.if_unavailable;
+
     if let Some(lock) = request
         .mentions
         .iter()
@@ -87,6 +90,7 @@ fn validate(arguments: &Arguments) -> Result<ValidatedRequest, CliError> {
         let message = format!("{} is a lock; only limits can have a rate", lock.key);
         return Err(CliError::Usage(message));
     }
+
     if let Some(slots) = arguments.slots {
         if arguments.keys.contains('=') {
             let message = "--slots conflicts with =N after a key; use only one of them";

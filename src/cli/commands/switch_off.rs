@@ -42,6 +42,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             "{tool} manages Sluice, and can restore what this command deletes; suspend its automatic sync first"
         ));
     }
+
     if arguments.dry_run {
         let names = Vec::from_iter(names).join(", ");
         return output::print_line(&match names.as_str() {
@@ -49,11 +50,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             names => format!("would delete {names}, and start all waiting pods and Jobs"),
         });
     }
+
     if names.is_empty() {
         output::print_line("nothing gates new pods")?;
     }
     let names: Vec<ObjectName> = names.iter().filter_map(|it| it.parse().ok()).collect();
     let started = ungate_all::start_all(&client, &names, &[], Finalizers::Retain).await;
+
     output::print_line(&still_blocked(&client).await)?;
     output::print_line(
         "pod rules never count the pods that are created while Sluice is off. Without a controller, a deleted pod of a \
@@ -63,6 +66,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     for line in restore_commands(&found) {
         output::print_line(&line)?;
     }
+
     match bindings::find(&client).await?.first() {
         Some(restored) if started.is_ok() => Err(CliError::Conflict(format!(
             "failed to switch Sluice off: {} was recreated, so new pods are gated or denied \
@@ -124,6 +128,7 @@ fn restore_commands(deleted: &[DynamicObject]) -> BTreeSet<String> {
             None => "apply or sync Sluice's manifests again".to_owned(),
         }
     };
+
     let mut steps: Vec<String> = deleted.iter().map(restore).collect();
     if steps.is_empty() {
         steps.push(format!(

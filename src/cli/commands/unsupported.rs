@@ -20,12 +20,12 @@ pub(in crate::cli) struct UnsupportedArgs {
 
 /// Points the user to `kubectl delete`.
 pub(in crate::cli) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError> {
-    let it = target::parse(&arguments.key, false, "")?;
-    let resource = kind::resource(it.kind);
+    let target = target::parse(&arguments.key, false, "")?;
+    let resource = kind::resource(target.kind);
     let more: String = arguments.more.iter().map(|it| format!(" {it}")).collect();
     Err(CliError::Usage(format!(
         "use `kubectl delete {}.{} {}{more}`",
-        resource.plural, resource.group, it.name
+        resource.plural, resource.group, target.name
     )))
 }
 
@@ -33,15 +33,15 @@ pub(in crate::cli) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError
 /// termination went unnoticed.
 pub(in crate::cli) fn unlock(arguments: &UnsupportedArgs) -> Result<(), CliError> {
     let is_lock = target::parse(&arguments.key, true, "").is_ok();
-    let it = target::parse(&arguments.key, is_lock, "")?;
-    Err(CliError::Usage(release_hint(&it)))
+    let target = target::parse(&arguments.key, is_lock, "")?;
+    Err(CliError::Usage(release_hint(&target)))
 }
 
 /// Explains how to free a limit or lock that has another holder.
-pub(in crate::cli) fn release_hint(it: &LimitKey) -> String {
-    let key = match it.namespace.as_str() {
-        "" => it.short(),
-        _ => qualified_args(it),
+pub(in crate::cli) fn release_hint(target: &LimitKey) -> String {
+    let key = match target.namespace.as_str() {
+        "" => target.short(),
+        _ => qualified_args(target),
     };
     format!(
         "{key} is freed when its holder terminates or releases it; use `sluice holders {key}` \
