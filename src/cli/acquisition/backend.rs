@@ -12,8 +12,7 @@ use tokio::sync::{Mutex, OnceCell};
 
 use super::held::{Held, RELEASE_TIMEOUT};
 use super::outage::IfUnavailable;
-pub(in crate::cli) use super::request_args::limit_key;
-use super::request_args::{ValidatedRequest, key};
+use super::request_args::{ValidatedRequest, key, limit_key};
 use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
 use crate::api::key::{Key, quoted};
