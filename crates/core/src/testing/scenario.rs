@@ -233,7 +233,11 @@ pub fn spec(slots: &str, options: &[&str]) -> LimitSpec {
 
 /// Parses the arguments of a scenario's `lock` command.
 pub fn lock_spec(options: &[&str]) -> LimitSpec {
-    let idle = options.first().and_then(|it| it.strip_prefix("idle="));
+    let idle = match options {
+        [] => None,
+        [option] if option.starts_with("idle=") => option.strip_prefix("idle="),
+        _ => panic!("unknown lock options {options:?}"),
+    };
     LimitSpec {
         idle: idle.map(seconds),
         ..limit_spec(LOCK_UNITS)
