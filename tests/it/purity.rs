@@ -222,10 +222,30 @@ fn module(folder: &Path, name: &str) -> Vec<(String, String)> {
     found.retain(is_code);
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(&path).unwrap();
-        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        (path.display().to_string(), code.to_owned())
+        (path.display().to_string(), without_test_items(&text))
     };
     found.into_iter().map(read).collect()
+}
+
+/// Removes the items that have `#[cfg(test)]`. Their ends are found by rustfmt's indentation.
+fn without_test_items(text: &str) -> String {
+    let mut code = String::new();
+    let mut lines = text.lines();
+    while let Some(line) = lines.next() {
+        if let Some(indent) = line.strip_suffix("#[cfg(test)]") {
+            let mut item = lines.by_ref().filter_map(|it| it.strip_prefix(indent));
+            item.find(|it| !it.starts_with([' ', '/']) && it.ends_with([';', '}', ',']));
+        } else {
+            code.extend([line, "\n"]);
+        }
+    }
+    code
+}
+
+#[test]
+fn code_after_a_test_item_is_checked() {
+    let text = "#[cfg(test)]\nmod a;\nuse b;\n#[cfg(test)]\nmod c {\n    use d;\n}\nuse e;\n";
+    assert_eq!(without_test_items(text), "use b;\nuse e;\n");
 }
 
 /// Returns the import prefix of the modules in a source folder, such as `crate::cli::`.
@@ -273,8 +293,7 @@ fn sources(folder: &str) -> Vec<(String, String)> {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        found.push((format!("{folder}/{name}"), code.to_owned()));
+        found.push((format!("{folder}/{name}"), without_test_items(&text)));
     }
     assert!(!found.is_empty(), "{folder} is empty");
     found
