@@ -2,7 +2,7 @@
 //! admission or its gate was removed manually.
 //!
 //! This is informational; `adopt.rs` makes the decision. Tested in
-//! `src/cli/query/explain/tests.rs`.
+//! `src/cli/query/report/explain/tests.rs`.
 
 use super::Request;
 use super::resolve::resolve;
