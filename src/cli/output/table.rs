@@ -124,16 +124,14 @@ fn is_invisible(character: char) -> bool {
 /// A table builder that declares each header together with the cells below it.
 pub(in crate::cli) struct Columns<'a, R> {
     rows: &'a [R],
-    table: Table,
+    /// The headers, then the cells of each row.
+    lines: Vec<Vec<Cell>>,
 }
 
 impl<'a, R> Columns<'a, R> {
     pub(in crate::cli) fn new(rows: &'a [R]) -> Self {
         let lines = vec![Vec::new(); rows.len().saturating_add(1)];
-        Self {
-            rows,
-            table: Table { lines },
-        }
+        Self { rows, lines }
     }
 
     /// Appends a column that displays `cell` for each row.
@@ -144,7 +142,7 @@ impl<'a, R> Columns<'a, R> {
     ) -> Self {
         let body = self.rows.iter().map(|row| cell(row).into());
         let cells = std::iter::once(Cell::from(header)).chain(body);
-        for (line, cell) in self.table.lines.iter_mut().zip(cells) {
+        for (line, cell) in self.lines.iter_mut().zip(cells) {
             line.push(cell);
         }
         self
@@ -174,45 +172,6 @@ impl<'a, R> Columns<'a, R> {
         self.column_if(has_values, header, |row| {
             cell(row).map_or_else(|| Cell::from(""), Into::into)
         })
-    }
-
-    /// Renders the headers, then one line per row.
-    pub(in crate::cli) fn render(&self) -> String {
-        self.table.render()
-    }
-}
-
-/// A table whose first line is the header.
-pub(in crate::cli) struct Table {
-    lines: Vec<Vec<Cell>>,
-}
-
-impl Table {
-    /// Creates a table with one column for each word of `heading`.
-    pub(in crate::cli) fn new(heading: &str) -> Self {
-        let heading = heading.split(' ').map(Cell::from).collect();
-        Self {
-            lines: vec![heading],
-        }
-    }
-
-    pub(in crate::cli) fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
-        self.lines.push(cells.into_iter().collect());
-    }
-
-    /// Removes `column` unless `keep` is set.
-    pub(in crate::cli) fn keep_if(&mut self, keep: bool, column: &str) {
-        if keep {
-            return;
-        }
-        let mut heading = self.lines.iter().flatten();
-        let Some(at) = heading.position(|it| it.text == column) else {
-            return;
-        };
-
-        for line in self.lines.iter_mut().filter(|it| at < it.len()) {
-            line.remove(at);
-        }
     }
 
     /// Renders the table with one line per row and no trailing whitespace.
@@ -248,13 +207,14 @@ mod tests {
 
     #[test]
     fn colour_does_not_affect_column_alignment() {
-        let mut table = Table::new("KEY MODE WHY");
-        table.row([
-            "gpu".into(),
-            Cell::toned("Paused", Tone::Notable),
-            "é".into(),
-        ]);
-        table.row(["lock/deploy".into(), "Active".into(), "".into()]);
+        let rows = [
+            ("gpu", Cell::toned("Paused", Tone::Notable), "é"),
+            ("lock/deploy", Cell::from("Active"), ""),
+        ];
+        let table = Columns::new(&rows)
+            .column("KEY", |row| row.0)
+            .column("MODE", |row| row.1.clone())
+            .column("WHY", |row| row.2);
         let plain = anstream::adapter::strip_str(&table.render()).to_string();
         assert_eq!(
             plain,
@@ -282,11 +242,11 @@ mod tests {
 
     #[test]
     fn wide_characters_take_two_columns() {
-        let mut table = Table::new("WHO NONE WHY");
-        table.row(["名前".into(), "".into(), "a\nb".into()]);
-        table.row(["gpu".into(), "".into(), "c".into()]);
-        table.keep_if(true, "WHY");
-        table.keep_if(false, "NONE");
+        let rows = [("名前", "a\nb"), ("gpu", "c")];
+        let table = Columns::new(&rows)
+            .column("WHO", |row| row.0)
+            .column_if(false, "NONE", |_| "")
+            .column_if(true, "WHY", |row| row.1);
         let plain = anstream::adapter::strip_str(&table.render()).to_string();
         assert_eq!(plain, "WHO    WHY\n名前   a\\nb\ngpu    c\n");
     }
@@ -312,7 +272,11 @@ mod tests {
 
     #[test]
     fn empty_table_renders_only_its_header() {
-        assert_eq!(Table::new("A B").render(), "A   B\n");
+        let rows: [(&str, &str); 0] = [];
+        let table = Columns::new(&rows)
+            .column("A", |row| row.0)
+            .column("B", |row| row.1);
+        assert_eq!(table.render(), "A   B\n");
     }
 
     #[test]
