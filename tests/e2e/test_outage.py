@@ -55,7 +55,7 @@ def test_work_survives_an_api_outage(cluster, installation, namespace):
     assert namespace.granted_at("next") is None
 
     during = [it for it in read_calls(namespace) if began < it[0] < ended]
-    # Some pod networks lose the TCP reset. The server is then silent, for which docs/outages.md has a longer wait.
+    # Some pod networks lose the TCP reset. The server is then silent, for which docs/failures.md has a longer wait.
     is_refused = {"1\n": True, "143\n": False}[(namespace.directory / "nc").read_text()]
     longest = max(wait for _, wait, _ in during)
     assert longest < 2.5 if is_refused else 5 <= longest < 6.5
