@@ -145,12 +145,12 @@ impl HelmCluster {
         }
     }
 
-    /// Uses the commands in docs/operations.md.
+    /// Uses the commands in docs/install.md.
     pub(super) async fn everything_can_be_deleted(&self) {
         let uninstall = ["uninstall", RELEASE, "-n", NAMESPACE, "--no-hooks"];
         self.helm.run(&uninstall).await.unwrap();
         let shell = Shell::open(&self.plane, &self.team).await;
-        let mut lines = commands("docs/operations.md");
+        let mut lines = commands("docs/install.md");
         lines.retain(|it| it.starts_with("kubectl delete crd") || it.contains("namespace sluice"));
         assert_eq!(lines.len(), 2, "{lines:?}");
         for line in lines {

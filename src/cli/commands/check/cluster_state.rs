@@ -180,7 +180,7 @@ async fn pods(
         let namespace = pod.metadata.namespace.clone();
         if controllers.health_of(&namespace) == ControllerHealth::Unserved {
             // Ungated pods in an unserved namespace start immediately and are not counted, as
-            // documented in operations.md.
+            // documented in install.md.
             if pod.gate_index().is_some() {
                 unserved.insert(namespace);
             }
