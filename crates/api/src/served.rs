@@ -195,7 +195,7 @@ mod tests {
     fn settings_that_a_rollback_drops_are_documented() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
-        let document = read("docs/upgrading.md");
+        let document = read("docs/compatibility.md");
         for crd in all_crds() {
             let first = format!("tests/earlier/4aa6088/crds/{}.yaml", crd.spec.names.plural);
             let first: Value = serde_yaml::from_str(&read(&first)).unwrap();
@@ -205,7 +205,7 @@ mod tests {
                 let is_documented = document.contains(&format!("`{setting}`"));
                 assert!(
                     is_documented,
-                    "docs/upgrading.md, \"Steps for earlier builds\", lacks `{setting}`"
+                    "docs/compatibility.md, \"Steps for earlier builds\", lacks `{setting}`"
                 );
             }
         }
