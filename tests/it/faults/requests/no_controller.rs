@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::scenario::create_limit;
 use super::{sdk, simulate};
 
-/// Long enough to expire as a timeout error (docs/outages.md).
+/// Long enough to expire as a timeout error (docs/failures.md).
 const TIMEOUT: Duration = Duration::from_secs(7);
 /// Delays between the calls, from less than a round trip to many.
 const INTERVALS_MILLIS: [u64; 7] = [0, 1, 3, 10, 30, 100, 300];
