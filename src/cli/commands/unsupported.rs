@@ -22,7 +22,12 @@ pub(in crate::cli) struct UnsupportedArgs {
 pub(in crate::cli) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError> {
     let target = target::parse(&arguments.key, false, "")?;
     let resource = kind::resource(target.kind);
-    let more: String = arguments.more.iter().map(|it| format!(" {it}")).collect();
+    let mut more: String = arguments.more.iter().map(|it| format!(" {it}")).collect();
+    // Last, because the key's namespace overrides a `-n`.
+    if !target.namespace.as_str().is_empty() {
+        more = format!("{more} -n {}", target.namespace);
+    }
+
     Err(CliError::Usage(format!(
         "use `kubectl delete {}.{} {}{more}`",
         resource.plural, resource.group, target.name
@@ -54,6 +59,18 @@ pub(in crate::cli) fn release_hint(target: &LimitKey) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn delete_suggestion_names_the_namespace_of_the_key() {
+        let arguments = UnsupportedArgs {
+            key: "licences/matlab".to_owned(),
+            more: Vec::new(),
+        };
+        assert_eq!(
+            delete(&arguments).unwrap_err().to_string(),
+            "use `kubectl delete concurrencylimits.sluice.dev matlab -n licences`"
+        );
+    }
 
     #[test]
     fn unsupported_commands_suggest_alternatives() {
