@@ -155,6 +155,11 @@ fn probe_is_deleted_after_an_outage_that_interrupts_its_deletion() {
 }
 
 #[test]
+fn claim_withdrawn_during_its_grant_causes_no_timeout() {
+    check(&generate_focused(592), Options::default()).unwrap();
+}
+
+#[test]
 fn seed_replays_exactly() {
     for seed in 1..=20 {
         for workload in [generate(seed), generate_focused(seed)] {

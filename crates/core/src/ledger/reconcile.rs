@@ -34,7 +34,17 @@ impl Ledger {
         self.update_holder_details(uid);
         self.update_pooled(uid);
         self.update_back_off(uid);
+        self.update_rolling_back(uid);
         self.mark_history_changed(uid);
+    }
+
+    fn update_rolling_back(&mut self, uid: &Uid) {
+        let request = self.requests.get(uid);
+        if request.is_some_and(|it| it.is_rolling_back(&self.context)) {
+            self.context.rolling_back.insert(uid.clone());
+        } else {
+            self.context.rolling_back.remove(uid);
+        }
     }
 
     /// Starts every possible grant among the requests that a change in `limits` can affect.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::patch_retry::{PatchRetry, PatchState};
 use super::{Action, Actions, GrantBackoff, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_RAISE_TIMEOUT};
-use crate::data::{Attempt, ClaimAction, ClaimPhase, LimitKey, RequestAction, Tick};
+use crate::data::{Attempt, ClaimAction, ClaimPhase, End, LimitKey, RequestAction, Tick};
 use crate::messages::Cause;
 use crate::queue::{Context, QueueState};
 
@@ -247,6 +247,19 @@ impl Request {
         }
         self.phase = Phase::Waiting;
         actions.push(Action::Requeue);
+    }
+
+    /// Returns `true` if the request has a durable or in-flight lease of a grant that was stopped,
+    /// and nothing delays the removal of that lease.
+    pub(crate) fn is_rolling_back(&self, context: &Context) -> bool {
+        let has_lease = || !self.held.is_empty() || self.may_get_lease(context);
+        match &self.phase {
+            Phase::Aborting(abort) => abort.retry.failing_since.is_none() && has_lease(),
+            Phase::Waiting => !self.is_unresolved() && has_lease(),
+            Phase::Acquiring(_) | Phase::OpeningGate(..) => false,
+            // Its durable leases are already being released.
+            Phase::Held => self.termination() == End::Confirmed && self.may_get_lease(context),
+        }
     }
 
     /// Returns whether the abort has been failing for so long that nothing should wait for it, or

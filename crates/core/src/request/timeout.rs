@@ -76,6 +76,11 @@ impl Request {
             Some(Cause::BackingOff(key)) => {
                 context.back_off_of(&key, &self.view.namespace).is_none()
             }
+            Some(Cause::NoRoom(key) | Cause::NamespaceFull(key) | Cause::LeasesFull(key))
+                if context.has_rollback(&key) =>
+            {
+                true
+            }
             Some(Cause::NoRoom(key)) => may_be_released(&key, None),
             Some(Cause::NamespaceFull(key)) => may_be_released(&key, Some(&self.view.namespace)),
             Some(_) => false,

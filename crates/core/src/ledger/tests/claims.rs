@@ -5,6 +5,7 @@ use crate::testing::claim_helpers::{claim, claim_with_timeout, phase, release, r
 use crate::testing::harness::Harness;
 use crate::testing::helpers::create;
 use crate::testing::helpers::{edit, harness, harness_with_specs, holders, is_gate_open, status};
+use crate::testing::rng::Rng;
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
 use crate::*;
@@ -208,6 +209,31 @@ fn zero_timeout_request_is_tried_once() {
     harness.settle(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     assert_eq!(phase(&harness, &two), Some(ClaimPhase::TimedOut));
+}
+
+/// The first claim is withdrawn at each step of its grant, and the seeds vary the order of responses.
+#[test]
+fn zero_timeout_request_outlasts_the_rollback_of_a_withdrawn_claim() {
+    for seed in 0..20 {
+        for steps in 0..10 {
+            let mut harness = harness(&[("gpu", 1)]);
+            harness.rng = Rng::new(seed);
+            let withdrawn = create(&mut harness, claim("withdrawn", "gpu=1", 60));
+            for _ in 0..steps {
+                harness.step();
+            }
+
+            release(&mut harness, &withdrawn);
+            let once = create(&mut harness, claim_with_timeout("once", 0));
+            harness.settle(2);
+            let found = phase(&harness, &once);
+            assert_eq!(
+                found,
+                Some(ClaimPhase::Granted),
+                "seed {seed}, {steps} steps"
+            );
+        }
+    }
 }
 
 #[test]
