@@ -3,6 +3,8 @@
 //!
 //! Set `SLUICE_PICTURES` to a directory to write the documentation screenshots there.
 
+use std::path::Path;
+
 use serde_json::json;
 use sluice_testenv::Page;
 
@@ -268,12 +270,35 @@ async fn page_is_accessible_on_small_and_large_screens() {
             );
         }
         if let Some(folder) = &screenshots {
-            let height = browser.run("return document.documentElement.scrollHeight");
-            browser.set_viewport(1120, height.as_u64().unwrap().try_into().unwrap(), false);
-            browser.screenshot(&folder.join(format!("{name}.png")));
+            save_page(&browser, &folder.join(format!("{name}.png")));
         }
     }
+
+    fixture.limit("db-writes", 6).await;
+    fixture.edit_limit("nuke", json!({"mode": "Active"})).await;
+    fixture.kubectl("delete pod flood-sim");
+    fixture.used("db-writes", 2, 0).await;
+    fixture.used("nuke", 2, 0).await;
+    browser.run("location.hash = '#/'");
+    wait_for_text(&fixture, &browser, "main", "2 of 6").await;
+    wait_for_text(&fixture, &browser, "main", "2 of 2").await;
+    let is_healthy = async || browser.run("return !document.querySelector('.trouble')") == true;
+    fixture
+        .eventually("nothing to need attention", is_healthy)
+        .await;
+    if let Some(folder) = &screenshots {
+        save_page(&browser, &folder.join("overview.png"));
+    }
     fixture.finish().await;
+}
+
+/// Saves a screenshot that is as high as the page's content.
+fn save_page(browser: &Browser, file: &Path) {
+    // A page is at least as high as its viewport.
+    browser.set_viewport(1120, 200, false);
+    let height = browser.run("return document.documentElement.scrollHeight");
+    browser.set_viewport(1120, height.as_u64().unwrap().try_into().unwrap(), false);
+    browser.screenshot(file);
 }
 
 #[tokio::test]

@@ -97,6 +97,12 @@ async fn page_behaves_as_documented() {
     fixture.finish().await;
 }
 
+/// Returns the cells of a table that kubectl printed, except for ages such as `5s` and `2m`.
+fn cells_without_ages(table: &str) -> Vec<&str> {
+    let is_age = |cell: &str| cell.starts_with(char::is_numeric) && cell.ends_with(['s', 'm']);
+    table.split_whitespace().filter(|it| !is_age(it)).collect()
+}
+
 #[tokio::test]
 async fn readme_manifests_produce_its_lease() {
     let readme = read_repository_file("README.md");
@@ -116,11 +122,20 @@ async fn readme_manifests_produce_its_lease() {
     fixture.apply(lock).await;
     apply_gated(&fixture, pod).await;
     fixture.granted("train").await;
-    let (command, documented) = block("```text\n$ ").split_once('\n').unwrap();
+    fixture.used("gpu", 1, 0).await;
+
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    let (table, status) = block("```text\n$ ").split_once("\n$ ").unwrap();
+    let (command, documented) = table.split_once('\n').unwrap();
+    let matches =
+        async || cells_without_ages(&shell.run(command).await) == cells_without_ages(documented);
+    fixture.eventually("the README's table", matches).await;
+
+    let (command, documented) = status.split_once("\n...\n").unwrap();
     let printed = shell.run(command).await;
     let stable_fields = |text: &str| {
-        let mut lease: Value = serde_json::from_str(text).expect(&printed);
+        let mut limit: Value = serde_yaml::from_str(text).expect(&printed);
+        let mut lease = limit["status"]["leases"][0].take();
         for varying in ["uid", "token", "grantedAt"] {
             assert!(!lease[varying].take().is_null(), "{text}");
         }
