@@ -3,7 +3,8 @@
 //! - `kubeconfig`, `client_config`: select the server and the user;
 //! - `credentials`, `static_credentials`, `exec_plugin`: obtain and refresh credentials;
 //! - `auth_client`: authenticates each request;
-//! - `hedge`: repeats a request that has no response on a new connection.
+//! - `hedge`: repeats a request that has no response on a new connection;
+//! - `object_check`: rejects a proxy's JSON response for the CLI, which uses untyped objects.
 //!
 //! kube's default retry layer repeats every method on 429, 503 and 504, so it is disabled. A write
 //! may have been applied even though its response was lost, and only the caller knows whether it is
@@ -15,6 +16,7 @@ mod credentials;
 mod exec_plugin;
 mod hedge;
 mod kubeconfig;
+mod object_check;
 mod static_credentials;
 #[cfg(test)]
 mod tests;
@@ -88,7 +90,7 @@ pub fn connect_with(config: Config) -> Result<(Client, ServerClock), ConnectErro
 }
 
 /// Like [`connect_with`], but fails any request whose response does not start within
-/// `answers_within`. Used by the CLI.
+/// `answers_within`, or is not a Kubernetes object. Used by the CLI.
 #[doc(hidden)]
 pub async fn connect_within(
     config: Config,
@@ -96,7 +98,7 @@ pub async fn connect_within(
 ) -> Result<(Client, ServerClock), ConnectError> {
     wait_for_credentials(&config, None).await?;
     let (client, clock, _) = open(config, Some(answers_within))?;
-    Ok((client, clock))
+    Ok((object_check::wrap(client), clock))
 }
 
 /// Returns the command of the credential plugin that this configuration uses, if any.

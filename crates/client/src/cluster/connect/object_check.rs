@@ -1,0 +1,90 @@
+//! Rejects a successful JSON response that is not a Kubernetes object, such as a proxy's login prompt.
+//!
+//! Any JSON object parses as kube's `DynamicObject`, so a command would report a write that never
+//! reached the API server. Only small responses of a known length are checked, which leaves watches,
+//! logs and large lists unbuffered.
+
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::{Request, Response};
+use kube::Client;
+use kube::client::Body;
+use kube::core::Status;
+use serde_json::Value;
+
+use crate::cluster::apiserver::JSON;
+
+/// The size of the largest response that is checked.
+const CHECKED_BYTES_MAX: usize = 64 * 1024;
+
+/// Returns a client that reports such a response as a 502, which callers retry.
+pub(super) fn wrap(client: Client) -> Client {
+    let namespace = client.default_namespace().to_owned();
+    let service = tower::service_fn(move |request| send(client.clone(), request));
+    Client::new(service, namespace)
+}
+
+async fn send(client: Client, request: Request<Body>) -> kube::Result<Response<Body>> {
+    let uri = request.uri();
+    let is_watch = uri.query().is_some_and(|it| it.contains("watch=true"));
+    let expects_object = uri.path().starts_with("/api") && !is_watch;
+
+    let response = client.send(request).await?;
+    if !expects_object || !response.status().is_success() || !is_small_json(&response) {
+        return Ok(response);
+    }
+
+    let (parts, body) = response.into_parts();
+    let body = body.collect_bytes().await?;
+    let document = serde_json::from_slice::<Value>(&body);
+    if document.is_ok_and(|it| it["kind"].is_string()) {
+        return Ok(Response::from_parts(parts, body.into()));
+    }
+
+    let message = "the response is not a Kubernetes object; check that you are logged in to the \
+                   proxy in front of the API server";
+    let status = Status::failure(message, "").with_code(502);
+    Err(kube::Error::Api(status.boxed()))
+}
+
+fn is_small_json(response: &Response<Body>) -> bool {
+    let header = |name| response.headers().get(name)?.to_str().ok();
+    let length = header(CONTENT_LENGTH).and_then(|it| it.parse::<usize>().ok());
+    header(CONTENT_TYPE).is_some_and(|it| it.starts_with(JSON))
+        && length.is_some_and(|it| it <= CHECKED_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use super::*;
+    use crate::store::Retryable as _;
+
+    async fn get(path: &str, body: &'static str) -> kube::Result<String> {
+        let server = tower::service_fn(move |_| async move {
+            let response = Response::builder()
+                .header(CONTENT_TYPE, JSON)
+                .header(CONTENT_LENGTH, body.len());
+            Ok::<_, Infallible>(response.body(Body::from(Vec::from(body))).unwrap())
+        });
+        let request = Request::get(path).body(Vec::new()).unwrap();
+        wrap(Client::new(server, "a")).request_text(request).await
+    }
+
+    #[tokio::test]
+    async fn login_prompt_is_a_transient_error() {
+        let result = get("/api/v1/nodes/a", r#"{"login":"/sso"}"#).await;
+        assert!(result.unwrap_err().is_transient());
+    }
+
+    #[tokio::test]
+    async fn responses_of_an_api_server_are_unchanged() {
+        for (path, body) in [
+            ("/api/v1/nodes/a", r#"{"kind":"Node"}"#),
+            ("/api/v1/nodes?watch=true", r#"{"type":"BOOKMARK"}"#),
+            ("/version", r#"{"major":"1"}"#),
+        ] {
+            assert_eq!(get(path, body).await.unwrap(), body);
+        }
+    }
+}
