@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::ReleaseTarget;
 use crate::api::names;
+use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::args::kind;
 use crate::cli::error::{CliError, failed, render_error};
@@ -35,14 +36,15 @@ pub(super) async fn record(
     let event = event(target, object, &note, now);
     let event: Event = serde_json::from_value(event).map_err(render_error)?;
     let api: Api<Event> = Api::namespaced(server.client.clone(), target.namespace.as_str());
-    let created = api.create(&PostParams::default(), &event).await;
-    created.map(|_| ()).map_err(|source| {
-        let namespace = &target.namespace;
-        let what = format!(
-            "nothing was released: failed to create the audit event in namespace {namespace}"
-        );
-        failed(what, source)
-    })
+    let Err(error) = api.create(&PostParams::default(), &event).await else {
+        return Ok(());
+    };
+
+    let source = apiserver::verify(&server.client, api.resource_url(), error).await;
+    let namespace = &target.namespace;
+    let what =
+        format!("nothing was released: failed to create the audit event in namespace {namespace}");
+    Err(failed(what, source))
 }
 
 /// Returns the user name that the API server authenticated.

@@ -338,7 +338,13 @@ async fn merge_with(
     patch["metadata"]["uid"] = object.metadata.uid.as_deref().into();
     let patch = Patch::Merge(patch);
     let api = api(client, target);
-    api.patch(target.name.as_str(), params, &patch).await
+    match api.patch(target.name.as_str(), params, &patch).await {
+        Ok(patched) => Ok(patched),
+        Err(error) => {
+            let path = format!("{}/{}", api.resource_url(), target.name);
+            Err(apiserver::verify(client, &path, error).await)
+        }
+    }
 }
 
 /// Parses the spec of a limit as the API type, so that a change can be validated before it is sent.
