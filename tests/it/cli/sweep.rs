@@ -6,6 +6,7 @@
 //! The sweep assumes that a late create arrives while its client is running, or while the lock is
 //! still busy. `create_delivered_after_exit_expires` violates that assumption.
 
+use std::cell::Cell;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
 use std::time::Duration;
@@ -78,10 +79,15 @@ impl Run<'_> {
         };
 
         let (mut code, mut stderr) = run().await;
-        let denied = if line.starts_with("release") { 1 } else { 123 };
+        let is_release = line.starts_with("release");
+        let denied = if is_release { 1 } else { 123 };
         if self.is_denied_once && code == Some(denied) {
             assert!(!stderr.is_empty(), "{line} failed silently");
             (code, stderr) = run().await;
+            // If only the confirmation was denied, there is nothing left to release.
+            if is_release && code == Some(1) && self.open_claims().await.is_empty() {
+                return;
+            }
         }
         let requests = self.proxy.faults().requests.clone();
         assert_eq!(code, Some(expected), "{line}: {stderr}{requests:#?}");
@@ -259,8 +265,13 @@ impl Run<'_> {
         let holder = holder.expect(name);
         let is_unreadable = self.is_denied_once && holder.starts_with("claim ");
         assert!(holder == "a" || is_unreadable, "{name}: {holder}");
-        self.permitted(async || locks.release(name, "a").await)
-            .await;
+        let is_repeated = Cell::new(false);
+        let release = async || match (is_repeated.replace(true), locks.release(name, "a").await) {
+            // Only the confirmation of the first release was denied.
+            (true, Err(LockError::NotHolder { .. })) => Ok(()),
+            (_, released) => released,
+        };
+        self.permitted(release).await;
         self.work().await;
         self.nothing_remains().await;
     }

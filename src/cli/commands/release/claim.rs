@@ -82,7 +82,7 @@ pub(super) async fn release(
         let is_free = same.is_none_or(|it| request::is_terminal(&claims::read(it, None).phase));
         Ok::<_, CliError>(is_free.then_some(()))
     });
-    report_released(&label, free.await?.is_some())
+    report_released(&label, free.await)
 }
 
 /// Reports a claim that does not exist. Succeeds only if that is expected and no lease remains.
@@ -103,9 +103,14 @@ async fn report_missing(
     }
 }
 
-/// Reports a released claim. Fails if no controller has freed its slots.
-fn report_released(label: &str, is_free: bool) -> Result<(), CliError> {
-    if is_free {
+/// Reports a released claim. Fails unless a controller is known to have freed its slots.
+fn report_released(label: &str, freed: Result<Option<()>, CliError>) -> Result<(), CliError> {
+    let freed = freed.map_err(|error| {
+        CliError::Unfinished(format!(
+            "{label} is released, but its slots may not be free yet: {error}"
+        ))
+    })?;
+    if freed.is_some() {
         return output::print_line(&format!("{label} is released, and its slots are free"));
     }
     Err(CliError::Unfinished(format!(
