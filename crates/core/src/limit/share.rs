@@ -74,6 +74,11 @@ impl Limit {
         let Some(max) = self.share() else {
             return false;
         };
+        // A take holds nothing, so the queue grants it even in a namespace above its share.
+        if amount.held() == 0 {
+            return false;
+        }
+
         let leases = status.entries();
         let theirs = leases.filter(|lease| lease.namespace == *namespace);
         let taken = sum(theirs.map(|lease| lease.amount.held()));

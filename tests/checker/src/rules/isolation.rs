@@ -41,7 +41,9 @@ impl Rule for Isolation {
 /// A recount counts all running pods, whatever the share.
 fn over_share(change: &LimitChange, new: &Limit) -> Option<String> {
     let most = new.namespace_max?;
-    let mut granted = change.fresh.iter().map(|it| &it.namespace);
+    // The share bounds held slots, and a take holds none.
+    let holders = change.fresh.iter().filter(|it| !it.rate);
+    let mut granted = holders.map(|it| &it.namespace);
     let over = granted.find(|namespace| {
         let held = new.status.entries().filter(|it| !it.rate);
         let theirs = held.filter(|it| it.namespace == **namespace);

@@ -3,8 +3,9 @@
 
 use crate::testing::claim_helpers::phase;
 use crate::testing::harness::Harness;
-use crate::testing::helpers::create;
+use crate::testing::helpers::{add_mention, create};
 use crate::testing::helpers::{edit, harness_with_specs, is_gate_open, submit, terminate};
+use crate::testing::server::limit;
 use crate::testing::{claim, limit_spec, pod};
 use crate::*;
 
@@ -124,4 +125,27 @@ fn claim_exceeding_its_share_is_denied_at_zero_capacity() {
     let uid = create(&mut harness, view);
     harness.settle(1);
     assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Denied));
+}
+
+#[test]
+fn take_is_granted_while_its_namespace_is_above_its_share() {
+    let mut spec = limit_spec(3);
+    spec.decay = Some(Decay {
+        slots: 1,
+        period: Span::seconds(1),
+    });
+    let mut harness = harness_with_specs([("api", spec), ("db", limit_spec(1))]);
+    let holder = create(&mut harness, pod("holder", "api=2"));
+    harness.settle(1);
+    assert!(is_gate_open(&harness, &holder));
+    edit(&mut harness, "api", |spec| spec.namespace_max = Some(1));
+    harness.settle(1);
+
+    let mut view = pod("take", "db=1");
+    if let Ask::Wants(wants) = &mut view.ask {
+        add_mention(wants, limit("api"), Amount::Rate(1));
+    }
+    let take = create(&mut harness, view);
+    harness.settle(1);
+    assert!(is_gate_open(&harness, &take));
 }
