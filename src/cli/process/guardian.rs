@@ -65,10 +65,14 @@ impl Guardian {
         let _ = self.input.write_all(&encode(&message));
     }
 
+    /// Returns the guardian's process ID.
+    pub(in crate::cli) fn pid(&self) -> Option<Pid> {
+        i32::try_from(self.child.id()).ok().map(Pid::from_raw)
+    }
+
     /// Returns `true` if the guardian has been stopped by a signal.
     pub(in crate::cli) fn is_stopped(&self) -> bool {
-        let pid = i32::try_from(self.child.id()).map(Pid::from_raw);
-        let process = pid.ok().and_then(Process::of);
+        let process = self.pid().and_then(Process::of);
         process.is_some_and(|it| it.is_stopped())
     }
 

@@ -85,6 +85,23 @@ async fn lost_slots_stop_the_children_of_a_command() {
     fixture.finish().await;
 }
 
+/// SIGTERM orphans a program that ignores it, and the guardian fails before it can send SIGKILL.
+#[tokio::test]
+#[ignore = "full"]
+async fn orphan_is_killed_if_the_guardian_fails_during_the_grace_period() {
+    let fixture = Fixture::new("cli-portable-grace").await;
+    for (limit, signal) in [("stopped", "STOP"), ("killed", "KILL")] {
+        let command = format!(
+            r#"trap "kill -{signal} $PPID; exit" TERM; (trap "" TERM; env -u SLUICE_CLAIM sh work) & wait"#
+        );
+        let script = Script::start(&fixture, limit, &format!("exec $RUN sh -c '{command}'")).await;
+        let program = script.wait_for_line("pid").await;
+        script.revoke();
+        assert_eq!(script.exits_with(&program).await, Some(LOST), "{limit}");
+    }
+    fixture.finish().await;
+}
+
 #[tokio::test]
 #[ignore = "full"]
 async fn killed_guardian_stops_the_command_and_sluice_exits() {

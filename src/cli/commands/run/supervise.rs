@@ -194,6 +194,8 @@ impl Supervisor {
 
         self.deadlines = self.deadlines.shortened(clock::now());
         self.lost = Some(reason);
+        // SIGTERM can create orphans, which this process must kill if the guardian fails.
+        self.descendants.record();
         self.guardian.send(ControlMessage::Lost);
     }
 
@@ -221,12 +223,8 @@ impl Supervisor {
     fn check_lease(&mut self, held: &Held) {
         self.descendants.refresh();
         if self.lost.is_some() {
-            let is_late = clock::now() >= self.deadlines.kill_at.after(KILL_SLACK);
-            // A healthy guardian that reported an unsignallable process is waiting for that
-            // process.
-            if is_late && (self.unsignallable.is_none() || self.guardian.is_stopped()) {
-                // The guardian must have been stopped, so kill it too.
-                processes::force_kill(&self.remaining());
+            if clock::now() >= self.deadlines.kill_at.after(KILL_SLACK) {
+                self.kill_overdue_command();
             }
             return;
         }
@@ -236,6 +234,20 @@ impl Supervisor {
             self.deadlines = deadlines;
             self.guardian.send(ControlMessage::Until(deadlines));
         }
+    }
+
+    /// Kills the command's processes, and the guardian if it was stopped.
+    fn kill_overdue_command(&mut self) {
+        let mut remaining = self.remaining();
+        if !self.guardian.is_stopped() {
+            if self.unsignallable.is_some() {
+                // The guardian is waiting for that process.
+                return;
+            }
+            // A guardian that is only slow may be tracking orphans that this process cannot find.
+            remaining.retain(|pid| Some(*pid) != self.guardian.pid());
+        }
+        processes::force_kill(&remaining);
     }
 
     fn remaining(&mut self) -> Vec<Pid> {

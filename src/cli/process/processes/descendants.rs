@@ -45,16 +45,24 @@ impl Descendants {
         self.scan(&marked)
     }
 
-    /// Periodically records new descendants before they can become orphans. Does nothing where orphans are adopted.
-    pub(in crate::cli) fn refresh(&mut self) {
-        if !platform::is_linux() && self.scanned_at.elapsed() >= SCAN_INTERVAL {
+    /// Records new descendants before they can become orphans. Does nothing where orphans are adopted.
+    pub(in crate::cli) fn record(&mut self) {
+        if !platform::is_linux() {
             self.scan(&[]);
         }
     }
 
+    /// Calls [`Self::record`] if the periodic scan is due.
+    pub(in crate::cli) fn refresh(&mut self) {
+        if self.scanned_at.elapsed() >= SCAN_INTERVAL {
+            self.record();
+        }
+    }
+
     fn scan(&mut self, marked: &[Pid]) -> Vec<Pid> {
-        self.scanned_at = Instant::now();
         let mut all = self.table.processes();
+        // The interval starts after the scan, so that a slow `ps` leaves time to enforce deadlines.
+        self.scanned_at = Instant::now();
         if all.is_empty() {
             // The table was unreadable, which does not prove that anything exited.
             return Vec::new();
