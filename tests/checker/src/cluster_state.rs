@@ -49,8 +49,8 @@ pub(super) struct LimitHistory {
     pub(super) incarnations: BTreeMap<String, Incarnation>,
     /// Whether it once had a different family label, or was not a family. Grant patches from that time may still arrive.
     pub(super) was_other_family: bool,
-    /// UID of the previous incarnation.
-    pub(super) previous: Option<String>,
+    /// UIDs of the deleted incarnations, oldest first, starting with the last one that had finished its recount.
+    predecessors: Vec<String>,
     /// Every (holder, token) pair that appeared in any of its statuses.
     issued: BTreeSet<(String, i64)>,
     pub(super) highest_token: i64,
@@ -195,7 +195,17 @@ impl ClusterState {
     /// Returns the last version of a limit's previous incarnation.
     pub(super) fn previous(&self, object_ref: &ObjectRef) -> Option<&Arc<Limit>> {
         let at = self.limits.get(object_ref)?;
-        Some(&at.incarnations.get(at.previous.as_ref()?)?.last)
+        Some(&at.incarnations.get(at.predecessors.last()?)?.last)
+    }
+
+    /// Returns the last versions of the deleted incarnations whose grants can arrive until the next recount finishes.
+    pub(super) fn predecessors(&self, object_ref: &ObjectRef) -> Vec<&Arc<Limit>> {
+        let Some(history) = self.limits.get(object_ref) else {
+            return Vec::new();
+        };
+        let last_version = |uid| Some(&history.incarnations.get(uid)?.last);
+        let uids = history.predecessors.iter();
+        uids.filter_map(last_version).collect()
     }
 
     /// Returns the incarnation with this UID, even if it was deleted.
@@ -387,7 +397,10 @@ impl ClusterState {
 
 impl LimitHistory {
     fn mark_deleted(&mut self, deleted: &Limit) {
-        self.previous = Some(deleted.uid.clone());
+        if deleted.status.fenced {
+            self.predecessors.clear();
+        }
+        self.predecessors.push(deleted.uid.clone());
         if let Some(incarnation) = self.incarnations.get_mut(&deleted.uid) {
             incarnation.deleted = true;
         }

@@ -13,7 +13,7 @@ use crate::change::Change;
 use crate::checker::Report;
 use crate::claim::Claim;
 use crate::cluster_state::ClusterState;
-use crate::limit::{Limit, Mode, Status};
+use crate::limit::{Limit, Status};
 use crate::pod::Pod;
 use crate::request::{Attempt, Record, RecordedLease};
 use crate::resolve::{Want, claim_wants, rates, wants};
@@ -261,7 +261,7 @@ fn untaken(
         // The gate may open after its limit was deleted, until a new limit has counted its holders.
         let counts = present.is_some_and(|it| it.status.fenced);
         present.is_some_and(has_take)
-            || !counts && cluster.previous(object_ref).is_some_and(has_take)
+            || !counts && cluster.predecessors(object_ref).into_iter().any(has_take)
     };
     let faults = rates
         .iter()
@@ -306,24 +306,16 @@ fn is_gone(cluster: &ClusterState, family: Option<&ObjectRef>) -> bool {
 /// older than the limit.
 fn may_be_absent(cluster: &ClusterState, grant: &Grant<'_>, object_ref: &ObjectRef) -> bool {
     let ignores_missing = grant.ignores_missing;
-    let previous_was_open = || Some(cluster.previous(object_ref)?.status.open);
+    let predecessors = cluster.predecessors(object_ref);
+    let predecessor_was_open = predecessors.iter().any(|it| it.status.open);
     match cluster.limit(object_ref) {
         Some(limit) if limit.is_open() => true,
         Some(limit) if ignores_missing && !limit.serves(object_ref, grant.namespace) => {
             cluster.is_older(grant.uid, limit)
         }
         Some(limit) => {
-            !limit.status.fenced && was_open_or_ignored(limit, ignores_missing, previous_was_open())
+            !limit.status.fenced && (limit.status.open || ignores_missing || predecessor_was_open)
         }
-        None => ignores_missing || previous_was_open() == Some(true),
+        None => ignores_missing || predecessor_was_open,
     }
-}
-
-fn was_open_or_ignored(
-    limit: &Limit,
-    ignores_missing: bool,
-    previous_was_open: Option<bool>,
-) -> bool {
-    let open = limit.mode != Mode::Disabled && limit.status.open;
-    open || ignores_missing || previous_was_open == Some(true)
 }

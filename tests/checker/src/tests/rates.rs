@@ -94,6 +94,25 @@ fn pod_starts_without_taking_from_its_rate() {
     assert_violation(&script, OpenGate, "no matching entry exists");
 }
 
+/// Only a finished recount voids a grant in flight, however often the limit is recreated (docs/internals/design.md 5.4).
+#[test]
+fn delayed_take_is_valid_until_any_later_incarnation_has_recounted() {
+    let disabled =
+        "edit api mode=Disabled; write api open=true fenced=false; pod a - rate-limits=api";
+    for granted in [TAKES, disabled] {
+        let recreated_twice = |first: &str| {
+            let mut script = hourly(granted);
+            script.play("send a; delete api");
+            script.play(first);
+            script.play("delete api; create api 2; arrive a");
+            script
+        };
+        assert_valid(&recreated_twice("create api 2"));
+        let recounted = recreated_twice("limit api 2");
+        assert_includes_violation(&recounted, OpenGate, "no matching entry exists");
+    }
+}
+
 #[test]
 fn take_from_limit_without_decay_is_reported() {
     let history = "limit api 2; pod a - rate-limits=api; write api +a";
