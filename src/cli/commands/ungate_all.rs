@@ -12,6 +12,7 @@ mod pods;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use futures::{StreamExt as _, stream};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
@@ -29,6 +30,9 @@ use crate::cli::output::format::counted;
 const ROUNDS_MAX: u32 = 60;
 /// Maximum number of failed objects to report individually. The final error gives the total.
 const REPORTED_MAX: usize = 20;
+/// Maximum number of concurrent patches. At three seconds per write, 1,000 pods fit into the
+/// uninstall hook's default deadline.
+const PATCHES_MAX: usize = 16;
 /// Delay between passes.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long API servers may keep applying a policy after its binding is deleted; each server
@@ -105,25 +109,19 @@ pub(super) async fn start_all(
     let mut reported = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
         failed.clear();
-        let mut record_failure = |kind: &str, name: String, error| {
-            failed.insert(format!("{kind} {name}"), api_error::describe(&error));
+        let waiting = jobs::waiting(&jobs).await?;
+        let resume = async |job: &jobs::WaitingJob| {
+            let object = format!("job {}/{}", job.namespace, job.name);
+            (object, jobs::resume(client, job).await)
         };
-        for job in jobs::waiting(&jobs).await? {
-            match jobs::resume(client, &job).await {
-                Ok(()) => resumed += 1,
-                Err(error) => {
-                    record_failure("job", format!("{}/{}", job.namespace, job.name), error)
-                }
-            }
-        }
-        for pod in pods::gated(&pods, finalizers).await? {
-            match pods::ungate(client, &pod).await {
-                Ok(()) => ungated += 1,
-                Err(error) => {
-                    record_failure("pod", format!("{}/{}", pod.namespace, pod.name), error)
-                }
-            }
-        }
+        resumed += patch_all(waiting.iter().map(&resume), &mut failed).await;
+
+        let gated = pods::gated(&pods, finalizers).await?;
+        let ungate = async |pod: &pods::GatedPod| {
+            let object = format!("pod {}/{}", pod.namespace, pod.name);
+            (object, pods::ungate(client, pod).await)
+        };
+        ungated += patch_all(gated.iter().map(&ungate), &mut failed).await;
 
         let policies_may_act = Instant::now() < policies_may_act_until;
         let is_done = failed.is_empty() && !policies_may_act;
@@ -146,6 +144,25 @@ pub(super) async fn start_all(
          concurrencylimits.sluice.dev",
         counted(failed.len(), "object")
     )))
+}
+
+/// Sends patches concurrently, and returns how many succeeded. Each patch yields the name of its
+/// object, under which a failure is recorded in `failed`.
+async fn patch_all(
+    patches: impl Iterator<Item = impl Future<Output = (String, kube::Result<()>)>>,
+    failed: &mut BTreeMap<String, String>,
+) -> usize {
+    let mut results = stream::iter(patches).buffer_unordered(PATCHES_MAX);
+    let mut succeeded = 0;
+    while let Some((object, result)) = results.next().await {
+        match result {
+            Ok(()) => succeeded += 1,
+            Err(error) => {
+                failed.insert(object, api_error::describe(&error));
+            }
+        }
+    }
+    succeeded
 }
 
 fn print_totals(
@@ -214,7 +231,55 @@ async fn ensure_at_most(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use http::{Method, Request, Response};
+    use kube::client::Body;
+    use serde_json::{Value, json};
+
     use super::*;
+    use crate::api::names;
+
+    /// Returns a mock server that lists the pods in `remaining` with Sluice's finalizer. A patch
+    /// takes three seconds, and removes its pod from that set.
+    fn slow_server(remaining: Arc<Mutex<BTreeSet<String>>>) -> Client {
+        let pod = |name: &String| {
+            json!({"metadata": {"namespace": "team", "name": name, "uid": name,
+                "resourceVersion": "1", "finalizers": [names::FINALIZER]}})
+        };
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let remaining = Arc::clone(&remaining);
+            let is_patch = request.method() == Method::PATCH;
+            let name = request.uri().path().rsplit('/').next().unwrap().to_owned();
+            async move {
+                let body = if is_patch {
+                    tokio::time::sleep(Duration::from_secs(3)).await;
+                    remaining.lock().unwrap().remove(&name);
+                    pod(&name)
+                } else if name == "pods" {
+                    let items: Vec<Value> = remaining.lock().unwrap().iter().map(pod).collect();
+                    json!({"metadata": {}, "items": items})
+                } else {
+                    json!({"metadata": {}, "items": []})
+                };
+                Response::builder().body(Body::from(body.to_string().into_bytes()))
+            }
+        });
+        Client::new(service, "team")
+    }
+
+    /// `cleanup.maxWaitingPods` does not bound the running pods that have the finalizer.
+    #[tokio::test(start_paused = true)]
+    async fn thousand_slow_patches_fit_into_the_deadline_of_the_uninstall_hook() {
+        let names = (0..1_000).map(|number| format!("pod-{number}"));
+        let remaining = Arc::new(Mutex::new(names.collect()));
+        let client = slow_server(Arc::clone(&remaining));
+
+        let hook = start_all(&client, &[], &[], Finalizers::Remove);
+        let finished = tokio::time::timeout(Duration::from_secs(270), hook).await;
+        finished.unwrap().unwrap();
+        assert!(remaining.lock().unwrap().is_empty());
+    }
 
     #[test]
     fn failure_reports_are_deduplicated_and_capped() {
