@@ -65,6 +65,8 @@ fn report_tool(report: &mut About<'_>, tool: Tool, rounds: &[Round]) {
     report.note(&tool.to_string(), throughput, "pods/s");
     let writes = median(rounds.iter().map(|it| it.writes_per_pod));
     report.note(&format!("{tool}, writes per pod"), writes, "");
+    let out_of_turn = median(rounds.iter().map(|it| it.out_of_turn as f64));
+    report.note(&format!("{tool}, out of turn"), out_of_turn, "pods");
     let worst = rounds.iter().map(|it| it.out_of_turn).max().unwrap_or(0);
     let goal = match tool {
         Tool::Sluice => Goal::AtMost(0.0),

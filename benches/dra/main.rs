@@ -51,9 +51,9 @@ async fn run() -> Result<()> {
     backlog::compare(&stage, "raised rates", 5, Goal::AtLeast(2.0), &mut report).await?;
     starvation::compare(&stage, "raised rates", &mut report).await?;
     drop((nodes, stage));
-    // One round is enough here, because the rate limits determine DRA's throughput.
+    // Fewer rounds are enough here, because the rate limits determine DRA's throughput.
     let (stage, _nodes) = start(Options::default().default_client_rates(), &policies).await?;
-    backlog::compare(&stage, "default rates", 1, Goal::None, &mut report).await?;
+    backlog::compare(&stage, "default rates", 3, Goal::None, &mut report).await?;
     report.print();
     Ok(())
 }
