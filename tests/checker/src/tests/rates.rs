@@ -107,7 +107,7 @@ fn delayed_take_is_valid_until_any_later_incarnation_has_recounted() {
             script.play("delete api; create api 2; arrive a");
             script
         };
-        assert_valid(&recreated_twice("create api 2"));
+        assert_valid(recreated_twice("create api 2"));
         let recounted = recreated_twice("limit api 2");
         assert_includes_violation(&recounted, OpenGate, "no matching entry exists");
     }
