@@ -16,8 +16,8 @@ use super::{Attempt, AttemptError, Hooks, Reply};
 use crate::data::{AcquireError, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, HolderState, Intent};
-use crate::store::StoreError;
 use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER};
+use crate::store::{Retryable as _, StoreError};
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -59,7 +59,8 @@ pub(crate) struct Caller {
     /// How long the request has waited in an earlier attempt.
     spent: Duration,
     hooks: Hooks,
-    /// The error of the latest request, if it failed.
+    /// The error of the latest request, if it was transient. A rejection, such as `AlreadyExists`,
+    /// proves that the API server is responding.
     last_error: Option<StoreError>,
     has_checked_controller: bool,
     has_expired_in_process: bool,
@@ -164,7 +165,8 @@ impl Caller {
 
     /// Records the result of a request to the API server.
     pub(super) fn on_response(&mut self, response: &Result<StoreResponse, StoreError>) {
-        self.last_error = response.as_ref().err().cloned();
+        let error = response.as_ref().err();
+        self.last_error = error.filter(|it| it.is_transient()).cloned();
         let has_claim = match response {
             Ok(StoreResponse::Written(_) | StoreResponse::Found { .. }) => true,
             Ok(_) => false,

@@ -1,68 +1,98 @@
 //! Concurrent calls of one client while no controller is running.
 //!
-//! A call can wait behind another call's claim, pool or payment. That is no evidence that the limit
-//! is busy, so every error must name the missing controller, whenever the other call gives up.
+//! A call can wait behind another call's claim, pool, payment or claim name. That is no evidence
+//! that the limit is busy, or that the API server is failing. Every error must therefore name the
+//! missing controller, whenever the other call gives up.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
-use sluice::client::{AcquireError, Client};
+use sluice::client::{AcquireError, LockError, LockManager as _, Locks};
 use tokio::time::sleep;
 
-use super::scenario::create_limit;
+use super::scenario::{LOCK, create_limit};
 use super::{sdk, simulate};
 
 /// Long enough to expire as a timeout error (docs/failures.md).
-const TIMEOUT: Duration = Duration::from_secs(7);
+const LONG_TIMEOUT: Duration = Duration::from_secs(7);
 /// Delays between the calls, from less than a round trip to many.
 const INTERVALS_MILLIS: [u64; 7] = [0, 1, 3, 10, 30, 100, 300];
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Call {
     Slots,
+    SlotsWithId,
     Take,
     TakeInDebt,
+    ManagedLock,
 }
 
 impl Call {
-    async fn run(self, client: &Client) -> Result<(), AcquireError> {
-        let take = client.rate_limit("db").timeout(TIMEOUT);
+    async fn run(self, locks: &Locks, timeout: Duration) -> Result<(), AcquireError> {
+        let client = locks.client();
+        let request = client.concurrency("db").timeout(timeout);
+        let take = client.rate_limit("db").timeout(timeout);
         match self {
-            Self::Slots => {
-                let request = client.concurrency("db").timeout(TIMEOUT);
-                request.acquire().await.map(drop)
-            }
+            Self::Slots => request.acquire().await.map(drop),
+            Self::SlotsWithId => request.id("job").acquire().await.map(drop),
             Self::Take => take.acquire().await,
             Self::TakeInDebt => {
                 client.spent("db", 1);
                 take.acquire().await
             }
+            Self::ManagedLock => match locks.acquire(LOCK, "run-1", Some(timeout), None).await {
+                Ok(_) => Ok(()),
+                Err(LockError::Acquire { error, .. }) => Err(error),
+                Err(error) => panic!("{error}"),
+            },
         }
     }
 }
 
-fn check(calls: [Call; 3], interval: Duration) -> Result<(), String> {
-    let checked = simulate(None, async |store, proxy| {
-        create_limit(&mut store.lock().unwrap(), "db", 100);
-        store.lock().unwrap().edit("concurrencylimits", "db", |it| {
-            it["spec"]["decay"] = json!({"slots": 100, "perSeconds": 1});
-        });
-        let client = sdk::builder(store, proxy).build().unwrap();
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    calls: [Call; 3],
+    /// The time between the starts of the calls.
+    interval: Duration,
+    timeout: Duration,
+    /// Added to the latency of every request.
+    delay: Duration,
+}
 
-        let start = async |(position, call): (u32, Call)| {
-            sleep(interval * position).await;
-            call.run(&client).await
-        };
-        for result in join_all((0..).zip(calls).map(start)).await {
-            match result {
-                Err(AcquireError::Timeout { detail, .. }) if detail.contains("no controller") => {}
-                result => return Err(format!("{calls:?}, {interval:?} apart: {result:?}")),
-            }
+impl Case {
+    fn check(self) -> Result<(), String> {
+        let checked = simulate(None, async |store, proxy| {
+            proxy.lock().unwrap().delay = self.delay;
+            create_limit(&mut store.lock().unwrap(), LOCK, 1);
+            create_limit(&mut store.lock().unwrap(), "db", 100);
+            store.lock().unwrap().edit("concurrencylimits", "db", |it| {
+                it["spec"]["decay"] = json!({"slots": 100, "perSeconds": 1});
+            });
+            let locks = sdk::builder(store, proxy).build().unwrap().lock_manager();
+
+            let start = async |(position, call): (u32, Call)| {
+                sleep(self.interval * position).await;
+                match call.run(&locks, self.timeout).await {
+                    Err(error) if self.expects(call, &error) => Ok(()),
+                    result => Err(format!("{self:?}, call {position}: {result:?}")),
+                }
+            };
+            let results = join_all((0..).zip(self.calls).map(start)).await;
+            results.into_iter().collect()
+        });
+        checked.map(drop)
+    }
+
+    /// The table "If no controller responds" in docs/failures.md.
+    fn expects(self, call: Call, error: &AcquireError) -> bool {
+        let times_out = self.timeout == LONG_TIMEOUT && call != Call::ManagedLock;
+        match error {
+            AcquireError::Timeout { detail, .. } => times_out && detail.contains("no controller"),
+            AcquireError::Unavailable(detail) => !times_out && detail.contains("no controller"),
+            _ => false,
         }
-        Ok(())
-    });
-    checked.map(drop)
+    }
 }
 
 #[test]
@@ -73,8 +103,42 @@ fn every_concurrent_call_names_the_missing_controller() {
         for first in kinds {
             for second in kinds {
                 for third in kinds {
-                    failures.extend(check([first, second, third], interval).err());
+                    let case = Case {
+                        calls: [first, second, third],
+                        interval,
+                        timeout: LONG_TIMEOUT,
+                        delay: Duration::ZERO,
+                    };
+                    failures.extend(case.check().err());
                 }
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Without a controller, a released claim retains its name. The next call with that name alternates
+/// between a rejected create and a read, and the latency decides which of them its deadline interrupts.
+#[test]
+fn error_does_not_depend_on_the_request_in_flight() {
+    let sequential = Duration::from_secs(40);
+    let mut failures = Vec::new();
+    for (calls, interval) in [
+        ([Call::ManagedLock; 3], Duration::ZERO),
+        ([Call::ManagedLock; 3], sequential),
+        ([Call::SlotsWithId; 3], sequential),
+        ([Call::Slots, Call::Slots, Call::Take], Duration::ZERO),
+        ([Call::Take, Call::TakeInDebt, Call::Take], Duration::ZERO),
+    ] {
+        for timeout in [Duration::ZERO, Duration::from_secs(2), LONG_TIMEOUT] {
+            for delay in (0..400).step_by(20).map(Duration::from_millis) {
+                let case = Case {
+                    calls,
+                    interval,
+                    timeout,
+                    delay,
+                };
+                failures.extend(case.check().err());
             }
         }
     }

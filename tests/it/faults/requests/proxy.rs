@@ -69,6 +69,8 @@ pub(super) struct Proxy {
     pub(super) requests: Vec<RequestId>,
     /// When the fault ends, once it has started.
     pub(super) ends_at: Option<Instant>,
+    /// Added to the latency of every request.
+    pub(super) delay: Duration,
 }
 
 impl Proxy {
@@ -121,7 +123,8 @@ pub(super) fn client(store: &Arc<Mutex<Store>>, proxy: &Arc<Mutex<Proxy>>) -> ku
         async move {
             let (head, body) = request.into_parts();
             let request = ApiRequest::parse(&head, &body.collect_bytes().await?);
-            sleep(LATENCY).await;
+            let delay = proxy.lock().unwrap().delay;
+            sleep(LATENCY + delay).await;
 
             let failure = proxy.lock().unwrap().on_request(&request);
             let response = forward(&store, request, failure);
