@@ -212,7 +212,7 @@ fn uncovered(
             // The family was deleted, and its worker's limit will be deleted soon.
             None if grant.ignores_missing && is_gone(cluster, want.family.as_ref()) => {}
             None if record.leases.iter().any(|it| {
-                it.amount == want.amount && are_of_changed_family(cluster, object_ref, &it.limit)
+                it.amount == want.amount && is_substitute(cluster, it, object_ref, want)
             }) => {}
             None => faults.push(format!(
                 "it requests {} of {object_ref}, and its record has no lease there",
@@ -233,8 +233,8 @@ fn uncovered(
         .iter()
         .filter(|lease| !wants.contains_key(&lease.limit))
         .filter(|lease| {
-            let mut wanted = wants.keys();
-            !wanted.any(|object_ref| are_of_changed_family(cluster, object_ref, &lease.limit))
+            let mut wanted = wants.iter();
+            !wanted.any(|(object_ref, want)| is_substitute(cluster, lease, object_ref, want))
         });
     faults.extend(
         unrequested
@@ -273,6 +273,27 @@ fn untaken(
             format!("it takes {amount} of {object_ref} for a rate, and no matching entry exists")
         })
         .collect()
+}
+
+/// Returns `true` if a lease on another limit satisfies the request for `wanted`.
+fn is_substitute(
+    cluster: &ClusterState,
+    lease: &RecordedLease,
+    wanted: &ObjectRef,
+    want: &Want,
+) -> bool {
+    // A Disabled family starts a pod whose worker's name is taken. `undurable` checks that it was Disabled.
+    let is_from_family = lease.token == 0 && want.family.as_ref() == Some(&lease.limit);
+    is_from_family && was_name_taken(cluster, wanted, &lease.limit_uid)
+        || are_of_changed_family(cluster, wanted, &lease.limit)
+}
+
+/// Returns `true` if a limit that this family does not own has or had the worker's name, such as a
+/// worker of a deleted family. The patch may arrive after that limit is deleted.
+fn was_name_taken(cluster: &ClusterState, worker: &ObjectRef, family_uid: &str) -> bool {
+    let history = cluster.limits.get(worker).into_iter();
+    let mut incarnations = history.flat_map(|it| it.incarnations.values());
+    incarnations.any(|it| !it.last.owners.contains(family_uid))
 }
 
 /// Returns `true` if both belong to one family that once had a different label, or was not a family.

@@ -174,3 +174,27 @@ fn opened_by_unrelated_limit_with_worker_name() {
     let reason = "limit ns/gpu--w1 does not belong to family limit ns/gpu";
     assert_violation(history, OpenGate, reason);
 }
+
+/// A Disabled family starts every pod (docs/workers.md), even before its predecessor's workers are deleted.
+#[test]
+fn only_a_disabled_family_starts_a_pod_whose_worker_name_is_taken() {
+    let opened_by_family = |before: &str, in_flight: &str| {
+        let mut script = Script::from("create gpu 1 perWorker={}; limit gpu--w1 1");
+        let owners = json!([{"uid": script.uid("gpu")}]);
+        script.edit("gpu--w1", |it| it["metadata"]["ownerReferences"] = owners);
+        script.play(before);
+        script.play("pod a gpu worker=w1; send a gpu(slots=1,token=0)");
+        script.play(in_flight);
+        script
+    };
+    let recreate = "delete gpu; create gpu 1 perWorker={}";
+    let disable = "edit gpu mode=Disabled; write gpu open=true fenced=false";
+    let both = format!("{recreate}; {disable}");
+    assert_valid(&opened_by_family(&both, "arrive a"));
+    assert_valid(&opened_by_family(&both, "delete gpu--w1; arrive a"));
+
+    let active = opened_by_family(recreate, "arrive a");
+    assert_violation(&active, OpenGate, "no matching lease exists");
+    let usable_worker = opened_by_family(disable, "arrive a");
+    assert_includes_violation(&usable_worker, OpenGate, "its record has no lease there");
+}
