@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
@@ -17,6 +18,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The final capacity of every limit, so that every request fits. No pod requests more.
 pub(crate) const SLOTS_MAX: i32 = 8;
+/// A long round leaves too many waiting claims to release them one at a time.
+const CONCURRENT_RELEASES: usize = 16;
 /// The limit that users delete and create again. It has named slots.
 pub(crate) const RECREATED: &str = "come";
 /// The name of the family. It has named slots.
@@ -217,22 +220,25 @@ impl Fixture {
 
     async fn release_waiting_claims(&self) -> Result<()> {
         retry("release waiting claims", async || {
-            let release = json!({"spec": {"release": true}});
-            for claim in self.claims().list(&ListParams::default()).await? {
-                if claim.data["status"]["phase"] != json!("Pending") {
-                    continue;
-                }
-                let (name, patch) = (claim.name_any(), Patch::Merge(&release));
-                let parameters = PatchParams::default();
-                match self.claims().patch(&name, &parameters, &patch).await {
-                    // The claim was deleted or reached a final phase in the meantime.
-                    Err(kube::Error::Api(status)) if matches!(status.code, 404 | 422) => {}
-                    result => drop(result?),
-                }
-            }
-            Ok(())
+            let mut claims = self.claims().list(&ListParams::default()).await?.items;
+            claims.retain(|claim| claim.data["status"]["phase"] == "Pending");
+            let claims = stream::iter(claims).map(Ok);
+            claims
+                .try_for_each_concurrent(CONCURRENT_RELEASES, |claim| self.release_claim(claim))
+                .await
         })
         .await
+    }
+
+    async fn release_claim(&self, claim: DynamicObject) -> kube::Result<()> {
+        let name = claim.name_any();
+        let patch = Patch::Merge(json!({"spec": {"release": true}}));
+        let parameters = PatchParams::default();
+        match self.claims().patch(&name, &parameters, &patch).await {
+            // The claim was deleted or reached a final phase in the meantime.
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 422) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Acts as an operator: releases holders of the `Confirmed` limit whose pods were deleted, so that no kubelet can
