@@ -238,12 +238,14 @@ impl Supervisor {
 
     /// Kills the command's processes, and the guardian if it was stopped.
     fn kill_overdue_command(&mut self) {
+        let is_guardian_running = !self.guardian.is_stopped();
+        if is_guardian_running && self.unsignallable.is_some() {
+            // The guardian is waiting for that process.
+            return;
+        }
+
         let mut remaining = self.remaining();
-        if !self.guardian.is_stopped() {
-            if self.unsignallable.is_some() {
-                // The guardian is waiting for that process.
-                return;
-            }
+        if is_guardian_running {
             // A guardian that is only slow may be tracking orphans that this process cannot find.
             remaining.retain(|pid| Some(*pid) != self.guardian.pid());
         }
