@@ -190,8 +190,8 @@ fn only_a_disabled_family_starts_a_pod_whose_worker_name_is_taken() {
     let recreate = "delete gpu; create gpu 1 perWorker={}";
     let disable = "edit gpu mode=Disabled; write gpu open=true fenced=false";
     let both = format!("{recreate}; {disable}");
-    assert_valid(&opened_by_family(&both, "arrive a"));
-    assert_valid(&opened_by_family(&both, "delete gpu--w1; arrive a"));
+    assert_valid(opened_by_family(&both, "arrive a"));
+    assert_valid(opened_by_family(&both, "delete gpu--w1; arrive a"));
 
     let active = opened_by_family(recreate, "arrive a");
     assert_violation(&active, OpenGate, "no matching lease exists");
