@@ -67,7 +67,7 @@ pub(crate) struct DeadSession {
     /// UID and name of each claim.
     pub(crate) claims: Vec<(String, String)>,
     /// Held locked, so that only one process reaps the session.
-    _file: File,
+    file: File,
     path: PathBuf,
 }
 
@@ -255,7 +255,7 @@ fn read(path: PathBuf, session: &str) -> Option<DeadSession> {
     Some(DeadSession {
         session: session.to_owned(),
         claims: claims.collect(),
-        _file: file,
+        file,
         path,
     })
 }
@@ -264,6 +264,13 @@ impl DeadSession {
     /// Deletes the file, once all its claims have been released.
     pub(crate) fn delete(self) {
         let _ = fs::remove_file(&self.path);
+    }
+}
+
+impl Drop for DeadSession {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that was forked during the scan shares the lock.
+        let _ = self.file.unlock();
     }
 }
 
@@ -370,6 +377,19 @@ mod tests {
             left.delete();
         }
         assert_eq!(all(&address), []);
+    }
+
+    #[test]
+    fn inherited_descriptor_does_not_hide_a_session_from_the_next_scan() {
+        let address = random::name("https://test/");
+        let path = directory().join(format!("{}s", prefix(&address)));
+        fs::write(&path, "u1 claim-1\n").unwrap();
+        let scanned = dead_sessions(&address);
+        let _inherited = scanned[0].file.try_clone().unwrap();
+        assert_eq!(all(&address), [], "only one process reaps a session");
+        drop(scanned);
+        assert_eq!(all(&address).len(), 1);
+        fs::remove_file(path).unwrap();
     }
 
     #[test]
