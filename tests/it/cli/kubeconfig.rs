@@ -120,9 +120,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
     write("u.crt", &certificate);
     write("u.key", &key);
     write("token", account["user"]["token"].as_str().unwrap());
-    write("plugin", SCRIPT);
-    let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(path("plugin"), executable).unwrap();
+    sluice_testenv::write_script(path("plugin").as_ref(), SCRIPT).unwrap();
     let server = plane.config().cluster_url.to_string();
     let base = BASE
         .replace("SERVER", &server)

@@ -1,10 +1,9 @@
 //! Tests `sluice report`: slots in use outside Sluice are not granted, and every command reports
 //! them.
 
-use std::os::unix::fs::PermissionsExt as _;
-
 use serde_json::json;
 use sluice::api::names;
+use sluice_testenv::write_script;
 
 use super::output_json;
 use super::run::{Running, UNTIL_GO};
@@ -14,8 +13,7 @@ use crate::support::{Fixture, Shell, commands};
 /// Writes a script that prints these uses, and returns its path.
 fn script(folder: &tempfile::TempDir, uses: &str) -> String {
     let path = folder.path().join("uses");
-    std::fs::write(&path, format!("#!/bin/sh\nprintf '{uses}'\n")).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&path, &format!("#!/bin/sh\nprintf '{uses}'\n")).unwrap();
     path.display().to_string()
 }
 

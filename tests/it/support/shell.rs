@@ -1,11 +1,9 @@
 //! Extracts commands from the documentation and runs them in a shell.
 
 use std::ffi::OsString;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use sluice_testenv::ControlPlane;
+use sluice_testenv::{ControlPlane, write_script};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -67,8 +65,7 @@ impl Shell {
     /// Installs an `sh` script as a substitute for a command that this machine lacks.
     pub(crate) fn install(&self, name: &str, script: &str) {
         let path = self.home.path().join("bin").join(name);
-        std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
-        std::fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+        write_script(&path, &format!("#!/bin/sh\n{script}\n")).unwrap();
     }
 
     /// Runs a command line in the repository's root directory, and returns its stdout.

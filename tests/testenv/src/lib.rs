@@ -78,6 +78,7 @@ mod ports;
 mod process;
 mod proxy;
 mod run_dir;
+mod script;
 mod wait;
 
 pub use crate::component::Component;
@@ -93,4 +94,5 @@ pub use crate::page::Page;
 pub use crate::ports::Ports;
 pub use crate::process::tail;
 pub use crate::proxy::{Link, Proxy};
+pub use crate::script::write_script;
 pub use crate::wait::{TimedOut, eventually};

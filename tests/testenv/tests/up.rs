@@ -2,14 +2,13 @@
 //! error messages.
 
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
-use sluice_testenv::{Component, ControlPlane, Error, Options, eventually};
+use sluice_testenv::{Component, ControlPlane, Error, Options, eventually, write_script};
 
 use crate::{POLL, TIMEOUT};
 
@@ -96,9 +95,7 @@ fn stock_binaries(directory: &Path, control_plane: &Path) {
     let apiserver =
         format!("#!/bin/sh\nunset SLUICE_TESTENV_PARENT\nexec {binary} kube-apiserver \"$@\"\n");
     for (name, script) in [("etcd", etcd), ("kube-apiserver", apiserver)] {
-        let path = directory.join(name);
-        std::fs::write(&path, script).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+        write_script(&directory.join(name), &script).unwrap();
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{cache, go, progress};
 use crate::error::{Error, Result};
+use crate::script::write_script;
 
 /// The file name of the multi-call binary in its cache directory. `kubectl` is beside it.
 pub(super) const BINARY: &str = "controlplane";
@@ -172,9 +172,7 @@ fn hash(sources: &[(String, Vec<u8>)], flags: &[String]) -> String {
 fn write_kubectl(directory: &Path) -> Result<()> {
     let path = directory.join("kubectl");
     let script = format!("#!/bin/sh\nexec \"$(dirname \"$0\")/{BINARY}\" kubectl \"$@\"\n");
-    fs::write(&path, script)
-        .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o755)))
-        .map_err(Error::io(format!("write {}", path.display())))
+    write_script(&path, &script)
 }
 
 #[cfg(test)]

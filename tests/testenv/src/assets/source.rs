@@ -135,9 +135,8 @@ impl Folder {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
+    use crate::write_script;
 
     #[test]
     fn packages_are_preferred_and_go_is_the_fallback() {
@@ -157,8 +156,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         for program in programs {
             let path = directory.path().join(program);
-            std::fs::write(&path, format!("#!/bin/sh\necho Kubernetes {version}\n")).unwrap();
-            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+            write_script(&path, &format!("#!/bin/sh\necho Kubernetes {version}\n")).unwrap();
         }
         directory
     }
