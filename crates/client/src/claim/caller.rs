@@ -16,8 +16,8 @@ use super::{Attempt, AttemptError, Hooks, Reply};
 use crate::data::{AcquireError, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, HolderState, Intent};
+use crate::store::StoreError;
 use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER};
-use crate::store::{Retryable as _, StoreError};
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -59,8 +59,7 @@ pub(crate) struct Caller {
     /// How long the request has waited in an earlier attempt.
     spent: Duration,
     hooks: Hooks,
-    /// The error of the latest request, if it was transient. A rejection, such as `AlreadyExists`,
-    /// proves that the API server is responding.
+    /// The error of the latest request, if it may have hidden the controller's decision.
     last_error: Option<StoreError>,
     has_checked_controller: bool,
     has_expired_in_process: bool,
@@ -165,8 +164,12 @@ impl Caller {
 
     /// Records the result of a request to the API server.
     pub(super) fn on_response(&mut self, response: &Result<StoreResponse, StoreError>) {
-        let error = response.as_ref().err();
-        self.last_error = error.filter(|it| it.is_transient()).cloned();
+        self.last_error = match response {
+            // These errors only report the state of the claim.
+            Ok(_)
+            | Err(StoreError::Exists(_) | StoreError::NotFound(_) | StoreError::Refused(_)) => None,
+            Err(error) => Some(error.clone()),
+        };
         let has_claim = match response {
             Ok(StoreResponse::Written(_) | StoreResponse::Found { .. }) => true,
             Ok(_) => false,

@@ -11,8 +11,10 @@ use serde_json::json;
 use sluice::client::{AcquireError, LockError, LockManager as _, Locks};
 use tokio::time::sleep;
 
+use super::proxy::{Extent, Failure, Fault, RequestId};
 use super::scenario::{LOCK, create_limit};
 use super::{sdk, simulate};
+use crate::support::ProxyResponse;
 
 /// Long enough to expire as a timeout error (docs/failures.md).
 const LONG_TIMEOUT: Duration = Duration::from_secs(7);
@@ -143,4 +145,27 @@ fn error_does_not_depend_on_the_request_in_flight() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn client_that_cannot_read_its_claim_reports_the_denial() {
+    let fault = Fault {
+        first: RequestId {
+            verb: "GET".to_owned(),
+            plural: "slotclaims".to_owned(),
+            name: String::new(),
+            repetition: 0,
+        },
+        failure: Failure::Replaced(ProxyResponse::Forbidden),
+        extent: Extent::Everything,
+    };
+    let checked = simulate(Some(fault), async |store, proxy| {
+        create_limit(&mut store.lock().unwrap(), "db", 1);
+        let locks = sdk::builder(store, proxy).build().unwrap().lock_manager();
+        match Call::Slots.run(&locks, Duration::ZERO).await {
+            Err(error) if error.to_string().contains("forbidden") => Ok(()),
+            result => Err(format!("{result:?}")),
+        }
+    });
+    checked.unwrap();
 }
