@@ -7,6 +7,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once, PoisonError};
 
@@ -90,10 +91,21 @@ fn print_logs_on_panic() {
         before(info);
         for path in active().iter() {
             mark(path);
+            // The panic is already printed, and a hook must not panic.
+            let _ = record_panic(path, info);
             // This has to be the macro, so that a test harness which captures output shows the line with the failed test.
             eprintln!("control plane logs: {}", path.display());
         }
     }));
+}
+
+/// Saves a panic next to the logs, because CI systems truncate long output.
+fn record_panic(run: &Path, info: &PanicHookInfo<'_>) -> std::io::Result<()> {
+    let thread = std::thread::current();
+    let name = thread.name().unwrap_or("<unnamed>");
+    let path = run.join("panics.log");
+    let mut log = File::options().create(true).append(true).open(path)?;
+    writeln!(log, "{} {name} {info}", jiff::Timestamp::now())
 }
 
 /// Removes the directories of runs whose process has exited, except the newest ones marked for retention.
@@ -152,6 +164,19 @@ mod tests {
 
         assert!(!dead.exists());
         assert!(failed.exists() && living.exists() && foreign.exists());
+    }
+
+    #[test]
+    fn panic_is_saved_in_the_run_directory() {
+        let run = RunDir::create().unwrap();
+        let thread = std::thread::Builder::new().name("a_test".to_owned());
+        let failed = thread.spawn(|| panic!("as planned")).unwrap().join();
+        assert!(failed.is_err());
+
+        let log = fs::read_to_string(run.path().join("panics.log")).unwrap();
+        assert!(log.contains("a_test panicked at"), "{log}");
+        assert!(log.contains("as planned"), "{log}");
+        fs::remove_file(run.path().join(KEEP)).unwrap();
     }
 
     #[test]
