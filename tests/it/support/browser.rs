@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -17,6 +18,9 @@ use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 /// The key under which WebDriver returns an element's ID.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
+/// Serializes browser startups. On two cores, three at once starve the API server for seconds.
+static STARTUP: Mutex<()> = Mutex::new(());
+
 /// A browser with one window, which is closed on drop.
 pub(crate) struct Browser {
     driver: SocketAddr,
@@ -27,6 +31,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) fn open() -> Self {
+        let _startup = STARTUP.lock().unwrap_or_else(PoisonError::into_inner);
         let chromium = find_program(&["google-chrome", "chromium"]);
         let chromium = chromium.unwrap_or_else(|| tool("chromium", "chromium"));
         let driver = tool("chromedriver", "chromium-driver");
