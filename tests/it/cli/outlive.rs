@@ -1,6 +1,7 @@
 //! Tests that slots stay held while child processes outlive the script or command that started
 //! them.
 
+use std::cell::Cell;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Stdio};
 
@@ -8,6 +9,7 @@ use futures::future::join_all;
 use tempfile::TempDir;
 
 use super::acquire::script;
+use super::hold::outcome;
 use super::lost::lose;
 use super::run::{Running, is_alive, send, wait_for_line_in};
 use crate::support::Fixture;
@@ -66,13 +68,20 @@ impl Script {
     }
 }
 
-/// Returns the exit code of a command that waits for the slot of a limit.
+/// Returns the exit code of a command that waits for the slot of a limit. Repeats the command if
+/// the API server is too slow for a decision.
 async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
     let line = format!("run --slots {limit} --timeout {timeout}");
-    let mut command = fixture.sluice_here(&line);
-    command.args(["--", "true"]);
-    let run = tokio::task::spawn_blocking(move || run_to_exit(&mut command).0);
-    run.await.unwrap()
+    let code = Cell::new(None);
+    let is_decided = async || {
+        let mut command = fixture.sluice_here(&line);
+        command.args(["--", "true"]);
+        let (found, stderr) = outcome(command).await;
+        code.set(found);
+        found != Some(125) || !stderr.contains("the API server did not respond")
+    };
+    fixture.eventually("a decision", is_decided).await;
+    code.get()
 }
 
 #[tokio::test]
