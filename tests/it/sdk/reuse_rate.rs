@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use sluice::api::names;
+use sluice::api::{ClaimPhase, names};
 use sluice::client::Client;
 
 use super::helpers::{LoopingTasks, client, finish_empty};
@@ -46,6 +46,22 @@ async fn fixture(name: &str) -> Fixture {
     fixture
 }
 
+/// Drops the clients once they have released their takes. A take whose create was hedged retains
+/// its claim for 10 s, and a client that is dropped earlier leaves that claim to the controller.
+async fn finish(fixture: Fixture, clients: Vec<Client>) {
+    let are_released = async || {
+        let claims = fixture.all_claims().await;
+        let mut statuses = claims.into_iter().filter_map(|it| it.status);
+        // Unlike an allotment, a take does not expire.
+        !statuses.any(|it| it.phase == ClaimPhase::Granted && it.expires_at.is_none())
+    };
+    fixture
+        .eventually("all takes to be released", are_released)
+        .await;
+    drop(clients);
+    finish_empty(fixture, "api").await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "timing"]
 async fn clients_use_the_full_rate_and_no_more() {
@@ -73,12 +89,11 @@ async fn clients_use_the_full_rate_and_no_more() {
     let mut acquisitions = one.stop().await;
     acquisitions.extend(two.stop().await);
     assert_within_rate(acquisitions);
-    drop((here, there));
-    finish_empty(fixture, "api").await;
+    finish(fixture, vec![here, there]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "timing"]
 async fn allotments_yield_to_pods_and_follow_rate_changes() {
     let fixture = fixture("rate-pod").await;
     let client = client(&fixture).await;
@@ -107,8 +122,7 @@ async fn allotments_yield_to_pods_and_follow_rate_changes() {
     let allowed = f64::from(RATE) + 20.0 * started.elapsed().as_secs_f64();
     assert!((consumers.count() - before) as f64 <= allowed);
     consumers.stop().await;
-    drop(client);
-    finish_empty(fixture, "api").await;
+    finish(fixture, vec![client]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,6 +153,5 @@ async fn two_rates_in_one_call_use_allotments() {
         acquisitions.extend(tasks.stop().await);
     }
     assert_within_rate(acquisitions);
-    drop((here, there));
-    finish_empty(fixture, "api").await;
+    finish(fixture, vec![here, there]).await;
 }
