@@ -53,7 +53,7 @@ async fn term(fixture: &Fixture) -> (i64, String) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn follower_takes_over_from_killed_leader() {
     let count: usize = std::env::var(WAITING_ENV).map_or(WAITING, |text| text.parse().unwrap());
     let fixture = two_controllers("elect-kill").await;
@@ -96,7 +96,7 @@ async fn follower_takes_over_from_killed_leader() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn stopped_leader_releases_its_lease() {
     let fixture = two_controllers("elect-stop").await;
     fixture.event(LEASE, "LeaderElected").await;
@@ -127,7 +127,7 @@ async fn stopped_leader_releases_its_lease() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn stalled_leader_exits_without_writing() {
     let fixture = two_controllers("elect-pause").await;
     let before = term(&fixture).await;
@@ -161,7 +161,7 @@ async fn stalled_leader_exits_without_writing() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn leader_recreates_deleted_lease() {
     let fixture = two_controllers("elect-deleted").await;
     let before = lease(&fixture).await;
@@ -191,7 +191,7 @@ async fn leader_recreates_deleted_lease() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn leader_raises_epoch_above_status_epoch() {
     let fixture = two_controllers("elect-ahead").await;
     // A manual edit or a restored backup can leave such a status. The leader still holds the Lease, so it raises its epoch above
@@ -206,7 +206,7 @@ async fn leader_raises_epoch_above_status_epoch() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn unreachable_epoch_quarantines_only_that_limit() {
     let fixture = two_controllers("elect-absurd").await;
     fixture.limit("db", 1).await;
@@ -226,7 +226,7 @@ async fn unreachable_epoch_quarantines_only_that_limit() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn lease_is_compatible_with_client_go() {
     let fixture = two_controllers("elect-fields").await;
     let found = lease(&fixture).await;
@@ -264,7 +264,7 @@ async fn lease_is_compatible_with_client_go() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn followers_are_ready_and_write_nothing() {
     let fixture = two_controllers("elect-follow").await;
     let leader = fixture.leader().await;

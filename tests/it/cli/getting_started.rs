@@ -45,7 +45,7 @@ async fn commands_report_a_missing_controller() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn wait_and_denial_messages_give_the_cause() {
     let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));

@@ -110,7 +110,7 @@ async fn hold_outlives_its_command_and_is_extended_and_released() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn ungranted_hold_leaves_no_claim() {
     let fixture = Fixture::new("cli-hold-refused").await;
     fixture.lock("schema").await;
@@ -221,7 +221,7 @@ async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
     let fixture = Fixture::new("cli-hold-until").await;
     fixture.lock("schema").await;

@@ -47,7 +47,7 @@ async fn is_freed_between(
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn hold_expires_on_time() {
     let fixture = Fixture::builder("cli-hold-end").namespaces(2).start().await;
     let proxy = HttpProxy::start(&fixture);
@@ -129,7 +129,7 @@ async fn hold_of_a_deleted_namespace_lasts_until_its_time(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn killing_the_leader_does_not_restart_the_clock() {
     let fixture = Fixture::new("cli-hold-leader").await;
     let end = hold(&fixture, "running", "24s").await;

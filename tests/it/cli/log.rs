@@ -27,7 +27,7 @@ fn contender(fixture: &Fixture, flags: &str) -> Command {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn terminal_progress_names_the_holder_in_80_columns() {
     let fixture = Fixture::new("cli-log-terminal").await;
     let holder = start_holder(&fixture).await;
@@ -53,7 +53,7 @@ async fn terminal_progress_names_the_holder_in_80_columns() {
 
 /// `cron` mails each line that a job prints.
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn skipped_command_prints_nothing_with_quiet() {
     let fixture = Fixture::with_limit("cli-log-quiet", "gpu", 1).await;
     let holder = start_holder(&fixture).await;
@@ -73,7 +73,7 @@ async fn skipped_command_prints_nothing_with_quiet() {
 
 /// Simulates a full disk. A log whose reader has exited looks the same to the process.
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn unwritable_log_does_not_affect_the_command() {
     let fixture = Fixture::new("cli-log-full").await;
     let holder = start_holder(&fixture).await;

@@ -6,7 +6,7 @@ use crate::support::{Fault, Fixture, three_names};
 const PODS: usize = 6;
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn names_survive_failover_conflicts_and_lost_responses() {
     let builder = Fixture::builder("names-failover")
         .leader_election()

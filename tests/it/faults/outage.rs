@@ -70,7 +70,7 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn grants_resume_within_seconds_of_recovery() {
     futures::join!(
         recovers_from(Fixture::builder("away"), 1, Link::Reset, outage_duration()),
@@ -96,7 +96,7 @@ async fn grants_resume_within_seconds_of_recovery() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn reelected_leader_leaves_holders_time_to_renew() {
     let builder = Fixture::builder("away-renews").leader_election();
     let fixture = builder.controllers(0).start().await;
@@ -120,7 +120,7 @@ async fn reelected_leader_leaves_holders_time_to_renew() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn leadership_is_stable_under_slow_responses() {
     let fixture = Fixture::builder("slow")
         .leader_election()
@@ -154,7 +154,7 @@ async fn leadership_is_stable_under_slow_responses() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn silent_watches_resume_although_no_request_fails() {
     let fixture = Fixture::builder("silent").controllers(0).start().await;
     let proxy = Proxy::to_server(&fixture);

@@ -101,7 +101,7 @@ async fn hanging_webhook_does_not_delay_other_namespaces() {
 
 /// The runbook switches gating off by deleting the configuration. Controllers must still be replaceable then.
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn controller_is_ready_without_its_webhook_configuration() {
     let name = "initially-missing";
     let fixture = Fixture::builder("unconfigured")

@@ -29,7 +29,7 @@ async fn holder_and_waiter(prefix: &str) -> (Fixture, Instant) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn renewed_claim_does_not_expire() {
     let (fixture, since) = holder_and_waiter("claim-renews").await;
     for seq in 1..=6 {
@@ -49,7 +49,7 @@ async fn renewed_claim_does_not_expire() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn unconfirmed_grant_expires_after_a_long_wait() {
     let fixture = Fixture::with_limit("claim-lapses", "gpu", 2).await;
     fixture.holder("p", "gpu=2").await;
@@ -78,7 +78,7 @@ async fn unconfirmed_grant_expires_after_a_long_wait() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn new_controller_waits_a_whole_lease_before_a_claim_expires() {
     let (fixture, since) = holder_and_waiter("claim-restart").await;
     fixture

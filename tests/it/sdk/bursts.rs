@@ -11,7 +11,7 @@ use super::helpers::{client, finish_empty};
 use crate::support::{Fixture, phase_of};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn threads_with_mixed_weights_all_get_their_slots() {
     let fixture = Fixture::with_limit("bursts-weights", "pool", 4).await;
     let client = client(&fixture).await;
@@ -59,7 +59,7 @@ async fn ten_thousand_waiters_use_few_claims_and_block_no_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn timeout_shorter_than_a_round_trip_works_like_trying_once() {
     let fixture = Fixture::with_limit("bursts-short", "pool", 1).await;
     let client = client(&fixture).await;

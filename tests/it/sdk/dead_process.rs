@@ -42,7 +42,7 @@ async fn subprocess_aborting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn slots_dropped_just_before_a_crash_are_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-hasty", "gpu", 1).await;
     let (mut child, _) =
@@ -62,7 +62,7 @@ async fn slots_dropped_just_before_a_crash_are_reclaimed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn idle_claim_of_a_killed_process_is_reclaimed() {
     let fixture = Fixture::with_limit("sdk-kept-killed", "gpu", 1).await;
     let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;

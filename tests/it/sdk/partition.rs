@@ -116,7 +116,7 @@ async fn pod_bound_claim_survives_a_partition() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn dropped_connections_cost_neither_a_lease_nor_a_turn() {
     let fixture = Fixture::with_limit("sdk-dropped", "gpu", 1).await;
     fixture.lock("free").await;

@@ -88,7 +88,7 @@ async fn pod_bound_claim_lasts_until_the_pod_terminates() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn restarted_container_recovers_its_claims() {
     let fixture = Fixture::with_limit("sdk-pod-again", "gpu", 2).await;
     let pod = fixture.client_pod("w").await;

@@ -59,7 +59,7 @@ async fn pooled_claim_serves_consecutive_acquisitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn tasks_share_a_claim_and_release_surplus_copies() {
     let fixture = Fixture::with_limit("reuse-copies", "api", 40).await;
     let client = client(&fixture).await;
@@ -135,7 +135,7 @@ async fn pods_are_granted_while_a_client_uses_all_slots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn second_client_gets_its_share() {
     let fixture = Fixture::with_limit("reuse-share", "api", 4).await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
@@ -209,7 +209,7 @@ async fn loss_of_a_pooled_claim_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
+#[ignore = "quiet"]
 async fn pooled_claims_are_released_with_the_last_client_handle() {
     let fixture = Fixture::with_limit("reuse-last", "api", 1).await;
     fixture.limit("db", 1).await;
