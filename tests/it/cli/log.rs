@@ -3,9 +3,11 @@
 
 use std::process::{Command, Stdio};
 
+use sluice::api::ClaimPhase;
+
 use super::run::{Running, UNTIL_GO, under};
-use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, phase_of};
 
 /// Runs a program on a pseudo-terminal, and prints the terminal's output.
 const TERMINAL: &str = "python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) >> 8)'";
@@ -91,7 +93,9 @@ async fn unwritable_log_does_not_affect_the_command() {
         .spawn();
     fixture
         .eventually("a waiting request", async || {
-            fixture.all_claims().await.len() == 2
+            // The controller may retain the claim that timed out.
+            let mut claims = fixture.all_claims().await.into_iter();
+            claims.any(|it| phase_of(&it) == ClaimPhase::Pending && !it.spec.release)
         })
         .await;
     assert!(holder.unblock_and_wait().0.success());
