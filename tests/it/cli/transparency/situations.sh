@@ -178,16 +178,16 @@ key_in_a_pipe() {
 type $RUN sh -c 'trap "sleep 0.3; exit 3" INT; echo =$((1+1))up; while :; do sleep 0.05; done' | cat\n
 see =2up
 type \x03
-type echo "=codes ${PIPESTATUS[*]}"\n
-see =codes
+type echo "=$((1+1))codes ${PIPESTATUS[*]}"\n
+see =2codes
 type $RUN seq -f 'line %g.' 5000 | less\n
 see line 20.
 type G
 see line 5000.
 type \x03
 type q
-type echo "=codes ${PIPESTATUS[*]}"\n
-see =codes
+type echo "=$((1+1))codes ${PIPESTATUS[*]}"\n
+see =2codes
 END
 }
 keys_that_stop() {
