@@ -67,7 +67,9 @@ async fn priority_annotation_is_capped() {
 #[tokio::test]
 #[ignore = "full"]
 async fn blocked_pod_reserves_immediately_against_lower_priority() {
-    let fixture = Fixture::with_limit("priority-reserves", "gpu", 2).await;
+    let fixture = Fixture::new("priority-reserves").await;
+    let spec = serde_json::json!({"slots": 2, "reserveAfterSeconds": 600});
+    fixture.granting("gpu", spec).await;
     fixture.holder("holder", "gpu").await;
     fixture.pod("large").slots("gpu=2").create().await;
     let low = fixture.pod("low").slots("gpu");
