@@ -1,7 +1,6 @@
 //! Tests that slots stay held while child processes outlive the script or command that started
 //! them.
 
-use std::cell::Cell;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Stdio};
 
@@ -68,20 +67,11 @@ impl Script {
     }
 }
 
-/// Returns the exit code of a command that waits for the slot of a limit. Repeats the command if
-/// the API server is too slow for a decision.
+/// Returns the exit code of a command that waits for the slot of a limit.
 async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
-    let line = format!("run --slots {limit} --timeout {timeout}");
-    let code = Cell::new(None);
-    let is_decided = async || {
-        let mut command = fixture.sluice_here(&line);
-        command.args(["--", "true"]);
-        let (found, stderr) = outcome(command).await;
-        code.set(found);
-        found != Some(125) || !stderr.contains("the API server did not respond")
-    };
-    fixture.eventually("a decision", is_decided).await;
-    code.get()
+    let line = format!("run --slots {limit} --timeout {timeout} -- true");
+    let (code, _) = outcome(fixture.sluice_here(&line)).await;
+    code
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use crate::data::{AcquireError, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, HolderState, Intent};
 use crate::store::StoreError;
-use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER};
+use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER, OutageEvidence};
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -113,7 +113,7 @@ impl Caller {
                 return;
             }
 
-            if let Ok((why, _)) = diagnose(&engine, &hold, &plan, LONG_WAIT, false).await {
+            if let Ok((why, _)) = diagnose(&engine, &hold, &plan, LONG_WAIT, None).await {
                 info!(target: "sluice::client", request = plan.summary, why, "waiting");
             }
         });
@@ -201,7 +201,7 @@ impl Caller {
         }
 
         self.has_checked_controller = true;
-        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, false);
+        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, None);
         let engine = Arc::clone(&self.engine);
         let request = self.plan.summary.clone();
         self.engine.spawn(async move {
@@ -317,7 +317,7 @@ impl Caller {
             )));
         }
 
-        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, false);
+        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, None);
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
@@ -389,8 +389,12 @@ impl Caller {
         let events = self.engine.events();
         events.emit(self.hold.name(), uid.as_deref(), &request, kind);
 
-        let probes = evidence != Evidence::Current;
-        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, self.waited(), probes);
+        let probe = match evidence {
+            Evidence::Current => None,
+            Evidence::Earlier if self.last_error.is_none() => Some(OutageEvidence::Failure),
+            Evidence::Earlier | Evidence::None => Some(OutageEvidence::FailureOrDelay),
+        };
+        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, self.waited(), probe);
         let explanation = self.hooks.explanation.clone();
         self.fail_after_diagnosis(async move {
             match diagnosis.await {

@@ -12,7 +12,7 @@ use futures::future::{BoxFuture, try_join3};
 use crate::data::{Obstacles, Plan};
 use crate::engine::{Diagnosis, Engine};
 use crate::hold::HolderState;
-use crate::store::explain;
+use crate::store::explain::{self, OutageEvidence};
 
 /// The explanation given when too many different requests need one at the same time.
 const SKIPPED: &str = "the cause was not queried, because many requests of this process are waiting; `sluice queue` \
@@ -24,7 +24,7 @@ pub(super) fn diagnose(
     hold: &HolderState,
     plan: &Plan,
     waited: Duration,
-    probe: bool,
+    probe: Option<OutageEvidence>,
 ) -> BoxFuture<'static, Diagnosis> {
     let wanted = plan.wanted();
     let has_id = plan.id.is_some();
@@ -42,10 +42,9 @@ pub(super) fn diagnose(
     let read = async move {
         let store = store.as_ref();
         let responds = async {
-            if probe {
-                explain::check_responds(store, &name, has_claim).await
-            } else {
-                Ok(())
+            match probe {
+                Some(evidence) => explain::check_responds(store, &name, has_claim, evidence).await,
+                None => Ok(()),
             }
         };
         let cause = explain::explain(store, &wanted, waited, claim.as_deref()).map(Ok);

@@ -51,6 +51,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::data::{AcquireError, Clock, LimitStatus, Obstacles, SeededBug, Stamp, Wanted, locked};
 use crate::hold::{EventSink, HolderState, Listener};
+use crate::store::explain::OutageEvidence;
 use crate::store::{Retry, Store, with_timeout};
 
 use admission::Admission;
@@ -111,7 +112,7 @@ pub(crate) struct Engine {
     pub(crate) health: HealthMonitor,
     responsiveness: Mutex<Responsiveness>,
     /// The diagnoses in flight, by request, seconds waited, and whether the API server is probed.
-    pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, bool), Diagnosis>,
+    pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, Option<OutageEvidence>), Diagnosis>,
     /// The reads of rate limits in flight.
     limit_reads: SingleFlight<String, LimitStatus>,
     /// The login in flight.

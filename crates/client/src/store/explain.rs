@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{NameStatus, Retry, Retryable as _, Store, StoreError};
+use super::{NameStatus, RESPONSE_TIMEOUT_MIN, Retry, Retryable as _, Store, StoreError};
 use crate::data::{Found, Health, HeldBy, LimitStatus, Lookup, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
@@ -18,9 +18,11 @@ use sluice_core::{Reason, ahead_in, unread};
 /// Maximum number of holders listed in a message.
 const HOLDERS_LISTED_MAX: usize = 5;
 /// Timeout for reading the state, after which the message is built without it.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = RESPONSE_TIMEOUT_MIN;
+/// Timeout for the read that checks whether the server responds.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The shorter timeout for a server that has never responded.
-const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Placeholder name to read if there is no claim yet. An empty name would list all claims.
 pub(crate) const NO_CLAIM: &str = "none";
 /// Time within which a running controller counts a request in the status of its limit.
@@ -31,6 +33,15 @@ const GRANTED_WITHIN: Duration = Duration::from_secs(3);
 /// Message fragment for when no controller is running.
 pub(crate) const NO_CONTROLLER: &str =
     "no controller is responding (run `sluice check` for details)";
+
+/// Which results of a read count as an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum OutageEvidence {
+    /// Only a failure. A slow response says nothing against an earlier report of the controller.
+    Failure,
+    /// A failure, or a slow response.
+    FailureOrDelay,
+}
 
 /// The controller's explanation in a claim's status.
 #[derive(Debug)]
@@ -133,7 +144,9 @@ async fn outage(
         Some(StoreError::Unknown(why) | StoreError::Unavailable { why, .. }) => why.clone(),
         Some(error) => return Some(error.to_string()),
         None if state.limits.iter().any(is_read) => return None,
-        None => check_responds(store, "", false).await.err()?,
+        None => check_responds(store, "", false, OutageEvidence::FailureOrDelay)
+            .await
+            .err()?,
     };
     Some(format!("{}: {why}", Health::ServerUnreachable))
 }
@@ -207,11 +220,12 @@ pub(crate) async fn check_responds(
     store: &dyn Store,
     claim: &str,
     has_responded: bool,
+    evidence: OutageEvidence,
 ) -> Result<(), String> {
     let timeout = if has_responded {
-        READ_TIMEOUT
+        PROBE_TIMEOUT
     } else {
-        FIRST_READ_TIMEOUT
+        FIRST_PROBE_TIMEOUT
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
 
@@ -227,8 +241,8 @@ pub(crate) async fn check_responds(
 
     match tokio::time::timeout(timeout, response).await {
         Ok(Err(StoreError::Unknown(why) | StoreError::Unavailable { why, .. })) => Err(why),
-        Ok(_) => Ok(()),
-        Err(_) => Err(no_response(store)),
+        Err(_) if evidence == OutageEvidence::FailureOrDelay => Err(no_response(store)),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -10,6 +10,7 @@ mod scenario;
 mod sdk;
 mod server;
 mod store;
+mod timeouts;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
