@@ -11,8 +11,8 @@ use crate::component::Component;
 pub enum Error {
     /// No source of control plane binaries is available.
     #[error(
-        "no control plane: install micromamba, or Go 1.26 or newer, or point KUBEBUILDER_ASSETS at a directory with etcd, \
-         kube-apiserver, kube-controller-manager, kube-scheduler and kubectl"
+        "no control plane: allow the download with curl and tar, install micromamba or Go 1.26 or newer, or point \
+         KUBEBUILDER_ASSETS at a directory with etcd, kube-apiserver and kubectl"
     )]
     NoAssets,
     /// The pinned version cannot be built, and `KUBEBUILDER_ASSETS` does not provide it.
@@ -27,8 +27,8 @@ pub enum Error {
         /// The version in `KUBEBUILDER_ASSETS`.
         found: Option<String>,
     },
-    /// A tool is missing, and neither micromamba nor Go is available to install it.
-    #[error("{0} is missing: install micromamba, or Go 1.26 or newer")]
+    /// A tool is missing, and neither micromamba nor Go could install it.
+    #[error("{0} is missing: fix any error above, or install micromamba, or Go 1.26 or newer")]
     NoTool(String),
     /// A requested binary is missing from the prebuilt binaries.
     #[error(

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
-use sluice_testenv::{Component, ControlPlane, Error, Options, eventually, write_script};
+use sluice_testenv::{Component, ControlPlane, Error, Options, eventually};
 
 use crate::{POLL, TIMEOUT};
 
@@ -82,29 +82,13 @@ async fn ctrl_c_stops_components_and_cleans_up() {
     assert!(!kubeconfig.parent().unwrap().exists());
 }
 
-/// Writes programs like those that setup-envtest installs: an etcd and a kube-apiserver that do not watch their parent.
-fn stock_binaries(directory: &Path, control_plane: &Path) {
-    let binary = control_plane.display();
-    let etcd = format!(
-        "#!/bin/sh\nunset SLUICE_TESTENV_PARENT\nfor flag; do case $flag in\n\
-         --data-dir=*) data=$flag;;\n\
-         --listen-client-urls=*) client=--listen-client-url=${{flag#*=}};;\n\
-         --listen-peer-urls=*) peer=--listen-peer-url=${{flag#*=}};;\nesac; done\n\
-         exec {binary} etcd $data $client $peer\n"
-    );
-    let apiserver =
-        format!("#!/bin/sh\nunset SLUICE_TESTENV_PARENT\nexec {binary} kube-apiserver \"$@\"\n");
-    for (name, script) in [("etcd", etcd), ("kube-apiserver", apiserver)] {
-        write_script(&directory.join(name), &script).unwrap();
-    }
-}
-
 #[tokio::test]
 #[ignore = "full"]
 async fn setup_envtest_binaries_work_without_go() {
     let directory = tempfile::tempdir().unwrap();
     let kubectl = sluice_testenv::assets::kubectl().await.unwrap();
-    stock_binaries(directory.path(), &kubectl.with_file_name("controlplane"));
+    let written = sluice_testenv::assets::write_envtest_programs(directory.path()).await;
+    written.unwrap();
     let mut command = up();
     command
         .env("PATH", directory.path())

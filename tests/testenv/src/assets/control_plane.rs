@@ -20,7 +20,7 @@ const HASH_LENGTH: usize = 16;
 /// Which control plane is acceptable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Requirement {
-    /// An optimised build of the pinned version, for the full tier and the benchmarks.
+    /// An optimised build of the pinned version, for `tests/run` and the benchmarks.
     Pinned,
     /// Whichever supported version is fastest to obtain, for the demo and `cargo test`. If it must be built, it is compiled
     /// without inlining, and runs more slowly.

@@ -3,13 +3,14 @@
 //! The control plane is one multi-call binary from `tests/testenv/controlplane`. It is built on
 //! demand, keyed by the content of its sources, and cached outside `target/` so that `cargo clean`
 //! does not force a ten-minute rebuild. The demo and `cargo test` also accept prebuilt binaries; see `source` for
-//! the lookup order. Only the Go toolchain and micromamba download anything.
+//! the lookup order.
 //!
 //! `SLUICE_TESTENV_CACHE` sets the cache directory (default: `$XDG_CACHE_HOME/sluice-testenv`, or
 //! else `~/.cache/sluice-testenv`).
 //!
 //! `tests/up.rs` tests this module with real binaries.
 
+mod archive;
 mod cache;
 mod conda;
 mod control_plane;
@@ -25,14 +26,18 @@ use tokio::sync::OnceCell;
 pub(crate) use self::control_plane::Requirement;
 use crate::component::Component;
 use crate::error::{Error, Result};
+use crate::script::write_script;
+
+/// The programs without which the demo and `cargo test` cannot run.
+const REQUIRED_PROGRAMS: [&str; 3] = ["etcd", "kube-apiserver", "kubectl"];
 
 /// The location of the control plane binaries.
 #[derive(Clone, Debug)]
 pub(crate) enum Programs {
     /// Our own multi-call binary; the first argument picks the component.
     MultiCall(PathBuf),
-    /// A directory with one binary per component, and their minor version. It may have only etcd and kube-apiserver, as installed
-    /// by setup-envtest.
+    /// A directory with one binary per component, and their minor version. It may lack the scheduler and the controller
+    /// manager, as an envtest archive does.
     Folder(PathBuf, u32),
 }
 
@@ -125,11 +130,11 @@ pub async fn helm() -> Result<PathBuf> {
         }
         let install = || conda::install(&package_key, &[&format!("kubernetes-helm={HELM}")]);
         let build = || go::install(&key, &format!("helm.sh/helm/v3/cmd/helm@v{HELM}"));
-        source::install_or_build(
-            conda::is_installed().then_some(install),
-            go::is_installed().then_some(build),
-        )
-        .unwrap_or_else(|| Err(Error::NoTool("Helm".to_owned())))
+        let sources: [Option<source::Source<'_, PathBuf>>; 2] = [
+            conda::is_installed().then_some(&install),
+            go::is_installed().then_some(&build),
+        ];
+        source::first_successful(sources).ok_or_else(|| Error::NoTool("Helm".to_owned()))
     });
     found.await.map(|directory| directory.join("helm"))
 }
@@ -150,6 +155,32 @@ pub async fn prepare() -> Result<()> {
 /// When there is no Go, and `KUBEBUILDER_ASSETS` does not have that version.
 pub async fn build_pinned() -> Result<()> {
     Programs::find(Requirement::Pinned).await.map(drop)
+}
+
+/// Writes scripts that run the pinned build as an envtest archive's three programs: with etcd's own flags, and without watching
+/// their parent.
+///
+/// # Errors
+/// When the pinned version is not built and cannot be, or a script cannot be written.
+pub async fn write_envtest_programs(directory: &Path) -> Result<()> {
+    let programs = Programs::find(Requirement::Pinned).await?;
+    for name in REQUIRED_PROGRAMS {
+        let command = match &programs {
+            Programs::Folder(folder, _) => format!("exec '{}' \"$@\"", folder.join(name).display()),
+            Programs::MultiCall(binary) if name == "etcd" => format!(
+                "for flag; do case $flag in\n\
+                 --data-dir=*) data=$flag;;\n\
+                 --listen-client-urls=*) client=--listen-client-url=${{flag#*=}};;\n\
+                 --listen-peer-urls=*) peer=--listen-peer-url=${{flag#*=}};;\nesac; done\n\
+                 exec '{}' etcd $data $client $peer",
+                binary.display()
+            ),
+            Programs::MultiCall(binary) => format!("exec '{}' {name} \"$@\"", binary.display()),
+        };
+        let script = format!("#!/bin/sh\nunset SLUICE_TESTENV_PARENT\n{command}\n");
+        write_script(&directory.join(name), &script)?;
+    }
+    Ok(())
 }
 
 /// Returns the directory into which `tests/run` installs test tools. It may not exist yet.

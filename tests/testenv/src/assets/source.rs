@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Programs, Requirement, conda, control_plane, go, progress};
+use super::archive::Archive;
+use super::{Programs, REQUIRED_PROGRAMS, Requirement, conda, control_plane, go, progress};
 use crate::component::Component;
 use crate::error::{Error, Result};
 
@@ -37,35 +38,52 @@ fn build(requirement: Requirement) -> Result<Programs> {
     control_plane::build(requirement).map(|directory| Programs::built(&directory))
 }
 
-/// Returns cached binaries, or else prebuilt ones, or else builds them.
+/// Returns cached binaries, or else those from micromamba, the envtest archive or a build, in that order.
 fn fastest() -> Result<Programs> {
-    let install = || {
-        let directory = conda::install(PACKAGES_KEY, &PACKAGES)?;
-        let minor = Folder::read(&directory)?.minor();
-        Ok(Programs::Folder(directory, minor))
-    };
-    if control_plane::existing(Requirement::Any)?.is_some() {
-        return build(Requirement::Any);
+    if let Some(directory) = control_plane::existing(Requirement::Any)? {
+        return Ok(Programs::built(&directory));
     }
-    let has_packages = conda::existing(PACKAGES_KEY)?.is_some() || conda::is_installed();
-    let build = go::is_installed().then_some(|| build(Requirement::Any));
-    install_or_build(has_packages.then_some(install), build).unwrap_or(Err(Error::NoAssets))
+    if let Some(directory) = conda::existing(PACKAGES_KEY)? {
+        return prebuilt(directory);
+    }
+    let archive = Archive::select()?;
+    if let Some(archive) = &archive
+        && let Some(directory) = archive.existing()?
+    {
+        return prebuilt(directory);
+    }
+
+    let install = || prebuilt(conda::install(PACKAGES_KEY, &PACKAGES)?);
+    let download = archive.map(|archive| move || prebuilt(archive.install()?));
+    let compile = || build(Requirement::Any);
+    let sources: [Option<Source<'_, Programs>>; 3] = [
+        conda::is_installed().then_some(&install),
+        download.as_ref().map(|download| download as _),
+        go::is_installed().then_some(&compile),
+    ];
+    first_successful(sources).ok_or(Error::NoAssets)
 }
 
-/// Installs prebuilt packages, and falls back to a build if that fails, as on platforms that conda-forge has no packages for.
-/// Returns `None` if neither is available.
-pub(super) fn install_or_build<T>(
-    install: Option<impl FnOnce() -> Result<T>>,
-    build: Option<impl FnOnce() -> Result<T>>,
-) -> Option<Result<T>> {
-    match (install.map(|install| install()), build) {
-        (Some(Err(error)), Some(build)) => {
-            progress::line(&format!("{error}\nfalling back to a build with Go"));
-            Some(build())
+fn prebuilt(directory: PathBuf) -> Result<Programs> {
+    let minor = Folder::read(&directory)?.minor();
+    Ok(Programs::Folder(directory, minor))
+}
+
+/// One way to obtain a program.
+pub(super) type Source<'a, T> = &'a dyn Fn() -> Result<T>;
+
+/// Tries the available sources in order, and prints each failure. A package or an archive can fail on a machine without a network,
+/// or on a platform that it does not support.
+pub(super) fn first_successful<'a, T: 'a>(
+    sources: impl IntoIterator<Item = Option<Source<'a, T>>>,
+) -> Option<T> {
+    for source in sources.into_iter().flatten() {
+        match source() {
+            Ok(found) => return Some(found),
+            Err(error) => progress::line(&error.to_string()),
         }
-        (None, Some(build)) => Some(build()),
-        (installed, _) => installed,
     }
+    None
 }
 
 /// Uses the programs of `KUBEBUILDER_ASSETS` if they have the version that the tests need.
@@ -88,10 +106,7 @@ pub(super) fn pinned(directory: Option<PathBuf>) -> Result<Programs> {
 
 /// Returns the binaries in this directory if the demo and `cargo test` can use them. Otherwise prints the reason.
 fn usable(directory: PathBuf) -> Option<Programs> {
-    let mut needed = Component::ALL
-        .map(Component::program)
-        .into_iter()
-        .chain(["kubectl"]);
+    let mut needed = REQUIRED_PROGRAMS.into_iter();
     let missing = needed.find(|program| !directory.join(program).is_file());
     let folder = Folder::read(&directory);
     let why = match (missing, folder) {
@@ -140,16 +155,15 @@ mod tests {
 
     #[test]
     fn packages_are_preferred_and_go_is_the_fallback() {
-        type Source = Option<fn() -> Result<&'static str>>;
-        let choose =
-            |install: Source, build: Source| install_or_build(install, build).map(Result::ok);
-        let (packages, go): (Source, Source) = (Some(|| Ok("packages")), Some(|| Ok("go")));
-        let failing: Source = Some(|| Err(Error::NoAssets));
-        assert_eq!(choose(packages, go), Some(Some("packages")));
-        assert_eq!(choose(failing, go), Some(Some("go")));
-        assert_eq!(choose(None, go), Some(Some("go")));
-        assert_eq!(choose(failing, None), Some(None));
-        assert_eq!(choose(None, None), None);
+        type Choice = Option<Source<'static, &'static str>>;
+        let packages: Choice = Some(&|| Ok("packages"));
+        let go: Choice = Some(&|| Ok("go"));
+        // The error is printed, so it must not look like a real failure of `cargo test`.
+        let failing: Choice = Some(&|| Err(Error::because("use a source", "expected by a test")));
+        assert_eq!(first_successful([packages, go]), Some("packages"));
+        assert_eq!(first_successful([failing, failing, go]), Some("go"));
+        assert_eq!(first_successful([None, go]), Some("go"));
+        assert_eq!(first_successful([failing, None]), None);
     }
 
     fn folder(version: &str, programs: &[&str]) -> tempfile::TempDir {
@@ -176,13 +190,7 @@ mod tests {
 
     #[test]
     fn assets_need_every_program_and_a_recent_version() {
-        let all = [
-            "etcd",
-            "kube-apiserver",
-            "kube-scheduler",
-            "kube-controller-manager",
-            "kubectl",
-        ];
+        let all = ["etcd", "kube-apiserver", "kubectl"];
         let accepted =
             |version, programs| usable(folder(version, programs).path().into()).is_some();
         assert!(accepted("v1.34.0", &all));
