@@ -293,10 +293,7 @@ impl TestNamespace {
 
     /// Runs kubectl in this namespace with this [command line](words), and returns its stdout.
     pub(crate) fn kubectl(&self, line: &str) -> String {
-        // A discovery cache from before our CRDs were installed does not know our kinds.
-        let cache = self.plane().directory().join("kubectl");
-        let cache = format!("--cache-dir={}", cache.display());
-        let all = [&["-n", self.namespace(), &cache], &*words(line)].concat();
+        let all = [&["-n", self.namespace()], &*words(line)].concat();
         let (code, stdout, stderr) = run_to_exit(&mut self.plane().kubectl(&all).unwrap());
         if code != Some(0) {
             self.fail(&format!("kubectl {line}: {stderr}"));

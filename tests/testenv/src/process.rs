@@ -306,6 +306,7 @@ mod tests {
         )
     }
 
+    #[cfg(target_os = "linux")]
     fn state(id: u32) -> Option<char> {
         let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
         stat.rsplit_once(") ")?.1.chars().next()
@@ -323,6 +324,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn process_can_be_paused_resumed_and_killed() {
         let directory = tempfile::tempdir().unwrap();
         let process = sleeper(directory.path(), true);

@@ -25,7 +25,7 @@ use crate::wait;
 const TOKEN_SECONDS: i64 = 24 * 3600;
 /// The startup timeout for a component or a namespace's default ServiceAccount, in seconds. It is generous, because other tests
 /// may be competing for the same two cores.
-const READY_SECONDS: u64 = 120;
+pub(super) const READY_SECONDS: u64 = 120;
 
 /// Whether a component is starting for the first time or restarting with existing data.
 #[derive(Clone, Copy, Debug)]
@@ -260,6 +260,8 @@ impl ControlPlane {
         command
             .args(arguments)
             .env("KUBECONFIG", self.kubeconfig())
+            // The cache in the home directory may describe an earlier server on the same port.
+            .env("KUBECACHEDIR", self.directory().join("kubectl"))
             // kubectl is too short-lived to need garbage collection.
             .env("GOGC", "off");
         Ok(command)

@@ -6,6 +6,7 @@
 
 mod access;
 mod faults;
+mod install;
 mod options;
 mod replicas;
 mod shared;
@@ -65,6 +66,13 @@ impl ControlPlane {
     #[must_use]
     pub fn url(&self) -> String {
         self.layout.apiserver_url()
+    }
+
+    /// Returns whether the control plane's binaries include a component. An envtest archive has neither the scheduler nor the
+    /// controller manager.
+    #[must_use]
+    pub fn is_available(&self, component: Component) -> bool {
+        self.programs.has(component)
     }
 
     /// Retains the directory after the run, and prints the reason and the path.

@@ -120,15 +120,20 @@ fn processes(
         .collect()
 }
 
+/// Returns whether mutating admission policies are only available as `v1beta1`.
+pub(super) fn has_beta_policies(programs: &Programs) -> bool {
+    matches!(programs, Programs::Folder(_, minor) if *minor < SERVES_MUTATING_POLICIES)
+}
+
 /// Returns the flags that enable mutating admission policies on an older server.
 pub(super) fn mutating_policies(programs: &Programs) -> Vec<String> {
-    match programs {
-        Programs::Folder(_, minor) if *minor < SERVES_MUTATING_POLICIES => vec![
-            "--feature-gates=MutatingAdmissionPolicy=true".to_owned(),
-            "--runtime-config=admissionregistration.k8s.io/v1beta1=true".to_owned(),
-        ],
-        _ => Vec::new(),
+    if !has_beta_policies(programs) {
+        return Vec::new();
     }
+    vec![
+        "--feature-gates=MutatingAdmissionPolicy=true".to_owned(),
+        "--runtime-config=admissionregistration.k8s.io/v1beta1=true".to_owned(),
+    ]
 }
 
 /// Returns a real older API server to use instead of emulation, if one is configured; see `tests/testenv/older`.

@@ -1,10 +1,10 @@
 //! Fake nodes, and a fake kubelet that reports the status of their pods.
 //!
-//! The real scheduler binds pods. The fake kubelet then reproduces only a kubelet's API writes. A
-//! pod runs for the duration in its annotation and terminates. A deleted pod is stopped, reported
-//! Failed with its containers terminated, and then removed. The fake kubelet never starts
-//! processes, runs probes or restarts containers: [`RUN_FOR`] terminates the pod regardless of its
-//! `restartPolicy`.
+//! The real scheduler binds pods, or the nodes do if its binary is unavailable. The fake kubelet
+//! then reproduces only a kubelet's API writes. A pod runs for the duration in its annotation and
+//! terminates. A deleted pod is stopped, reported Failed with its containers terminated, and then
+//! removed. The fake kubelet never starts processes, runs probes or restarts containers:
+//! [`RUN_FOR`] terminates the pod regardless of its `restartPolicy`.
 //!
 //! Containers that never started are reported as in Kubernetes 1.37, with a `waiting` state or
 //! none. Every ephemeral container is reported as missing its image.
@@ -23,6 +23,7 @@
 //!
 //! `report_tests.rs` compares the reports with [`recordings`] of real kubelets.
 
+mod binder;
 mod lifecycle;
 mod nodes;
 mod recorded;

@@ -107,7 +107,7 @@ impl FakeNodes {
             config: plane.config(),
             options,
             connectivity: connectivity.clone(),
-            _runner: Runner::start(plane.config(), connectivity)?,
+            _runner: Runner::start(plane, connectivity)?,
         })
     }
 

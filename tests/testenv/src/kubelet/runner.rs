@@ -8,13 +8,16 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Api, Client, Config};
+use kube::{Api, Client};
 use tokio::sync::{oneshot, watch};
 
+use super::binder::bind_pods;
 use super::lifecycle::simulate;
 use super::nodes::Connectivity;
 use super::view::{Observed, PodView};
 use super::writer::Writer;
+use crate::component::Component;
+use crate::control_plane::ControlPlane;
 use crate::error::{Error, Result};
 
 /// The delay before restarting a failed watch.
@@ -28,7 +31,9 @@ pub(super) struct Runner {
 
 impl Runner {
     /// Starts the thread for pods on any of the nodes in `connectivity`.
-    pub(super) fn start(mut config: Config, connectivity: Connectivity) -> Result<Self> {
+    pub(super) fn start(plane: &ControlPlane, connectivity: Connectivity) -> Result<Self> {
+        let binds_pods = !plane.is_available(Component::Scheduler);
+        let mut config = plane.config();
         // The watcher detects dead connections itself, and must not time out while the API server is paused.
         config.read_timeout = None;
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -47,6 +52,7 @@ impl Runner {
                 runtime.block_on(async {
                     tokio::select! {
                         _ = stopped => {}
+                        () = bind_pods(client.clone()), if binds_pods => {}
                         () = watch_pods(client, connectivity) => {}
                     }
                 });
