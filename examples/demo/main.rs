@@ -1,18 +1,17 @@
 //! Demonstrates limits, named slots, a family and a lock on a real control plane:
 //! `cargo run --example demo`.
 //!
-//! Starts etcd, kube-apiserver and kube-scheduler (the first run builds them from source, which
-//! takes minutes), applies `install.yaml` and the example limits, and runs the pods of the example
-//! Jobs with a live progress display. If stdout is not a terminal, prints one line per change
-//! instead. Finally, checks the full write history in etcd and prints a summary. Exits with an
-//! error if a limit was ever exceeded or a name shared, or if any pod did not succeed in time.
+//! Starts a control plane, applies `install.yaml` and the example limits, and runs the pods of the
+//! example Jobs with a live progress display. If stdout is not a terminal, prints one line per
+//! change instead. Finally, checks the full write history in etcd and prints a summary. Exits with
+//! an error if a limit was ever exceeded or a name shared, or if any pod did not succeed in time.
 //!
 //! `record.py` in this directory records a run as `docs/images/demo.svg`.
 //!
 //! Only the nodes are fake. They start no processes, so an annotation sets how long each pod runs.
 
-mod controller;
-mod page;
+mod cli;
+mod keep;
 mod picture;
 mod snapshot;
 mod stage;
@@ -21,9 +20,10 @@ mod verdict;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
+use clap::Parser;
+use sluice_testenv::{Component, ControllerProcess, Options, Page};
+use tokio::signal::unix::{SignalKind, signal};
 
-use controller::run_controller;
 use picture::Picture;
 use snapshot::Snapshot;
 use stage::Stage;
@@ -46,19 +46,20 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// Refresh interval of the display.
 const FRAME: Duration = Duration::from_millis(200);
 
-fn main() -> ExitCode {
-    page::serve().unwrap_or_else(demo)
+/// Runs example pods under limits and a lock, on a local control plane.
+#[derive(Parser)]
+#[command(name = "demo")]
+struct Arguments {
+    /// Keep the cluster, the controller and the web UI running until Ctrl-C, to try your own manifests
+    #[arg(long)]
+    keep: bool,
 }
 
-#[tokio::main]
-async fn demo() -> ExitCode {
-    let demo = async {
-        tokio::select! {
-            result = run() => result,
-            _ = tokio::signal::ctrl_c() => Err("interrupted".into()),
-        }
-    };
-    match demo.await {
+fn main() -> ExitCode {
+    if cli::is_running() {
+        return ExitCode::from(sluice::cli::main());
+    }
+    match run_until_interrupted(&Arguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("demo: {error}");
@@ -67,32 +68,67 @@ async fn demo() -> ExitCode {
     }
 }
 
-async fn run() -> Result<()> {
+#[tokio::main]
+async fn run_until_interrupted(arguments: &Arguments) -> Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut signalled = async || {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    };
+
+    let running = tokio::select! {
+        running = run(arguments) => running?,
+        () = signalled() => return Err("interrupted".into()),
+    };
+    if arguments.keep {
+        keep::print_instructions(&running.stage, &running.page.link)?;
+        signalled().await;
+    } else {
+        println!("\nTo try your own manifests, run: cargo run --example demo -- --keep");
+    }
+    Ok(())
+}
+
+/// The demo's processes, which stop in this order when it is dropped.
+struct Running {
+    page: Page,
+    _controller: ControllerProcess,
+    stage: Stage,
+}
+
+async fn run(arguments: &Arguments) -> Result<Running> {
     println!("Starting a Kubernetes control plane with three nodes.");
-    let stage = Stage::set().await?;
+    let mut options = Options::default();
+    if !arguments.keep {
+        options = options.without_controller_manager();
+    }
+    let stage = Stage::set(options).await?;
+    if !stage.plane.is_available(Component::Scheduler) {
+        println!("This control plane has no scheduler, so the fake nodes bind pods once their gates are open.");
+    }
+
     println!("Installing Sluice: install.yaml.");
-    stage.install().await?;
-    let (stop, stopped) = watch::channel(false);
-    // Run with only the permissions of the controller's ServiceAccount.
-    let kubeconfig = stage.controller_kubeconfig().await?;
-    let running = tokio::spawn(async move { run_controller(&kubeconfig, stopped).await });
+    let controller = stage.install().await?;
     println!("Creating limits and a lock: {}.", LIMITS.join(", "));
     for path in LIMITS {
         stage.apply(path).await?;
     }
     let before = stage.plane.api_requests().await?;
-    let page = page::open(&stage)?;
+    let page = stage.open_page()?;
     println!("Web UI (while the demo runs): {}", page.link);
+
     println!("Creating pods: {}.\n", JOBS.join(", "));
     let pods = stage.create_pods(&JOBS, RUN_FOR).await?;
-
     watch_them_run(&stage, pods).await?;
-
-    let verdict = verdict::reach(&stage, &before).await;
-    stop.send_replace(true);
-    running.await??;
-    println!("\n{}", verdict?);
-    Ok(())
+    println!("\n{}", verdict::reach(&stage, &before).await?);
+    Ok(Running {
+        page,
+        _controller: controller,
+        stage,
+    })
 }
 
 /// Displays progress until all pods have succeeded.
@@ -108,6 +144,7 @@ async fn watch_them_run(stage: &Stage, pods: usize) -> Result<()> {
         if snapshot.failed() > 0 || start.elapsed() > TIMEOUT {
             let done = snapshot.succeeded();
             let log = stage.log_path();
+            stage.plane.keep_directory("the demo failed");
             return Err(format!(
                 "{done} of {pods} pods succeeded within {:.0} s and {} failed; see the controller log at {}",
                 start.elapsed().as_secs_f64(),

@@ -2,59 +2,45 @@
 //! and the manifests in `examples/`.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::process::Command;
 
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
-use kube::discovery::{Scope, pinned_kind};
-use kube::{Api, Client, ResourceExt as _};
+use kube::api::PostParams;
+use kube::{Api, Client};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use sluice::api::names;
-use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options, kubelet};
+use sluice_testenv::{
+    ControlPlane, ControllerProcess, FakeNodes, NodeOptions, Options, Page, kubelet,
+};
 
-use super::Result;
+use super::{Result, cli};
 
-/// The controller's namespace and ServiceAccount, as defined in `install.yaml`.
-const SYSTEM: &str = "sluice-system";
-const ACCOUNT: &str = "sluice";
 /// The family's workers, one per node.
 const NODES: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
-/// Timeout for the API server to serve a new kind or enforce a new policy. This normally takes
-/// about a second.
-const SERVER_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
-/// The first minor version that serves mutating admission policies as `v1`. On older versions, the
-/// control plane enables the beta API.
-const SERVES_MUTATING_POLICIES: u32 = 36;
 
 /// A control plane and the namespace for the demo pods.
 pub(super) struct Stage {
     pub(super) plane: ControlPlane,
     pub(super) client: Client,
     pub(super) namespace: String,
+    /// The path of the `sluice` command.
+    pub(super) sluice: PathBuf,
     _nodes: FakeNodes,
 }
 
 impl Stage {
     /// Starts a control plane with three nodes.
-    pub(super) async fn set() -> Result<Self> {
-        let plane = ControlPlane::start(Options::default().without_controller_manager()).await?;
+    pub(super) async fn set(options: Options) -> Result<Self> {
+        let plane = ControlPlane::start(options).await?;
         let nodes = FakeNodes::start(&plane, &NODES, NodeOptions::default()).await?;
-        let namespace = plane.namespace("demo").await?;
-        let stage = Self {
+        Ok(Self {
             client: plane.client(),
+            namespace: plane.namespace_named("demo").await?,
+            sluice: cli::install()?,
             plane,
-            namespace,
             _nodes: nodes,
-        };
-        let log = std::fs::File::create(stage.log_path())?;
-        tracing_subscriber::fmt()
-            .with_writer(log)
-            .with_ansi(false)
-            .init();
-        Ok(stage)
+        })
     }
 
     /// Returns the path of the controller log.
@@ -62,42 +48,35 @@ impl Stage {
         self.plane.directory().join("sluice.log")
     }
 
-    /// Installs Sluice. Its Deployment gets no pods, because this control plane has no controller
-    /// manager; the controller runs in this process instead.
-    pub(super) async fn install(&self) -> Result<()> {
-        self.apply("install.yaml").await?;
-        self.pods_are_gated().await
+    /// Installs Sluice, and starts its controller with only the permissions of its ServiceAccount.
+    pub(super) async fn install(&self) -> Result<ControllerProcess> {
+        let kubeconfig = self.plane.install_sluice().await?;
+        let controller = ControllerProcess::spawn(&self.log_path(), |addresses| {
+            let mut command = Command::new(&self.sluice);
+            command
+                .arg("controller")
+                .args(addresses.flags())
+                .args(["--lease-namespace=sluice-system", "--lease-name=sluice"])
+                .env("KUBECONFIG", kubeconfig);
+            command
+        });
+        Ok(controller?)
     }
 
-    /// Returns a kubeconfig for the controller's ServiceAccount.
-    pub(super) async fn controller_kubeconfig(&self) -> Result<PathBuf> {
-        let plane = &self.plane;
-        Ok(plane
-            .kubeconfig_for_service_account(SYSTEM, ACCOUNT)
-            .await?)
+    /// Starts `sluice ui`.
+    pub(super) fn open_page(&self) -> Result<Page> {
+        let mut command = Command::new(&self.sluice);
+        command.arg("ui").env("KUBECONFIG", self.plane.kubeconfig());
+        Ok(Page::open(&mut command)?)
     }
 
-    /// Applies the objects in a file, like `kubectl apply --server-side -f`. Jobs are left to
-    /// [`Stage::create_pods`].
+    /// Applies the objects in a file. Jobs are left to [`Stage::create_pods`].
     pub(super) async fn apply(&self, path: &str) -> Result<()> {
-        let version = self.client.apiserver_version().await?;
-        let minor = version.minor.trim_end_matches('+').parse().unwrap_or(0);
-        for object in read_manifests(path)?.into_iter().filter(|it| !is_job(it)) {
-            let mut object: DynamicObject = serde_json::from_value(object)?;
-            if let Some(types) = &mut object.types
-                && minor < SERVES_MUTATING_POLICIES
-                && types.kind.starts_with("MutatingAdmissionPolicy")
-            {
-                types.api_version = "admissionregistration.k8s.io/v1beta1".to_owned();
-            }
-            let api = self.api_of(&object).await?;
-            api.patch(
-                &object.name_any(),
-                &PatchParams::apply("demo").force(),
-                &Patch::Apply(&object),
-            )
-            .await?;
-        }
+        let mut objects = read_manifests(path)?;
+        objects.retain(|object| !is_job(object));
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+        let arguments = ["--namespace", &self.namespace];
+        self.plane.apply(&list.to_string(), &arguments).await?;
         Ok(())
     }
 
@@ -121,65 +100,6 @@ impl Stage {
             }
         }
         Ok(created)
-    }
-
-    /// Returns the API for an object. Polls discovery, because a new kind is served only shortly
-    /// after its CRD is created.
-    async fn api_of(&self, object: &DynamicObject) -> Result<Api<DynamicObject>> {
-        let types = object.types.as_ref().ok_or("manifest has no kind")?;
-        let kind = GroupVersionKind::try_from(types)?;
-        let found = async {
-            loop {
-                match pinned_kind(&self.client, &kind).await {
-                    Ok(found) => return found,
-                    Err(_) => tokio::time::sleep(POLL).await,
-                }
-            }
-        };
-        let (resource, capabilities) =
-            tokio::time::timeout(SERVER_TIMEOUT, found)
-                .await
-                .map_err(|_| {
-                    format!(
-                        "timed out waiting for the API server to serve {}",
-                        types.kind
-                    )
-                })?;
-        let client = self.client.clone();
-        Ok(match capabilities.scope {
-            Scope::Cluster => Api::all_with(client, &resource),
-            Scope::Namespaced => {
-                let namespace = object.namespace().unwrap_or(self.namespace.clone());
-                Api::namespaced_with(client, &namespace, &resource)
-            }
-        })
-    }
-
-    /// Waits until the API server enforces the policy that gates pods.
-    async fn pods_are_gated(&self) -> Result<()> {
-        let pod: Pod = serde_json::from_value(json!({
-            "metadata": {"generateName": "probe-", "annotations": {names::SLOTS: "matlab"}},
-            "spec": {"containers": [{"name": "probe", "image": "none"}]},
-        }))?;
-        let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
-        let dry_run = PostParams {
-            dry_run: true,
-            ..PostParams::default()
-        };
-        let gated = async {
-            loop {
-                // The API server denies the pod while only some of the policies are in effect.
-                let response = pods.create(&dry_run, &pod).await;
-                let spec = response.ok().and_then(|pod| pod.spec);
-                if spec.is_some_and(|spec| spec.scheduling_gates.is_some()) {
-                    return;
-                }
-                tokio::time::sleep(POLL).await;
-            }
-        };
-        tokio::time::timeout(SERVER_TIMEOUT, gated)
-            .await
-            .map_err(|_| "no pod was gated within one minute of installing Sluice".into())
     }
 }
 

@@ -5,7 +5,7 @@
 
 #[path = "suite/cluster.rs"]
 mod cluster;
-#[path = "../../examples/demo/controller.rs"]
+#[path = "suite/controller.rs"]
 mod controller;
 #[path = "suite/environment.rs"]
 mod environment;

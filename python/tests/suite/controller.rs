@@ -1,4 +1,4 @@
-//! An in-process controller. The Python tests include this file too.
+//! An in-process controller.
 
 use std::path::Path;
 

@@ -1,0 +1,43 @@
+# Three pods on a worker with two GPUs. train and render start, and evaluate waits for a GPU and for the lock.
+#
+#   kubectl apply -f examples/gpu.yaml
+#   sluice why evaluate
+#   kubectl delete pod train    # evaluate starts
+apiVersion: sluice.dev/v1alpha1
+kind: ConcurrencyLimit
+metadata: {name: gpu}
+spec: {slots: 2, perWorker: {podLabel: sluice.dev/worker}}    # two slots for each worker
+---
+apiVersion: sluice.dev/v1alpha1
+kind: Lock
+metadata: {name: dataset}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: train
+  labels: {sluice.dev/worker: worker-1}    # selects the limit gpu:worker-1
+  annotations: {sluice.dev/slots: gpu, sluice.dev/locks: dataset}
+spec:
+  restartPolicy: Never
+  containers: [{name: train, image: busybox, command: [sleep, "600"]}]
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: render
+  labels: {sluice.dev/worker: worker-1}
+  annotations: {sluice.dev/slots: gpu}
+spec:
+  restartPolicy: Never
+  containers: [{name: render, image: busybox, command: [sleep, "600"]}]
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: evaluate
+  labels: {sluice.dev/worker: worker-1}
+  annotations: {sluice.dev/slots: gpu, sluice.dev/locks: dataset}
+spec:
+  restartPolicy: Never
+  containers: [{name: evaluate, image: busybox, command: [sleep, "600"]}]
