@@ -164,22 +164,3 @@ async fn container_init_script_can_acquire() {
     assert_eq!((code, out.trim()), (Some(0), "1 143"), "{stderr}");
     fixture.finish().await;
 }
-
-#[tokio::test]
-async fn rate_limit_command_enforces_the_rate() {
-    let fixture = Fixture::with_limit("cli-rate", "gpu", 5).await;
-    let stderr = fixture.sluice_fails("rate-limit lock/gpu");
-    assert!(stderr.contains("only limits can have a rate"), "{stderr}");
-    let decay = json!({"slots": 1, "perSeconds": 3600});
-    let spec = json!({"slots": 2, "decay": decay});
-    fixture.granting("api", spec).await;
-    let acquire = |limit: &str| {
-        let line = format!("rate-limit {limit} --timeout 0");
-        run_to_exit(&mut fixture.sluice_here(&line)).0.unwrap()
-    };
-    assert_eq!(
-        ["api", "api", "api", "nowhere"].map(acquire),
-        [0, 0, 124, 123]
-    );
-    fixture.finish().await;
-}

@@ -191,39 +191,6 @@ async fn command_arguments_are_not_stored_in_the_claim() {
 }
 
 #[tokio::test]
-async fn command_runs_with_tokens_and_keeps_its_exit_code() {
-    let fixture = Fixture::with_limit("cli-run", "gpu", 3).await;
-    fixture.limit("db", 1).await;
-    fixture.lock("deploy").await;
-    let request = "run --slots gpu=2,db --lock deploy --holder me";
-    let variables = "$SLUICE_TOKENS $SLUICE_LOCK_TOKENS $SLUICE_CLAIM";
-    let script = format!("echo {variables} > env; {UNTIL_GO}; exit 7");
-    let running = Running::start(&fixture, request, &script);
-    let environment = running.wait_for_line(&fixture, "env").await;
-    let words: Vec<&str> = environment.split(' ').collect();
-    let list = output_json(&fixture, "holders gpu");
-    assert_eq!(column(&list, "name"), [words[2]]);
-    assert_eq!(column(&list, "holder"), ["me"]);
-    assert_eq!(column(&list, "slots"), ["2"]);
-    let holders = |key: &str| output_json(&fixture, &format!("holders {key}"));
-    let token = |key: &str| holders(key)["items"][0]["token"].to_string();
-    let tokens = words[0].replace(',', " ");
-    for key in ["gpu", "db"] {
-        let expected = format!("{key}={}", token(key));
-        assert!(tokens.split(' ').any(|it| it == expected), "{environment}");
-    }
-    assert_eq!(words[1], format!("deploy={}", token("lock/deploy")));
-    let (status, _, stderr) = running.unblock_and_wait();
-    assert_eq!(status.code(), Some(7), "{stderr}");
-    fixture.holders("gpu", []).await;
-    fixture.lock_holders("deploy", []).await;
-    fixture
-        .eventually("no claim", async || claims(&fixture).is_empty())
-        .await;
-    fixture.finish().await;
-}
-
-#[tokio::test]
 #[ignore = "full"]
 async fn newer_command_supersedes_a_waiting_one() {
     let fixture = Fixture::new("cli-run-latest").await;

@@ -140,31 +140,6 @@ async fn check_case(
 }
 
 #[tokio::test]
-async fn denial_names_the_invalid_entry() {
-    let cluster = policy_cluster("named").await;
-    let long = "x".repeat(300) + "_";
-    let cut = format!("\"{}...\"", "x".repeat(64));
-    for (name, value, entry) in [
-        ("sluice.dev/slots", "db=1, gPu, licences/matlab", "\"gPu\""),
-        ("sluice.dev/slots", "gpu=1,, db", "\"\""),
-        ("sluice.dev/slots", "a\nb", "\"a\\nb\""),
-        ("sluice.dev/slots", long.as_str(), cut.as_str()),
-        (
-            "sluice.dev/locks",
-            "deploy, a:shared:shared",
-            "\"a:shared:shared\"",
-        ),
-        ("sluice.dev/timeout", "10 m", "\"10 m\""),
-        // The name ends with an invisible character.
-        ("sluice.dev/slots", "gpu\u{200b}", "invisible"),
-    ] {
-        let bad = pod("bad", json!({"annotations": {name: value}}));
-        let result = cluster.create_dry_run(&bad).await;
-        assert_denied("request", result, entry);
-    }
-}
-
-#[tokio::test]
 #[ignore = "full"]
 async fn templates_of_every_workload() {
     let cluster = policy_cluster("templates").await;

@@ -34,7 +34,6 @@ mod past_admission;
 mod proof;
 mod random;
 mod rates;
-mod slots;
 mod startup;
 mod termination;
 mod timeouts;

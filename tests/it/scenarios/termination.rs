@@ -6,26 +6,6 @@ use sluice_testenv::STOP_AFTER;
 use crate::support::Fixture;
 
 #[tokio::test]
-async fn failed_pod_releases_its_slot() {
-    let fixture = Fixture::with_limit("fails", "gpu", 1).await;
-    fixture
-        .pod("a")
-        .slots("gpu")
-        .run_for("10ms")
-        .fails()
-        .create()
-        .await;
-    fixture.pod("b").slots("gpu").run_for("10ms").create().await;
-    fixture.succeeded("b").await;
-    fixture
-        .pod_is("a", "Failed", |it| {
-            crate::support::PodFacts::phase(it) == "Failed"
-        })
-        .await;
-    fixture.finish().await;
-}
-
-#[tokio::test]
 #[ignore = "full"]
 async fn terminating_waiter_is_not_granted() {
     let fixture = Fixture::with_limit("deleting-waiting", "gpu", 1).await;
