@@ -52,8 +52,8 @@ generate:
     cp crds/*.yaml charts/sluice/files/crds/
     cargo run --bin sluice -- api-reference
     cargo run --bin sluice -- cli-reference
-    SLUICE_BLESS=1 cargo test --test it -- --include-ignored chart::keys
-    SLUICE_BLESS=1 cargo test --test it -- --include-ignored chart::install chart::policy_page
+    SLUICE_BLESS=1 tests/run --test it chart::keys
+    SLUICE_BLESS=1 tests/run --test it -- chart::install chart::policy_page
     SLUICE_BLESS=1 cargo test --lib testing::scenario
 
 # Record docs/images from the demo and from Chromium
@@ -68,7 +68,7 @@ record-kubelets:
 
 # Start a control plane, and print its KUBECONFIG
 up:
-    cargo run -p sluice-testenv -- up
+    cargo run --bin sluice-testenv -- up
 
 # Run a controller against the cluster of KUBECONFIG
 controller:

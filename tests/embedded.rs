@@ -300,22 +300,6 @@ async fn acquisitions_granted_during_a_blocked_loop_stay_paced() {
     assert!(apart > Duration::from_millis(700), "{apart:?}");
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn per_minute_limit_holds_after_a_blocked_event_loop() {
-    let embedded = Arc::new(Embedded::new(Limits::new()).unwrap());
-    let spec = sluice::client::by_minute(ConcurrencyLimitSpec::with_slots(1), 6_000);
-    embedded.set_most("tokens", Some(6_000)).unwrap();
-    embedded.create_limit("tokens", &spec).await.unwrap();
-    let client = Client::builder().store(embedded).build().unwrap();
-    let acquire = async |slots| client.rate_limit("tokens").occupy(slots).acquire().await;
-    acquire(100).await.unwrap();
-    let acquisitions = [4_000, 4_000].map(async |slots| acquire(slots).await.unwrap());
-    let finished = after_a_blocked_loop(acquisitions.into(), Duration::from_secs(9)).await;
-    let apart = finished[1] - finished[0];
-    assert!(apart > Duration::from_secs(59), "{apart:?}");
-}
-
 /// The burst is 15 slots, and each call names 10 but uses 40.
 #[tokio::test]
 async fn waiting_calls_start_only_after_the_debt_is_paid() {
@@ -346,4 +330,24 @@ async fn waiting_calls_start_only_after_the_debt_is_paid() {
         client.spent("llm", 30);
     };
     futures::future::join_all((0..8).map(call)).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "is slow; .ci/long runs it"]
+    async fn per_minute_limit_holds_after_a_blocked_event_loop() {
+        let embedded = Arc::new(Embedded::new(Limits::new()).unwrap());
+        let spec = sluice::client::by_minute(ConcurrencyLimitSpec::with_slots(1), 6_000);
+        embedded.set_most("tokens", Some(6_000)).unwrap();
+        embedded.create_limit("tokens", &spec).await.unwrap();
+        let client = Client::builder().store(embedded).build().unwrap();
+        let acquire = async |slots| client.rate_limit("tokens").occupy(slots).acquire().await;
+        acquire(100).await.unwrap();
+        let acquisitions = [4_000, 4_000].map(async |slots| acquire(slots).await.unwrap());
+        let finished = after_a_blocked_loop(acquisitions.into(), Duration::from_secs(9)).await;
+        let apart = finished[1] - finished[0];
+        assert!(apart > Duration::from_secs(59), "{apart:?}");
+    }
 }

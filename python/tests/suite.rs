@@ -100,15 +100,6 @@ async fn causes() {
     check_causes(&cluster, "healthy").await;
 }
 
-/// A slow API server would be another cause.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "timing"]
-async fn causes_without_a_controller() {
-    let cluster = Cluster::without_sluice().await;
-    cluster.install_crds().await;
-    check_causes(&cluster, "no controller").await;
-}
-
 #[test]
 fn prefect() {
     // Prefect's own warnings are not failures here.
@@ -157,4 +148,16 @@ fn programs_of(page: &str) -> Vec<PathBuf> {
     let files: Vec<PathBuf> = programs.enumerate().map(write).collect();
     assert!(!files.is_empty(), "{page} has no programs");
     files
+}
+
+mod timed {
+    use super::*;
+
+    /// A slow API server would be another cause.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn causes_without_a_controller() {
+        let cluster = Cluster::without_sluice().await;
+        cluster.install_crds().await;
+        check_causes(&cluster, "no controller").await;
+    }
 }

@@ -214,21 +214,6 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "timing"]
-    fn probes_succeed_during_idle_connection_flood() {
-        let (address, _server) = start(Endpoint::Health);
-        let mut idle: Vec<TcpStream> = (0..FLOOD).map(|_| connect(address)).collect();
-        assert!(get(address, "/healthz").starts_with("HTTP/1.1 200"));
-        // The oldest connections were evicted well before their header timeout.
-        let started = std::time::Instant::now();
-        for stream in idle.iter_mut().take(FLOOD - CONNECTIONS_MAX) {
-            let result = stream.read(&mut [0]);
-            assert!(!matches!(result, Ok(1..)), "{result:?}");
-        }
-        assert!(started.elapsed() < HEADER_TIMEOUT);
-    }
-
-    #[test]
     fn each_port_serves_its_own_paths() {
         let (health, _health) = start(Endpoint::Health);
         let (metrics, _metrics) = start(Endpoint::Metrics);
@@ -248,5 +233,24 @@ mod tests {
         let mut response = Vec::new();
         let _ = stream.read_to_end(&mut response);
         assert!(!response.starts_with(b"HTTP/1.1 200"));
+    }
+
+    mod timed {
+        use super::*;
+
+        #[test]
+        #[ignore = "asserts a latency; tests/run runs it"]
+        fn probes_succeed_during_idle_connection_flood() {
+            let (address, _server) = start(Endpoint::Health);
+            let mut idle: Vec<TcpStream> = (0..FLOOD).map(|_| connect(address)).collect();
+            assert!(get(address, "/healthz").starts_with("HTTP/1.1 200"));
+            // The oldest connections were evicted well before their header timeout.
+            let started = std::time::Instant::now();
+            for stream in idle.iter_mut().take(FLOOD - CONNECTIONS_MAX) {
+                let result = stream.read(&mut [0]);
+                assert!(!matches!(result, Ok(1..)), "{result:?}");
+            }
+            assert!(started.elapsed() < HEADER_TIMEOUT);
+        }
     }
 }

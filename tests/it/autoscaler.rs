@@ -65,7 +65,6 @@ impl Metric {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn autoscaler_sets_slots_and_ignores_small_changes() {
     let fixture = Fixture::new("autoscaler").await;
     let metric = Metric::serve(&fixture).await;
@@ -98,7 +97,6 @@ async fn autoscaler_sets_slots_and_ignores_small_changes() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn cron_job_can_set_only_the_slots() {
     let fixture = Fixture::new("evening").await;
     let mut cron_command = None;

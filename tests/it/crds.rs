@@ -28,12 +28,6 @@ async fn every_rule_on_the_newest_version() {
     check_all_cases(ControlPlane::shared().await).await;
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn every_rule_on_the_oldest_version() {
-    check_all_cases(oldest().await).await;
-}
-
 /// Returns a shared server of the oldest version, with streaming lists disabled. It stops when this process exits.
 pub(crate) async fn oldest() -> &'static ControlPlane {
     static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
@@ -117,7 +111,6 @@ async fn object_without_spec_gets_defaults() {
 
 /// Helm, Flux and `kubectl apply --server-side` reapply a manifest after an autoscaler has set the slots.
 #[tokio::test]
-#[ignore = "full"]
 async fn manifest_without_slots_keeps_autoscaled_value() {
     let (plane, client, namespace) = set_up("scaled").await;
     let api = api(&client, &namespace, Kind::Limit);
@@ -334,4 +327,13 @@ fn words(text: &str) -> Vec<Vec<&str>> {
         .filter(|line| !line.is_empty())
         .map(|line| line.split_whitespace().collect())
         .collect()
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn every_rule_on_the_oldest_version() {
+        check_all_cases(oldest().await).await;
+    }
 }

@@ -29,7 +29,7 @@ const MODULE_ROOTS: [(&str, &str); 8] = [
     ("", "tests/it"),
     ("", "src"),
     ("", "crates/core/src"),
-    ("", "crates/core/tests/histories"),
+    ("", "tests/histories"),
     ("", "tests/chaos/tests"),
     ("", "tests/workloads/tests"),
     ("api::", "crates/api/src"),
@@ -62,7 +62,7 @@ fn module_files(module: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Returns whether the module in a path such as `faults::crash::name` defines that function.
+/// Returns whether the module in a path such as `faults::crash::name` defines that function. Citations omit the tier.
 fn test_exists(path: &str) -> bool {
     let (module, test) = path.rsplit_once("::").unwrap();
     module_files(module).iter().any(|file| defines(file, test))

@@ -19,13 +19,11 @@ const CLAIMS: usize = 120;
 const CONCURRENCY: usize = 16;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn streaming_list_returns_all_objects() {
     assert_lists_all(ControlPlane::shared().await).await;
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unpaged_list_returns_all_objects() {
     assert_lists_all(crds::oldest().await).await;
 }

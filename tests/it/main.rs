@@ -22,7 +22,7 @@
 //! against the etcd history. Tests wait for conditions with a deadline instead of sleeping for a
 //! fixed time.
 //!
-//! A test with `#[ignore = "TIER"]` is not part of `cargo test`; tests/README.md lists the tiers.
+//! `tests/run --test it` runs these tests. A `mod timed` or `mod long` declares their tier; see tests/README.md.
 #![cfg(test)]
 
 mod autoscaler;

@@ -96,7 +96,6 @@ pub(crate) fn assert_promtool_passes_with(mut tests: Value, rules: &[Value]) {
 }
 
 #[test]
-#[ignore = "full"]
 fn alerts_fire_only_when_expected() {
     assert_promtool_passes(&repository().join(ALERT_TESTS));
     let rules = read_yaml("charts/sluice/files/alerts.yaml");
@@ -132,7 +131,6 @@ fn alerts_fire_only_when_expected() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn alert_tests_use_exported_series() {
     let fixture = fixture_with_all_series("exported").await;
     let files = [ALERT_TESTS, DASHBOARD_TESTS].map(read_yaml);
@@ -185,7 +183,6 @@ fn queries() -> BTreeMap<String, String> {
 }
 
 #[test]
-#[ignore = "full"]
 fn every_dashboard_query_has_the_expected_result() {
     let queries = queries();
     let mut untested: BTreeSet<&String> = queries.keys().collect();
@@ -231,7 +228,6 @@ fn series_count(at: SocketAddr, query: &str, time: u64) -> Result<usize, String>
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn every_dashboard_query_returns_data() {
     let fixture = fixture_with_all_series("dashboard").await;
     let folder = tempfile::tempdir().unwrap();

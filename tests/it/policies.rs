@@ -22,7 +22,6 @@ macro_rules! by_policy_and_webhook {
             }
 
             #[tokio::test]
-            #[ignore = "full"]
             async fn by_webhook() {
                 super::$case(crate::policies::cluster::webhook_cluster("webhook").await).await;
             }

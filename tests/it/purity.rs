@@ -434,15 +434,36 @@ fn sdks_and_testenv_do_not_depend_on_root_package() {
     }
 }
 
-/// Targets without tests set `test = false` and `doctest = false`, to save an executable. Cargo would silently skip a test
-/// that is added to one.
-#[test]
-fn targets_with_tests_are_tested() {
+fn cargo_metadata() -> serde_json::Value {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(words("metadata --offline --no-deps --format-version 1"));
     let (code, metadata, stderr) = run_to_exit(cargo.current_dir(repository()));
     assert_eq!(code, Some(0), "{stderr}");
-    let metadata: serde_json::Value = serde_json::from_str(&metadata).unwrap();
+    serde_json::from_str(&metadata).unwrap()
+}
+
+/// `cargo test` runs the suites of the default members. Nothing would run another suite that `tests/run` does not list.
+#[test]
+fn every_suite_is_run() {
+    let metadata = cargo_metadata();
+    let defaults = metadata["workspace_default_members"].as_array().unwrap();
+    let script = std::fs::read_to_string(repository().join("tests/run")).unwrap();
+    let listed: Vec<&str> = script.split([' ', '(', ')']).collect();
+    for package in metadata["packages"].as_array().unwrap() {
+        let targets = package["targets"].as_array().unwrap().iter();
+        for suite in targets.filter(|target| target["kind"][0] == "test") {
+            let option = format!("--test={}", suite["name"].as_str().unwrap());
+            let is_default = defaults.contains(&package["id"]);
+            assert_ne!(listed.contains(&option.as_str()), is_default, "{option}");
+        }
+    }
+}
+
+/// Targets without tests set `test = false` and `doctest = false`, to save an executable. Cargo would silently skip a test
+/// that is added to one.
+#[test]
+fn targets_with_tests_are_tested() {
+    let metadata = cargo_metadata();
     let packages = metadata["packages"].as_array().unwrap().iter();
     let mut checked = 0;
     for target in packages.flat_map(|it| it["targets"].as_array().unwrap()) {

@@ -24,7 +24,6 @@ const BINARY: &str = "#!/bin/sh\necho sluice\n";
 const PLATFORMS: [(&str, &str); 3] = [("darwin", "arm64"), ("linux", "amd64"), ("linux", "arm64")];
 
 #[tokio::test]
-#[ignore = "full"]
 async fn release_artifacts_are_complete_and_consistent() {
     let dist = tempfile::tempdir().unwrap();
     let dist = dist.path();
@@ -79,7 +78,6 @@ const PACKAGES: [(&str, &str); 5] = [
 /// Approximates `docker build` without Docker: Cargo can load the workspace from the build context, and every included file is
 /// present. The Dockerfile copies the whole context, so that it does not have to list directories.
 #[test]
-#[ignore = "full"]
 fn docker_context_has_all_build_inputs() {
     let dockerfile = read_repository_file("Dockerfile");
     let copies = dockerfile.lines().filter(|it| it.starts_with("COPY "));
@@ -105,7 +103,6 @@ fn docker_context_has_all_build_inputs() {
 
 /// Docker before version 23, or without the buildx plugin, rejects flags of `RUN` such as `--mount`.
 #[test]
-#[ignore = "full"]
 fn dockerfile_does_not_need_buildkit() {
     let dockerfile = read_repository_file("Dockerfile");
     for syntax in ["RUN --", "--link", "--chmod", "<<", "# syntax"] {
@@ -143,7 +140,6 @@ fn copy(root: &Path, from: &Path, to: &Path, ignored: &[&str]) {
 
 /// Finds the files that `cargo package` would omit, without its build, which takes minutes.
 #[test]
-#[ignore = "full"]
 fn packages_contain_all_included_files() {
     let mut found = 0;
     for (package, folder) in PACKAGES {
@@ -280,7 +276,6 @@ fn sbom_and_provenance_match_artifacts(dist: &Path) {
 }
 
 #[test]
-#[ignore = "full"]
 fn release_check_rejects_mismatched_tag() {
     let mut check = Command::new(repository().join("release/check"));
     let output = check.args(["v0.0.0", REGISTRY]).output().unwrap();

@@ -105,10 +105,10 @@ pub(crate) trait Backend: Sized {
 /// Generates a test from each body, with a dedicated backend.
 #[macro_export]
 macro_rules! sdk_tests {
-    ($backend:expr, $tier:meta; $($body:ident),* $(,)?) => {
+    ($backend:expr; $($(#[$attribute:meta])* $body:ident),* $(,)?) => {
         $(
             #[tokio::test]
-            #[$tier]
+            $(#[$attribute])*
             async fn $body() {
                 let backend = $backend(stringify!($body)).await;
                 $crate::sdk_shared::$body(&backend).await;
@@ -118,17 +118,13 @@ macro_rules! sdk_tests {
     };
 }
 
-/// Generates tests from all bodies with [`sdk_tests`]. The second argument is an attribute for each test.
+/// Generates tests from all bodies with [`sdk_tests`].
 #[macro_export]
 macro_rules! all_sdk_tests {
     ($backend:expr) => {
-        $crate::all_sdk_tests!($backend, cfg(test));
-    };
-    ($backend:expr, $tier:meta) => {
-        $crate::sdk_tests! { $backend, ignore = "full";
+        $crate::sdk_tests! { $backend;
+            #[ignore = "waits for a lease; tests/run runs it"]
             lock_is_held_until_the_last_process_of_its_holder_exits,
-        }
-        $crate::sdk_tests! { $backend, $tier;
             slots_are_held_until_they_are_released, dropping_slots_releases_them,
             request_for_no_limit_needs_no_claim, first_waiting_request_is_granted_first,
             every_grant_has_a_higher_token, timeout_names_the_holders, try_acquire_does_not_wait,

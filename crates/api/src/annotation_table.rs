@@ -56,7 +56,7 @@ const TEMPLATES: [(KeyList, &str, &str); 6] = [
 const HEADER: &str = "\
 {{/*
 Generated from crates/api/src/annotation_table.rs; do not edit.
-To update it, run `SLUICE_BLESS=1 cargo test --test it chart::keys`.
+To update it, run `SLUICE_BLESS=1 tests/run --test it chart::keys`.
 
 Each template is a sequence of CEL strings without brackets, so that several can be combined
 into one list literal at no runtime cost.

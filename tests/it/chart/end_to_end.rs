@@ -31,47 +31,6 @@ const CLEANUP: &str = "sluice-cleanup";
 /// Interval between pod creations during an uninstall.
 const CREATE_INTERVAL: Duration = Duration::from_millis(50);
 
-#[tokio::test]
-#[ignore = "long"]
-async fn cluster_wide() {
-    let mut release = RunningRelease::cluster_wide(NAMESPACES, &[HIGH_UNGATE_LIMIT]).await;
-    scenarios::all(&release.fixture, &release.audit).await;
-    release.create_holders_and_waiters().await;
-    let user_ns = release.user_ns().namespace().to_owned();
-    release.ui_and_top_are_read_only(&user_ns, "third").await;
-    release.check_reports_health_and_quarantine().await;
-    release.missing_policy_is_reported().await;
-    release.upgrade_preserves_holders_and_waiters().await;
-    release.fixture.quiescent().await;
-    release
-        .assert_all_permissions_used(&[
-            &rbac::SERVED,
-            &rbac::CLUSTER_WIDE,
-            &rbac::CLUSTER_SCOPED,
-            &rbac::LEADER_ELECTION,
-        ])
-        .await;
-    release.uninstall_leaves_no_waiting_pods().await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn in_listed_namespaces() {
-    let mut release = RunningRelease::for_namespaces(NAMESPACES, start_pod_before_install).await;
-    release.preexisting_pod_is_counted().await;
-    scenarios::all(&release.fixture, &release.audit).await;
-    release.create_holders_and_waiters().await;
-    release.fixture.quiescent().await;
-    release
-        .assert_all_permissions_used(&[
-            &rbac::SERVED,
-            &rbac::CLUSTER_SCOPED,
-            &rbac::LEADER_ELECTION,
-        ])
-        .await;
-    release.uninstall_leaves_no_waiting_pods().await;
-}
-
 /// Starts a pod before the install, so that its slot is not counted.
 async fn start_pod_before_install(fixture: &Fixture) {
     let ns = fixture.nth_namespace(scenarios::NAMESPACES);
@@ -349,4 +308,47 @@ fn without_resource_names(lists: &[&[&str]]) -> Permissions {
             None => permission,
         })
         .collect()
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn cluster_wide() {
+        let mut release = RunningRelease::cluster_wide(NAMESPACES, &[HIGH_UNGATE_LIMIT]).await;
+        scenarios::all(&release.fixture, &release.audit).await;
+        release.create_holders_and_waiters().await;
+        let user_ns = release.user_ns().namespace().to_owned();
+        release.ui_and_top_are_read_only(&user_ns, "third").await;
+        release.check_reports_health_and_quarantine().await;
+        release.missing_policy_is_reported().await;
+        release.upgrade_preserves_holders_and_waiters().await;
+        release.fixture.quiescent().await;
+        release
+            .assert_all_permissions_used(&[
+                &rbac::SERVED,
+                &rbac::CLUSTER_WIDE,
+                &rbac::CLUSTER_SCOPED,
+                &rbac::LEADER_ELECTION,
+            ])
+            .await;
+        release.uninstall_leaves_no_waiting_pods().await;
+    }
+
+    #[tokio::test]
+    async fn in_listed_namespaces() {
+        let mut release = RunningRelease::for_namespaces(NAMESPACES, start_pod_before_install).await;
+        release.preexisting_pod_is_counted().await;
+        scenarios::all(&release.fixture, &release.audit).await;
+        release.create_holders_and_waiters().await;
+        release.fixture.quiescent().await;
+        release
+            .assert_all_permissions_used(&[
+                &rbac::SERVED,
+                &rbac::CLUSTER_SCOPED,
+                &rbac::LEADER_ELECTION,
+            ])
+            .await;
+        release.uninstall_leaves_no_waiting_pods().await;
+    }
 }

@@ -186,7 +186,6 @@ impl Checker {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn in_batches() {
     let batches = batches();
     assert!(batches.concat().len() > 400);
@@ -196,15 +195,18 @@ async fn in_batches() {
     }
 }
 
-/// In a batch, one value can hide the effect of another.
-#[tokio::test]
-#[ignore = "long"]
-async fn one_at_a_time() {
-    let mut checker = Checker::new().await;
-    for batch in batches() {
-        for case in &batch {
-            checker.check(OLDEST, vec![case.clone()]).await;
+mod long {
+    use super::*;
+
+    /// In a batch, one value can hide the effect of another.
+    #[tokio::test]
+    async fn one_at_a_time() {
+        let mut checker = Checker::new().await;
+        for batch in batches() {
+            for case in &batch {
+                checker.check(OLDEST, vec![case.clone()]).await;
+            }
+            checker.check(NEWEST, batch).await;
         }
-        checker.check(NEWEST, batch).await;
     }
 }

@@ -45,7 +45,6 @@ fn skipped_fields(spec: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn guard_validates_no_field_that_its_condition_skips() {
     let objects = rendered("1.37.0", &[]).await;
     let is_guard = |it: &&Value| {

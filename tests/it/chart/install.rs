@@ -38,7 +38,7 @@ async fn install_manifests_match_the_chart() {
         }
         assert!(
             std::fs::read(&path).unwrap() == script.stdout,
-            "{file} is out of date: run `SLUICE_BLESS=1 cargo test --test it chart::install`"
+            "{file} is out of date: run `SLUICE_BLESS=1 tests/run --test it chart::install`"
         );
     }
 }
@@ -51,24 +51,7 @@ fn apply(plane: &ControlPlane, file: &str) -> Result<(), String> {
     (code == Some(0)).then_some(()).ok_or(stderr)
 }
 
-/// On an older server, only the unsupported kinds fail to apply, and kubectl's error names the correct file. Applying that file
-/// completes the partial install.
 #[tokio::test]
-#[ignore = "long"]
-async fn old_server_error_names_the_right_manifest() {
-    let options = Options::default().emulated_version("1.35");
-    let bare = options.without_scheduler().without_controller_manager();
-    let plane = ControlPlane::start(bare).await.unwrap();
-    let stderr = apply(&plane, NEWER).unwrap_err();
-    assert!(stderr.contains(OLDER), "{stderr}");
-    apply(&plane, OLDER).unwrap();
-    let hooks: Api<MutatingWebhookConfiguration> = Api::all(plane.client());
-    let hook = hooks.get("sluice-gate").await.unwrap();
-    assert_eq!(hook.webhooks.unwrap_or_default().len(), 5);
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn works_on_an_empty_cluster() {
     let bare = Options::default()
         .without_scheduler()
@@ -82,7 +65,6 @@ async fn works_on_an_empty_cluster() {
 
 /// `kubectl apply` deletes no objects, and neither does Argo CD by default.
 #[tokio::test]
-#[ignore = "full"]
 async fn policies_replace_the_webhook_without_pruning() {
     let bare = Options::default()
         .without_scheduler()
@@ -156,4 +138,23 @@ async fn policies_replace_the_webhook_without_pruning() {
         output.contains("Argo CD manages") && output.contains("was recreated"),
         "{output}"
     );
+}
+
+mod long {
+    use super::*;
+
+    /// On an older server, only the unsupported kinds fail to apply, and kubectl's error names the correct file. Applying that file
+    /// completes the partial install.
+    #[tokio::test]
+    async fn old_server_error_names_the_right_manifest() {
+        let options = Options::default().emulated_version("1.35");
+        let bare = options.without_scheduler().without_controller_manager();
+        let plane = ControlPlane::start(bare).await.unwrap();
+        let stderr = apply(&plane, NEWER).unwrap_err();
+        assert!(stderr.contains(OLDER), "{stderr}");
+        apply(&plane, OLDER).unwrap();
+        let hooks: Api<MutatingWebhookConfiguration> = Api::all(plane.client());
+        let hook = hooks.get("sluice-gate").await.unwrap();
+        assert_eq!(hook.webhooks.unwrap_or_default().len(), 5);
+    }
 }

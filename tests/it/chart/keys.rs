@@ -15,6 +15,6 @@ fn key_lists_are_up_to_date() {
     assert_eq!(
         std::fs::read_to_string(&path).unwrap(),
         rendered,
-        "{FILE} is out of date: run `SLUICE_BLESS=1 cargo test --test it chart::keys`"
+        "{FILE} is out of date: run `SLUICE_BLESS=1 tests/run --test it chart::keys`"
     );
 }

@@ -13,29 +13,6 @@ use serde_json::json;
 use super::helm::{NAMESPACE, RELEASE, eventually};
 use super::helm_cluster::{HelmCluster, api};
 
-#[tokio::test]
-#[ignore = "long"]
-async fn install_upgrade_uninstall_and_reinstall() {
-    let cluster = HelmCluster::start().await;
-    cluster.create_preexisting_workloads().await;
-    let notes = cluster.helm.install(&[]).await.unwrap();
-    assert!(
-        notes.contains("serves all namespaces") && !notes.contains("WARNING"),
-        "{notes}"
-    );
-    cluster.wait_for_controller_pods().await;
-    cluster.create_first_waiting_pod().await;
-    cluster.preexisting_workloads_are_unaffected().await;
-    cluster.identical_upgrade_changes_nothing().await;
-    cluster.user_roles_are_aggregated().await;
-    cluster.grants_use_a_dedicated_flow_schema().await;
-    cluster.uninstall_fails_with_too_many_waiting_pods().await;
-    cluster.uninstall_ungates_every_pod().await;
-    cluster.only_crds_and_limits_remain().await;
-    cluster.reinstall_for_one_namespace().await;
-    cluster.everything_can_be_deleted().await;
-}
-
 impl HelmCluster {
     /// Creates a workload that the policies would deny, and a pod that runs without a gate.
     async fn create_preexisting_workloads(&self) {
@@ -217,5 +194,31 @@ impl HelmCluster {
             ours,
             "events must not use the release's FlowSchema"
         );
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn install_upgrade_uninstall_and_reinstall() {
+        let cluster = HelmCluster::start().await;
+        cluster.create_preexisting_workloads().await;
+        let notes = cluster.helm.install(&[]).await.unwrap();
+        assert!(
+            notes.contains("serves all namespaces") && !notes.contains("WARNING"),
+            "{notes}"
+        );
+        cluster.wait_for_controller_pods().await;
+        cluster.create_first_waiting_pod().await;
+        cluster.preexisting_workloads_are_unaffected().await;
+        cluster.identical_upgrade_changes_nothing().await;
+        cluster.user_roles_are_aggregated().await;
+        cluster.grants_use_a_dedicated_flow_schema().await;
+        cluster.uninstall_fails_with_too_many_waiting_pods().await;
+        cluster.uninstall_ungates_every_pod().await;
+        cluster.only_crds_and_limits_remain().await;
+        cluster.reinstall_for_one_namespace().await;
+        cluster.everything_can_be_deleted().await;
     }
 }

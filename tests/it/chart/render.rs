@@ -333,7 +333,6 @@ async fn alerts_without_a_service_monitor_are_unrestricted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn each_release_alerts_for_itself() {
     let mut rules = Vec::new();
     for name in ["down", "up"] {

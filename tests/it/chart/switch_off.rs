@@ -46,37 +46,40 @@ async fn switch_off_starts_waiting_and_new_pods() {
     cluster.running("first").await;
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn switch_off_detects_policies_and_the_webhook() {
-    let cluster = HelmCluster::start().await;
-    cluster.helm.install(&[]).await.unwrap();
-    cluster.create_first_waiting_pod().await;
-    cluster
-        .switch_off("MutatingAdmissionPolicyBinding", "second")
-        .await;
-    cluster.running("first").await;
+mod long {
+    use super::*;
 
-    cluster.helm.upgrade(&[]).await.unwrap();
-    wait_until_gating(&cluster.pods()).await;
-    cluster
-        .helm
-        .upgrade(&[r#"admission.policy="webhook""#])
-        .await
-        .unwrap();
-    eventually("the webhook to deny pods", async || {
-        let created = cluster
-            .pods()
-            .create(&dry_run(), &requesting_pod("probe", "gpu"))
+    #[tokio::test]
+    async fn switch_off_detects_policies_and_the_webhook() {
+        let cluster = HelmCluster::start().await;
+        cluster.helm.install(&[]).await.unwrap();
+        cluster.create_first_waiting_pod().await;
+        cluster
+            .switch_off("MutatingAdmissionPolicyBinding", "second")
             .await;
-        let error = created.err().ok_or("admitted")?.to_string();
-        error
-            .contains("failed calling webhook")
-            .then_some(())
-            .ok_or(error)
-    })
-    .await;
-    cluster
-        .switch_off("MutatingWebhookConfiguration", "third")
+        cluster.running("first").await;
+
+        cluster.helm.upgrade(&[]).await.unwrap();
+        wait_until_gating(&cluster.pods()).await;
+        cluster
+            .helm
+            .upgrade(&[r#"admission.policy="webhook""#])
+            .await
+            .unwrap();
+        eventually("the webhook to deny pods", async || {
+            let created = cluster
+                .pods()
+                .create(&dry_run(), &requesting_pod("probe", "gpu"))
+                .await;
+            let error = created.err().ok_or("admitted")?.to_string();
+            error
+                .contains("failed calling webhook")
+                .then_some(())
+                .ok_or(error)
+        })
         .await;
+        cluster
+            .switch_off("MutatingWebhookConfiguration", "third")
+            .await;
+    }
 }

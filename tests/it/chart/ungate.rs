@@ -13,20 +13,6 @@ use crate::support::PodFacts as _;
 /// A ClusterRole that can list and patch pods. RBAC has no narrower permission for removing gates.
 const POD_PATCHER_ROLE: &str = "over-pods";
 
-#[tokio::test]
-#[ignore = "long"]
-async fn ungate_all_before_and_after_uninstall() {
-    let mut release = RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
-    release.set_up_both_namespaces().await;
-    let before = release.fixture.history().await.revision();
-    release.user_without_bypass_is_denied().await;
-    release.operator_ungates_one_namespace().await;
-    release.uninstall(false).await;
-    release.remaining_pods_stay_gated_and_deletable().await;
-    release.admin_ungates_all_namespaces().await;
-    release.check_invariants(before).await;
-}
-
 impl RunningRelease {
     /// In both namespaces, `holder` holds a slot, `next` and `last` are waiting, and `licensed` holds a `Confirmed` limit.
     async fn set_up_both_namespaces(&self) {
@@ -128,5 +114,22 @@ impl RunningRelease {
         let second = self.fixture.nth_namespace(1);
         second.running("next").await;
         second.gone("licensed").await;
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn ungate_all_before_and_after_uninstall() {
+        let mut release = RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
+        release.set_up_both_namespaces().await;
+        let before = release.fixture.history().await.revision();
+        release.user_without_bypass_is_denied().await;
+        release.operator_ungates_one_namespace().await;
+        release.uninstall(false).await;
+        release.remaining_pods_stay_gated_and_deletable().await;
+        release.admin_ungates_all_namespaces().await;
+        release.check_invariants(before).await;
     }
 }

@@ -64,7 +64,7 @@ struct Fleet {
 }
 
 #[tokio::test]
-#[ignore = "rollback"]
+#[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn from_an_earlier_version_and_back() {
     let folder = earlier_folder();
     let mut fleet = Fleet::install(&folder).await;

@@ -3,8 +3,6 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, Stdio};
 
-use serde_json::json;
-
 use super::holder_of;
 use super::run::{is_alive, send};
 use crate::support::tools::{require_pid_namespaces, run_to_exit, search_path};
@@ -65,7 +63,6 @@ async fn script_acquires_and_releases() {
 
 /// A script exits if it follows the `--help` example or uses the short form under `set -e`, even with invalid arguments.
 #[tokio::test]
-#[ignore = "full"]
 async fn script_stops_when_acquiring_fails() {
     let fixture = Fixture::new("cli-acquire-fails").await;
     let help = fixture.sluice("acquire --help");
@@ -98,7 +95,6 @@ async fn script_stops_when_acquiring_fails() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn script_exit_releases_slots_and_loss_terminates_script() {
     let fixture = Fixture::with_limit("cli-acquire-parent", "gpu", 1).await;
     let acquire = "sluice acquire -n $NS --parent $$ --slots gpu > /dev/null || exit 3";
@@ -130,7 +126,6 @@ async fn script_exit_releases_slots_and_loss_terminates_script() {
 
 /// The keeper process may be OOM-killed. The script then gets SIGTERM while its slots are still held.
 #[tokio::test]
-#[ignore = "full"]
 async fn script_whose_keeper_is_killed_gets_sigterm() {
     let fixture = Fixture::with_limit("cli-acquire-keeper", "gpu", 1).await;
     let (code, out, stderr) = run_to_exit(&mut script(
@@ -147,7 +142,6 @@ async fn script_whose_keeper_is_killed_gets_sigterm() {
 
 /// The script is process 1 of the container, and the kernel drops signals to process 1 that it does not handle.
 #[tokio::test]
-#[ignore = "full"]
 async fn container_init_script_can_acquire() {
     require_pid_namespaces();
     let fixture = Fixture::with_limit("cli-acquire-container", "gpu", 1).await;

@@ -46,7 +46,6 @@ async fn delete(fixture: Fixture, workload: &str) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn stateful_set_recovers_after_a_later_pod_took_the_slot_of_the_first() {
     let fixture = Fixture::with_limit("advice-ordered", "db", 2).await;
     let mut template = fixture.pod("").slots("db").label("app", "db").template();
@@ -65,7 +64,6 @@ async fn stateful_set_recovers_after_a_later_pod_took_the_slot_of_the_first() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deployment_with_too_many_replicas_recovers_either_way() {
     let fixture = Fixture::with_limit("advice-replicas", "db", 1).await;
     fixture
@@ -80,7 +78,6 @@ async fn deployment_with_too_many_replicas_recovers_either_way() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn paused_deployment_with_a_corrected_template_recovers_step_by_step() {
     let fixture = Fixture::with_limit("advice-paused", "db", 1).await;
     fixture
@@ -105,7 +102,6 @@ async fn paused_deployment_with_a_corrected_template_recovers_step_by_step() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unfinished_manual_run_of_a_cron_job_is_explained() {
     let fixture = Fixture::with_limit("advice-manual", "db", 0).await;
     let spec = json!({"template": fixture.pod("").slots("db").template()});

@@ -247,7 +247,6 @@ async fn create_limits(fixture: &Fixture) -> String {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn one_cause_gives_one_error() {
     let builder = Fixture::builder("cli-causes").on_api_server().await;
     let fixture = builder.start().await;
@@ -267,24 +266,6 @@ async fn one_cause_gives_one_error() {
 }
 
 #[tokio::test]
-#[ignore = "timing"]
-async fn one_cause_of_waiting_gives_one_error() {
-    let fixture = Fixture::new("cli-causes-waiting").await;
-    let unserved = create_limits(&fixture).await;
-    let mut rows = table();
-    rows.retain(|row| WAITING.contains(&row.setup.as_str()));
-    assert!(rows.len() >= WAITING.len());
-
-    // One row at a time, so that the commands do not slow down the other tests of this tier.
-    let mut mismatches = Vec::new();
-    for row in &rows {
-        mismatches.extend(check_rows(&fixture, &[row], &unserved).await);
-    }
-    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn suggested_commands_help() {
     let fixture = Fixture::with_limit("cli-suggested", "db--primary", 1).await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
@@ -321,36 +302,58 @@ async fn suggested_commands_help() {
     }
 }
 
-#[tokio::test]
-#[ignore = "timing"]
-async fn second_interrupt_exits_while_the_server_is_frozen() {
-    let fixture = Fixture::new("cli-interrupt").await;
-    fixture.sluice("create db --slots 0 --decay 1/1h");
-    let proxy = Proxy::to_server(&fixture);
-    let options = format!("--kubeconfig {}", proxy.kubeconfig(&fixture).display());
-    let lines = [
-        format!("run --slots db {options} -- true"),
-        format!(
-            "acquire --slots db --parent {} {options}",
-            std::process::id()
-        ),
-        format!("hold db --for 1h {options}"),
-        format!("rate-limit db {options}"),
-    ];
-    let start = |line: &String| Process::start(fixture.sluice_here(line).stderr(Stdio::null()));
-    let mut processes: Vec<Process> = lines.iter().map(start).collect();
-    let all_wait = async || fixture.all_claims().await.len() == lines.len();
-    fixture.eventually("all claims", all_wait).await;
+mod timed {
+    use super::*;
+    use crate::support::machine;
 
-    proxy.set(Link::Blackholed);
-    for (line, process) in lines.iter().zip(&mut processes) {
-        send("-INT", process.child().id());
-        // The interval between two key presses.
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        let interrupted = Instant::now();
-        send("-INT", process.child().id());
-        assert_eq!(process.child().wait().unwrap().signal(), Some(2), "{line}");
-        let elapsed = interrupted.elapsed();
-        assert!(elapsed < Duration::from_secs(2), "{line}: {elapsed:?}");
+    #[tokio::test]
+    async fn one_cause_of_waiting_gives_one_error() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::new("cli-causes-waiting").await;
+        let unserved = create_limits(&fixture).await;
+        let mut rows = table();
+        rows.retain(|row| WAITING.contains(&row.setup.as_str()));
+        assert!(rows.len() >= WAITING.len());
+
+        // One row at a time, so that the commands do not slow down the other tests of this tier.
+        let mut mismatches = Vec::new();
+        for row in &rows {
+            mismatches.extend(check_rows(&fixture, &[row], &unserved).await);
+        }
+        assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    }
+
+    #[tokio::test]
+    async fn second_interrupt_exits_while_the_server_is_frozen() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::new("cli-interrupt").await;
+        fixture.sluice("create db --slots 0 --decay 1/1h");
+        let proxy = Proxy::to_server(&fixture);
+        let options = format!("--kubeconfig {}", proxy.kubeconfig(&fixture).display());
+        let lines = [
+            format!("run --slots db {options} -- true"),
+            format!(
+                "acquire --slots db --parent {} {options}",
+                std::process::id()
+            ),
+            format!("hold db --for 1h {options}"),
+            format!("rate-limit db {options}"),
+        ];
+        let start = |line: &String| Process::start(fixture.sluice_here(line).stderr(Stdio::null()));
+        let mut processes: Vec<Process> = lines.iter().map(start).collect();
+        let all_wait = async || fixture.all_claims().await.len() == lines.len();
+        fixture.eventually("all claims", all_wait).await;
+
+        proxy.set(Link::Blackholed);
+        for (line, process) in lines.iter().zip(&mut processes) {
+            send("-INT", process.child().id());
+            // The interval between two key presses.
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            let interrupted = Instant::now();
+            send("-INT", process.child().id());
+            assert_eq!(process.child().wait().unwrap().signal(), Some(2), "{line}");
+            let elapsed = interrupted.elapsed();
+            assert!(elapsed < Duration::from_secs(2), "{line}: {elapsed:?}");
+        }
     }
 }

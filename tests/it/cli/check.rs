@@ -44,7 +44,6 @@ async fn check_pre_reports_missing_permissions() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn check_reports_each_missing_component() {
     let fixture = Fixture::builder("cli-unchecked")
         .controllers(0)
@@ -65,7 +64,6 @@ async fn check_reports_each_missing_component() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn check_detects_releases_that_share_a_namespace() {
     let builder = Fixture::builder("cli-releases").controllers(0);
     let fixture = builder.on_api_server().await.start().await;

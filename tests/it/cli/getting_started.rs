@@ -26,7 +26,6 @@ async fn why_becomes(fixture: &Fixture, subject: &str, reason: &str) -> String {
 
 /// No controller runs, as after an installation whose image cannot be pulled.
 #[tokio::test]
-#[ignore = "full"]
 async fn commands_report_a_missing_controller() {
     let fixture = Fixture::builder("cli-alone").controllers(0).start().await;
     fixture.sluice("create gpu --slots 1");
@@ -44,53 +43,8 @@ async fn commands_report_a_missing_controller() {
     );
 }
 
-#[tokio::test]
-#[ignore = "quiet"]
-async fn wait_and_denial_messages_give_the_cause() {
-    let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
-    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-    own.limit("gpu", 1).await;
-    own.sluice("pause gpu");
-    let (code, _, stderr) = run(&fixture, "run --slots gpu --timeout 3s", "true");
-    assert_eq!(code, Some(124), "{stderr}");
-    assert!(stderr.contains("limit gpu is paused"), "{stderr}");
-    assert!(!stderr.contains("slots are held"), "{stderr}");
-
-    // A limit that does not serve this namespace: waiting would not help.
-    other.limit("matlab", 2).await;
-    let matlab = format!("{}/matlab", other.namespace());
-    let (code, _, stderr) = run(&fixture, &format!("run --slots {matlab}"), "true");
-    assert_eq!(code, Some(123), "{stderr}");
-    assert!(stderr.contains("does not serve this namespace"), "{stderr}");
-
-    // A second limit with that name would be counted separately.
-    let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-    other.limit_with("arnold", open).await;
-    let hint = format!("use {}/arnold to refer to it", other.namespace());
-    let (code, _, stderr) = run(&fixture, "run --slots arnold", "true");
-    assert_eq!(code, Some(123), "{stderr}");
-    assert!(stderr.contains(&hint), "{stderr}");
-    own.pod("render").slots("arnold").create().await;
-    let message = own.event("render", "LimitNotFound").await;
-    let hint = format!("write {}/arnold to use it", other.namespace());
-    assert!(message.contains(&hint), "{message}");
-    assert_eq!(why(&fixture, "render").1, message);
-    own.delete("render").await;
-
-    own.sluice("create api --slots 2 --decay 1/1h");
-    own.fenced("api").await;
-    own.sluice("rate-limit api --slots 2");
-    let late = own.sluice_fails("rate-limit api --timeout 3s");
-    assert!(
-        late.contains("2 of 2 slots are used and refilling"),
-        "{late}"
-    );
-    fixture.finish().await;
-}
-
 /// Errors refer to flags and commands, and do not repeat themselves.
 #[tokio::test]
-#[ignore = "full"]
 async fn errors_suggest_a_flag_or_command() {
     let fixture = Fixture::new("cli-shell").await;
     fixture.lock("deploy").await;
@@ -131,7 +85,6 @@ async fn errors_suggest_a_flag_or_command() {
 
 /// `lock/deploy` and `climit/gpu`, as commands print them, are accepted wherever a lock or limit is named.
 #[tokio::test]
-#[ignore = "full"]
 async fn commands_accept_the_names_that_they_print() {
     let fixture = Fixture::with_limit("cli-names", "gpu", 1).await;
     fixture.lock("deploy").await;
@@ -180,7 +133,6 @@ async fn commands_accept_the_names_that_they_print() {
 
 /// Users know the name of their Job or Deployment, not the names of its pods.
 #[tokio::test]
-#[ignore = "full"]
 async fn why_accepts_the_name_of_a_job_or_deployment() {
     let fixture = Fixture::with_limit("cli-workload", "gpu", 1).await;
     fixture.job("render", 3, fixture.pod("").slots("gpu")).await;
@@ -216,7 +168,6 @@ async fn why_accepts_the_name_of_a_job_or_deployment() {
 
 /// Users know a CronJob by name, but its Jobs have numeric suffixes. A bare Deployment name is recognised too.
 #[tokio::test]
-#[ignore = "full"]
 async fn why_resolves_cronjob_and_deployment_names() {
     let fixture = Fixture::with_limit("cli-names", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
@@ -246,4 +197,53 @@ async fn why_resolves_cronjob_and_deployment_names() {
     assert!(stderr.contains("`sluice why deploy/web"), "{stderr}");
     let stderr = fixture.sluice_fails("set slots gpu +5");
     assert!(stderr.contains("without a sign"), "{stderr}");
+}
+
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test]
+    async fn wait_and_denial_messages_give_the_cause() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
+        let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+        own.limit("gpu", 1).await;
+        own.sluice("pause gpu");
+        let (code, _, stderr) = run(&fixture, "run --slots gpu --timeout 3s", "true");
+        assert_eq!(code, Some(124), "{stderr}");
+        assert!(stderr.contains("limit gpu is paused"), "{stderr}");
+        assert!(!stderr.contains("slots are held"), "{stderr}");
+
+        // A limit that does not serve this namespace: waiting would not help.
+        other.limit("matlab", 2).await;
+        let matlab = format!("{}/matlab", other.namespace());
+        let (code, _, stderr) = run(&fixture, &format!("run --slots {matlab}"), "true");
+        assert_eq!(code, Some(123), "{stderr}");
+        assert!(stderr.contains("does not serve this namespace"), "{stderr}");
+
+        // A second limit with that name would be counted separately.
+        let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
+        other.limit_with("arnold", open).await;
+        let hint = format!("use {}/arnold to refer to it", other.namespace());
+        let (code, _, stderr) = run(&fixture, "run --slots arnold", "true");
+        assert_eq!(code, Some(123), "{stderr}");
+        assert!(stderr.contains(&hint), "{stderr}");
+        own.pod("render").slots("arnold").create().await;
+        let message = own.event("render", "LimitNotFound").await;
+        let hint = format!("write {}/arnold to use it", other.namespace());
+        assert!(message.contains(&hint), "{message}");
+        assert_eq!(why(&fixture, "render").1, message);
+        own.delete("render").await;
+
+        own.sluice("create api --slots 2 --decay 1/1h");
+        own.fenced("api").await;
+        own.sluice("rate-limit api --slots 2");
+        let late = own.sluice_fails("rate-limit api --timeout 3s");
+        assert!(
+            late.contains("2 of 2 slots are used and refilling"),
+            "{late}"
+        );
+        fixture.finish().await;
+    }
 }

@@ -128,7 +128,6 @@ async fn history_spans_a_controller_crash() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn errors_name_their_cause() {
     let fixture = Fixture::new("cli-history-errors").await;
     let none = Path::new("/no/kubeconfig");
@@ -162,7 +161,6 @@ async fn errors_name_their_cause() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn examples_work_as_documented() {
     let fixture = Fixture::builder("cli-history-page")
         .flag("--log-format=json")

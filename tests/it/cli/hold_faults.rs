@@ -14,7 +14,6 @@ use crate::support::tools::Process;
 use crate::support::{Fixture, dry_run};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
     let fixture = Fixture::with_limit("cli-hold-lost", "staging", 2).await;
     let proxy = HttpProxy::start(&fixture);
@@ -64,7 +63,6 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn outdated_crds_fail_hold_without_leaking_slots() {
     let fixture = Fixture::builder("cli-hold-crd").on_api_server().await;
     let fixture = fixture.start().await;

@@ -8,7 +8,6 @@ const PAGE: &str = "docs/holds.md";
 const EXAMPLE: &str = "hold-7xk2p";
 
 #[tokio::test]
-#[ignore = "full"]
 async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-holds-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;

@@ -98,7 +98,6 @@ fn list_limits(
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
     let fixture = Fixture::builder("cli-kubeconfig")
         .controllers(0)

@@ -25,7 +25,6 @@ pub(super) fn open(mut command: Command, kubeconfig: &Path) -> (Page, Browser) {
 /// Most teams get their permissions from the built-in `view`, `edit` or `admin` role in their namespace. These roles
 /// allow reading namespaces, which is useless when they are bound in a single namespace.
 #[tokio::test]
-#[ignore = "full"]
 async fn namespaced_view_role_is_sufficient() {
     let fixture = Fixture::with_limit("live-role", "gpu", 1).await;
     let namespace = fixture.namespace();
@@ -70,7 +69,6 @@ async fn namespaced_view_role_is_sufficient() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_reports_api_server_outage() {
     let fixture = Fixture::with_limit("live-away", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
@@ -107,7 +105,6 @@ async fn page_reports_api_server_outage() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_handles_skip_link_bad_url_and_hidden_tab() {
     let fixture = Fixture::with_limit("live-goes-on", "gpu", 1).await;
     let pod = fixture.pod("").slots("gpu");

@@ -13,7 +13,6 @@ use crate::support::Fixture;
 const S: &str = "sluice -n $NS";
 
 #[tokio::test]
-#[ignore = "full"]
 async fn views_accept_and_display_the_name() {
     let fixture = Fixture::new("cli-lock-names").await;
     let (lock, label) = ("lock/feature/ABC_12", r#"lock "feature/ABC_12" in"#);
@@ -55,7 +54,6 @@ async fn views_accept_and_display_the_name() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn list_is_not_silently_created_as_one_lock() {
     let fixture = Fixture::new("cli-lock-list").await;
     fixture.lock("production").await;
@@ -108,7 +106,6 @@ async fn client_without_read_permission(fixture: &Fixture) -> Client {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lock_of_another_namespace_is_detected_without_read_permission() {
     let fixture = Fixture::builder("cli-lock-probe")
         .namespaces(2)
@@ -155,7 +152,6 @@ async fn lock_of_another_namespace_is_detected_without_read_permission() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn creator_of_a_lock_is_listed_with_its_token() {
     let fixture = Fixture::new("cli-lock-token").await;
     let find = format!(r#"{S} holders lock/main | grep -c " ${{SLUICE_LOCK_TOKENS#*=}} ""#);

@@ -27,7 +27,6 @@ pub(super) async fn lose(fixture: &Fixture) {
 
 /// This is the `--help` example: the script only waits for the program that does the work.
 #[tokio::test]
-#[ignore = "full"]
 async fn lost_slots_terminate_the_scripts_child() {
     let fixture = Fixture::with_limit("cli-lost-script", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
@@ -47,7 +46,6 @@ async fn lost_slots_terminate_the_scripts_child() {
 
 /// The keeper cannot observe the release, and its lease expires.
 #[tokio::test]
-#[ignore = "full"]
 async fn script_survives_its_own_release_while_the_keeper_is_disconnected() {
     let fixture = Fixture::with_limit("cli-lost-released", "gpu", 1).await;
     let (folder, proxy) = (tempfile::tempdir().unwrap(), Proxy::to_server(&fixture));
@@ -74,7 +72,6 @@ async fn script_survives_its_own_release_while_the_keeper_is_disconnected() {
 
 /// Batch systems send such signals to every process of a job.
 #[tokio::test]
-#[ignore = "full"]
 async fn stray_signal_never_frees_the_slots_of_a_running_script() {
     let fixture = Fixture::with_limit("cli-lost-signal", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
@@ -112,7 +109,6 @@ async fn stray_signal_never_frees_the_slots_of_a_running_script() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn failed_release_stops_the_renewals_but_not_the_script() {
     let fixture = Fixture::with_limit("cli-lost-unreleased", "gpu", 1).await;
     let (folder, proxy) = (tempfile::tempdir().unwrap(), Proxy::to_server(&fixture));
@@ -139,7 +135,6 @@ async fn failed_release_stops_the_renewals_but_not_the_script() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn script_continues_after_its_lease_expires_and_is_counted_again() {
     let fixture = Fixture::with_limit("cli-lost-continue", "gpu", 1).await;
     let (folder, proxy) = (tempfile::tempdir().unwrap(), Proxy::to_server(&fixture));
@@ -165,7 +160,6 @@ async fn script_continues_after_its_lease_expires_and_is_counted_again() {
 
 /// An interactive shell has jobs that are unrelated to the slots.
 #[tokio::test]
-#[ignore = "full"]
 async fn earlier_jobs_of_an_interactive_shell_survive() {
     let fixture = Fixture::with_limit("cli-lost-shell", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();
@@ -195,7 +189,6 @@ async fn earlier_jobs_of_an_interactive_shell_survive() {
 
 /// A script releases its claim in a trap. A nested script has the same trap, but holds no claim.
 #[tokio::test]
-#[ignore = "full"]
 async fn nested_script_does_not_release_the_outer_claim() {
     let fixture = Fixture::with_limit("cli-lost-nested", "gpu", 1).await;
     fixture.lock("door").await;
@@ -234,7 +227,6 @@ async fn nested_script_does_not_release_the_outer_claim() {
 
 /// Each case acquires, tries to release, and prints whether the claim was released.
 #[tokio::test]
-#[ignore = "full"]
 async fn only_inherited_claims_cannot_be_released() {
     let fixture = Fixture::with_limit("cli-lost-inherited", "gpu", 20).await;
     let folder = tempfile::tempdir().unwrap();

@@ -42,7 +42,6 @@ async fn paused_names(fixture: &Fixture, limit: &str) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn holders_and_paused_names_are_displayed() {
     let fixture = Fixture::new("cli-names").await;
     let ns = fixture.namespace();
@@ -147,7 +146,6 @@ async fn names_are_added_replaced_and_scaled() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn workers_name_is_paused_in_its_family() {
     let fixture = Fixture::new("cli-worker-names").await;
     fixture.sluice("create gpu --names 0..3 --per-worker");
@@ -195,7 +193,6 @@ async fn workers_name_is_paused_in_its_family() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn invalid_input_is_rejected_and_changes_nothing() {
     let fixture = Fixture::builder("cli-bad-names")
         .controllers(0)
@@ -239,7 +236,6 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn commands_and_scripts_receive_only_their_own_names() {
     let fixture = Fixture::with_limit("cli-name-variables", "env--plain", 1).await;
     for (key, names) in [("env", "amber"), ("a-b", "x"), ("a.b", "y")] {
@@ -283,7 +279,6 @@ async fn commands_and_scripts_receive_only_their_own_names() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_displays_names_and_treats_reasons_as_text() {
     let fixture = Fixture::new("ui-names").await;
     let reason = "<b>disk</b> `rm x`";

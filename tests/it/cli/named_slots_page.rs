@@ -77,7 +77,6 @@ impl Reader {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-named-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;

@@ -35,7 +35,6 @@ fn deployment(lease_namespace: &str, extra_args: &[&str]) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn commands_lead_with_the_missing_controller() {
     let builder = Fixture::builder("cli-alone")
         .namespaces(2)

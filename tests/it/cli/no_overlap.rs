@@ -52,7 +52,6 @@ async fn assert_no_overlap_with(
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn no_overlap_when_sluice_is_killed() {
     let fixture = Fixture::with_limit("cli-run-killed", "gpu", 1).await;
     let first = assert_no_overlap(&fixture, async |it| it.signal("-KILL")).await;
@@ -62,7 +61,6 @@ async fn no_overlap_when_sluice_is_killed() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn no_overlap_when_sluice_is_stopped() {
     let fixture = Fixture::with_limit("cli-run-stopped", "gpu", 1).await;
     let first = assert_no_overlap(&fixture, async |it| it.signal("-STOP")).await;
@@ -88,13 +86,11 @@ async fn run_partitioned(name: &str, link: Link) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn no_overlap_when_connections_are_reset() {
     run_partitioned("cli-run-cut", Link::Reset).await;
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn no_overlap_when_connections_stall() {
     run_partitioned("cli-run-silent", Link::Stalled).await;
 }
@@ -117,7 +113,6 @@ fn children_with_argument(parent: u32, word: &str) -> Vec<u32> {
 
 /// The command's descendants are killed with it, even if they are in another session and the process group of `sluice` is killed.
 #[tokio::test]
-#[ignore = "full"]
 async fn descendants_in_another_session_are_killed() {
     let fixture = Fixture::with_limit("cli-run-moved", "gpu", 1).await;
     let moved = format!(
@@ -162,7 +157,6 @@ async fn descendants_in_another_session_are_killed() {
 
 /// The slots stay held throughout, because `sluice` itself keeps running. Its guardian must learn that before it acts.
 #[tokio::test]
-#[ignore = "full"]
 async fn command_survives_a_guardian_stopped_beyond_the_lease() {
     let fixture = Fixture::with_limit("cli-run-still", "gpu", 1).await;
     let script = format!("trap 'echo heard > heard' USR1; echo held > held; {UNTIL_GO}; exit 4");
@@ -187,7 +181,6 @@ async fn command_survives_a_guardian_stopped_beyond_the_lease() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn killed_guardian_terminates_the_command() {
     let fixture = Fixture::with_limit("cli-run-guardian", "gpu", 1).await;
     let running = Running::start(&fixture, "run --slots gpu", IGNORES_SIGTERM);

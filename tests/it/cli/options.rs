@@ -8,7 +8,6 @@ use crate::support::Fixture;
 use crate::support::tools::run_to_exit;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn ineffective_options_cause_a_warning() {
     let fixture = Fixture::new("cli-options").await;
     let spec = json!({"slots": 9, "leaseDurationSeconds": 20});

@@ -29,7 +29,6 @@ fn preload_prefix(directory: &Path) -> String {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unstoppable_command_is_not_reported_as_stopped() {
     let fixture = Fixture::with_limit("cli-run-sudo", "gpu", 1).await;
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;

@@ -25,7 +25,6 @@ async fn start(proxy: &Proxy, fixture: &Fixture, line: &str, script: &str) -> Ru
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn command_continues_and_is_counted_again() {
     let fixture = Fixture::with_limit("cli-continue", "gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
@@ -54,7 +53,6 @@ async fn command_continues_and_is_counted_again() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn options_that_cannot_work_are_rejected() {
     let fixture = Fixture::with_limit("cli-outage-usage", "gpu", 1).await;
     fixture
@@ -77,7 +75,6 @@ async fn options_that_cannot_work_are_rejected() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn grace_period_lets_a_command_checkpoint_within_the_lock_delay() {
     let fixture = Fixture::new("cli-grace").await;
     fixture
@@ -98,7 +95,6 @@ async fn grace_period_lets_a_command_checkpoint_within_the_lock_delay() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn command_proceeds_only_in_an_outage() {
     let fixture = Fixture::with_limit("cli-proceed", "gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
@@ -132,7 +128,6 @@ async fn command_proceeds_only_in_an_outage() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
     let fixture = Fixture::with_limit("cli-requeue", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
@@ -157,7 +152,6 @@ async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn release_is_retried_and_reports_slots_that_stay_held() {
     let fixture = Fixture::with_limit("cli-release-retry", "gpu", 1).await;
     fixture.sluice("hold gpu --for 1h --id demo");
@@ -203,7 +197,6 @@ async fn wait_for_expiries(fixture: &Fixture, count: usize) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn expired_grant_is_requeued_unless_it_may_be_superseded() {
     let fixture = Fixture::with_limit("cli-requeue-all", "gpu", 3).await;
     fixture.holder("first", "gpu=3").await;
@@ -237,7 +230,6 @@ async fn expired_grant_is_requeued_unless_it_may_be_superseded() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn joined_hold_that_gives_up_leaves_the_claim_to_its_creator() {
     let fixture = Fixture::with_limit("cli-joined", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
@@ -270,7 +262,6 @@ async fn untrusted_certificate_is_no_outage() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn command_that_proceeded_is_not_counted_after_the_outage() {
     let fixture = Fixture::with_limit("cli-uncounted", "gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);

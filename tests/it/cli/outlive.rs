@@ -75,7 +75,6 @@ async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn killed_script_holds_until_its_programs_exit() {
     let fixture = Fixture::new("cli-outlive-killed").await;
     let cases = [
@@ -105,7 +104,6 @@ async fn killed_script_holds_until_its_programs_exit() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn program_started_just_before_the_exit_counts() {
     let fixture = Fixture::new("cli-outlive-late").await;
     let export = r#"eval "$(sluice acquire -n $NS --parent $$ --slots $LIMIT --export)""#;
@@ -133,7 +131,6 @@ async fn program_started_just_before_the_exit_counts() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn daemons_do_not_keep_the_slots() {
     let fixture = Fixture::new("cli-outlive-daemons").await;
     let started = "until [ -s pid ]; do sleep 0.1; done";
@@ -160,7 +157,6 @@ async fn daemons_do_not_keep_the_slots() {
 
 /// The first process of a container adopts orphans, so its next command looks like a program of the previous script.
 #[tokio::test]
-#[ignore = "full"]
 async fn next_script_of_a_container_does_not_delay_the_release() {
     require_pid_namespaces();
     let fixture = Fixture::with_limit("cli-outlive-container", "gpu", 1).await;
@@ -175,7 +171,6 @@ async fn next_script_of_a_container_does_not_delay_the_release() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
     let fixture = Fixture::new("cli-outlive-lost").await;
     let text = r#"sluice acquire -n $NS --parent $$ --slots $LIMIT -o json | grep '"keeper"' | tr -dc '0-9\n' > keeper
@@ -219,7 +214,6 @@ async fn killed_command(fixture: &Fixture) -> (Running, String) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn killed_command_holds_until_its_programs_exit() {
     let fixture = Fixture::with_limit("cli-outlive-run", "gpu", 1).await;
     let (running, _) = killed_command(&fixture).await;
@@ -230,7 +224,6 @@ async fn killed_command_holds_until_its_programs_exit() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn second_signal_stops_the_programs_of_a_killed_command() {
     let fixture = Fixture::with_limit("cli-outlive-stop", "gpu", 1).await;
     let (running, program) = killed_command(&fixture).await;

@@ -21,7 +21,6 @@ fn start(fixture: &Fixture, uid: &str, script: &str) -> Running {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn restarted_container_recovers_its_claim_without_overlap() {
     let fixture = Fixture::with_limit("cli-run-pod", "gpu", 1).await;
     fixture.pod("w").ungated().create().await;
@@ -54,7 +53,6 @@ async fn restarted_container_recovers_its_claim_without_overlap() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn run_with_pod_names_the_missing_variable() {
     let fixture = Fixture::builder("cli-run-no-pod")
         .controllers(0)

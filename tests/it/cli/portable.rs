@@ -63,7 +63,6 @@ impl<'a> Script<'a> {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lost_slots_stop_the_children_of_a_command() {
     let fixture = Fixture::new("cli-portable-lost").await;
     // Without the claim in its environment, a program is like a system program of macOS.
@@ -87,7 +86,6 @@ async fn lost_slots_stop_the_children_of_a_command() {
 
 /// SIGTERM orphans a program that ignores it, and the guardian fails before it can send SIGKILL.
 #[tokio::test]
-#[ignore = "full"]
 async fn orphan_is_killed_if_the_guardian_fails_during_the_grace_period() {
     let fixture = Fixture::new("cli-portable-grace").await;
     for (limit, signal) in [("stopped", "STOP"), ("killed", "KILL")] {
@@ -103,7 +101,6 @@ async fn orphan_is_killed_if_the_guardian_fails_during_the_grace_period() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn killed_guardian_stops_the_command_and_sluice_exits() {
     let fixture = Fixture::new("cli-portable-guardian").await;
     let text = "exec $RUN sh -c 'echo $PPID > guardian; sh work; :'";
@@ -118,7 +115,6 @@ async fn killed_guardian_stops_the_command_and_sluice_exits() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn killed_command_holds_until_its_children_exit() {
     let fixture = Fixture::new("cli-portable-survivor").await;
     let text = "exec $RUN sh -c 'sh work; :' 2> log";
@@ -135,7 +131,6 @@ async fn killed_command_holds_until_its_children_exit() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn ignored_signals_stay_ignored() {
     let fixture = Fixture::new("cli-portable-nohup").await;
     let text = r#"trap "" HUP INT; exec $RUN sh -c 'kill -HUP $$; kill -INT $$; sh work; exit 7'"#;
@@ -148,7 +143,6 @@ async fn ignored_signals_stay_ignored() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lost_slots_stop_the_programs_of_a_script() {
     let fixture = Fixture::new("cli-portable-acquire").await;
     let text = r#"

@@ -43,7 +43,6 @@ const PRINTED: [(&str, &str); 4] = [
 ];
 
 #[tokio::test]
-#[ignore = "full"]
 async fn remaining_recipes_work_as_documented() {
     let fixture = Fixture::new("cli-recipes").await;
     let reader = Reader::open(&fixture).await;

@@ -64,7 +64,6 @@ async fn running_holder_is_released_and_not_counted_again() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn release_without_a_controller_is_applied_later() {
     let fixture = Fixture::with_limit("cli-release-alone", "gpu", 1).await;
     fixture.pod("a").slots("gpu").create().await;

@@ -85,7 +85,6 @@ async fn externally_used_slots_are_not_granted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn invalid_reports_are_rejected() {
     let fixture = Fixture::with_limit("cli-report-wrong", "matlab", 3).await;
     fixture.sluice("create lock/deploy");
@@ -119,7 +118,6 @@ async fn invalid_reports_are_rejected() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn uncertain_line_leaves_the_last_report_in_effect() {
     let fixture = Fixture::with_limit("cli-report-lines", "matlab", 20).await;
     let folder = tempfile::tempdir().unwrap();
@@ -135,7 +133,6 @@ async fn uncertain_line_leaves_the_last_report_in_effect() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn process_counts_once_whatever_its_description() {
     let fixture = Fixture::with_limit("cli-report-hosts", "matlab", 4).await;
     let script = format!("echo held > held; {UNTIL_GO}");
@@ -202,7 +199,6 @@ Users of Simulink:  (Total of 5 licenses issued;  Total of 5 licenses in use)
     ana ws-17 /dev/tty (v49) (flex/27000 103), start Thu 12/24 9:16, 5 licenses"#;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn licence_examples_work_as_documented() {
     let fixture = Fixture::new("cli-outside").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;

@@ -32,7 +32,6 @@ fn user(words: &str, suffix: &str) -> String {
 }
 
 #[test]
-#[ignore = "full"]
 fn flexlm_users_finds_the_host_and_count_of_a_line() {
     for (words, suffix, host, count) in [
         ("ana desk-1 /dev/tty", "", "desk-1", 1),
@@ -60,7 +59,6 @@ fn flexlm_users_finds_the_host_and_count_of_a_line() {
 }
 
 #[test]
-#[ignore = "full"]
 fn flexlm_users_adds_up_to_the_totals_of_all_servers() {
     let reserved = feature(10) + "\t10 RESERVATIONs for GROUP design (one/27000)\n";
     let used = feature(3) + &user("ana desk-1 :0", ", 3 licenses");
@@ -86,7 +84,6 @@ fn flexlm_users_adds_up_to_the_totals_of_all_servers() {
 }
 
 #[test]
-#[ignore = "full"]
 fn flexlm_users_prints_nothing_if_it_is_uncertain() {
     let first = feature(1) + &user("ana desk-1 :0", "");
     let second = "License server status: 27000@two\n  vendor: The desired vendor daemon is down.\n";
@@ -123,7 +120,6 @@ fn flexlm_users_prints_nothing_if_it_is_uncertain() {
 }
 
 #[test]
-#[ignore = "full"]
 fn postgres_users_ignores_psqlrc_and_stops_at_its_permission_check() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(

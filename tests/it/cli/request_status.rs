@@ -27,7 +27,6 @@ fn why(fixture: &Fixture, subject: &str) -> (String, String) {
 /// A policy denies every update of pods that lack a label. A pod is granted its slot, but the controller can neither
 /// ungate it nor roll back the grant.
 #[tokio::test]
-#[ignore = "full"]
 async fn denied_controller_write_is_reported() {
     let fixture = Fixture::with_limit("told-refused", "gpu", 1).await;
     fixture.holder("first", "gpu").await;
@@ -83,7 +82,6 @@ async fn denied_controller_write_is_reported() {
 
 /// A process in one namespace waits for a limit in another, which its user does not have permission to read.
 #[tokio::test]
-#[ignore = "full"]
 async fn tenant_gets_the_controllers_wait_reason() {
     let fixture = Fixture::builder("told-tenant").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -148,7 +146,6 @@ async fn tenant_gets_the_controllers_wait_reason() {
 
 /// The test follows the advice of `sluice why`, and the rolling update proceeds.
 #[tokio::test]
-#[ignore = "full"]
 async fn advice_unblocks_a_rolling_update() {
     let fixture = Fixture::with_limit("told-rollout", "web", 2).await;
     let pod = fixture.pod("").slots("web");
@@ -196,7 +193,6 @@ async fn advice_unblocks_a_rolling_update() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn stateful_set_with_more_replicas_than_slots_is_recognised() {
     let fixture = Fixture::with_limit("told-set", "db", 1).await;
     let mut template = fixture.pod("").slots("db").label("app", "db").template();
@@ -221,7 +217,6 @@ async fn stateful_set_with_more_replicas_than_slots_is_recognised() {
 
 /// The longest-waiting pod has the old template, but the update is stalled nevertheless.
 #[tokio::test]
-#[ignore = "full"]
 async fn stalled_update_is_detected_from_its_oldest_pod() {
     let fixture = Fixture::with_limit("told-stuck", "db", 3).await;
     let pod = fixture.pod("").slots("db");
@@ -242,7 +237,6 @@ async fn stalled_update_is_detected_from_its_oldest_pod() {
 
 /// Covers pods that started without their gate, are unschedulable, or timed out.
 #[tokio::test]
-#[ignore = "full"]
 async fn why_explains_pods_that_are_not_waiting() {
     let fixture = Fixture::builder("told-past").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -294,7 +288,6 @@ async fn why_explains_pods_that_are_not_waiting() {
 /// Checks the table in docs/cli.md: 0 for success, 1 for failure, 2 for invalid arguments. Commands that acquire slots
 /// have dedicated codes, but also use 2 for invalid arguments.
 #[tokio::test]
-#[ignore = "full"]
 async fn exit_codes_match_the_documentation() {
     let fixture = Fixture::with_limit("told-codes", "gpu", 1).await;
     fixture.lock("deploy").await;

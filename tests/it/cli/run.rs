@@ -157,7 +157,6 @@ pub(super) const UNTIL_GO: &str = "while [ ! -e go ]; do sleep 0.05; done";
 
 /// A script calls `sluice` like this when its variable is not set.
 #[tokio::test]
-#[ignore = "full"]
 async fn command_without_a_request_does_not_run() {
     let fixture = Fixture::builder("cli-run-nothing")
         .controllers(0)
@@ -176,7 +175,6 @@ async fn command_without_a_request_does_not_run() {
 
 /// Any user who can read claims sees the holder's description, so it must not contain secrets.
 #[tokio::test]
-#[ignore = "full"]
 async fn command_arguments_are_not_stored_in_the_claim() {
     let fixture = Fixture::with_limit("cli-run-secret", "gpu", 1).await;
     let script = format!("echo held > held; {UNTIL_GO} # hunter2");
@@ -191,7 +189,6 @@ async fn command_arguments_are_not_stored_in_the_claim() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn newer_command_supersedes_a_waiting_one() {
     let fixture = Fixture::new("cli-run-latest").await;
     fixture.lock("production").await;
@@ -214,7 +211,6 @@ async fn newer_command_supersedes_a_waiting_one() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn every_outcome_of_run_has_its_exit_code() {
     let fixture = Fixture::with_limit("cli-run-codes", "gpu", 1).await;
     let slots = "run --slots gpu";
@@ -272,7 +268,6 @@ async fn every_outcome_of_run_has_its_exit_code() {
 
 /// Background processes keep running without slots, which are released when the command exits.
 #[tokio::test]
-#[ignore = "full"]
 async fn background_processes_outlive_the_command() {
     let fixture = Fixture::with_limit("cli-run-left", "gpu", 1).await;
     let script = "sleep 600 > /dev/null 2>&1 & echo $! > left; exit 3";
@@ -287,7 +282,6 @@ async fn background_processes_outlive_the_command() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lost_lease_stops_the_command() {
     let fixture = Fixture::with_limit("cli-run-lost", "gpu", 1).await;
     let running = Running::start(&fixture, "run --slots gpu --lease 60s", IGNORES_SIGTERM);

@@ -11,7 +11,6 @@ use crate::support::tools::{run_to_exit, search_path, tool};
 use crate::support::{Fixture, SLUICE};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn kubeconfig_context_and_namespace_match_kubectl() {
     let fixture = Fixture::builder("cli-server").namespaces(2).start().await;
     fixture.nth_namespace(0).limit("gpu", 1).await;
@@ -52,7 +51,6 @@ async fn kubeconfig_context_and_namespace_match_kubectl() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn errors_name_the_object_and_the_fix() {
     let fixture = Fixture::builder("cli-refusal").controllers(0).start().await;
     let ns = fixture.namespace().to_owned();
@@ -116,7 +114,6 @@ async fn errors_name_the_object_and_the_fix() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn tenant_output_respects_its_permissions() {
     let fixture = Fixture::builder("cli-tenant").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -203,7 +200,6 @@ async fn command_works_as_a_kubectl_plugin() {
 
 /// The shells themselves read the scripts. `tests/run` installs them.
 #[tokio::test]
-#[ignore = "full"]
 async fn shells_complete_object_names() {
     let fixture = Fixture::builder("cli-shells").controllers(0).start().await;
     let slots = json!({"slots": 1});

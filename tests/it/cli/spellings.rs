@@ -20,7 +20,6 @@ pub(super) fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn spellings_of_kubectl_and_the_sdks_work() {
     let fixture = Fixture::with_limit("cli-spellings", "gpu", 1).await;
     fixture.lock("deploy").await;
@@ -52,7 +51,6 @@ async fn spellings_of_kubectl_and_the_sdks_work() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn every_write_names_its_field_manager() {
     let fixture = Fixture::new("cli-manager").await;
     for line in ["create gpu --slots 1", "set slots gpu 2", "pause gpu"] {
@@ -67,7 +65,6 @@ async fn every_write_names_its_field_manager() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn exceeded_quota_is_not_blamed_on_a_missing_role() {
     let fixture = Fixture::with_limit("cli-quota", "gpu", 1).await;
     let hard = json!({"count/slotclaims.sluice.dev": "0", "count/locks.sluice.dev": "0"});
@@ -95,7 +92,6 @@ async fn exceeded_quota_is_not_blamed_on_a_missing_role() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn nested_command_reports_that_it_waits_for_its_caller() {
     let fixture = Fixture::with_limit("cli-nested", "gpu", 2).await;
     fixture.lock("a").await;
@@ -117,7 +113,6 @@ async fn nested_command_reports_that_it_waits_for_its_caller() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
     let fixture = Fixture::new("cli-on-demand").await;
     let client = sluice::client::Client::builder().config(fixture.plane().config());

@@ -324,34 +324,6 @@ fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Fa
     }
 }
 
-#[tokio::test]
-#[ignore = "sweep"]
-async fn commands_survive_any_one_failed_request() {
-    fail_each_request("cli-sweep", &FAULTS).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn commands_survive_any_one_response_of_a_proxy() {
-    use ProxyResponse::{BadGateway, LoginPage, LoginPrompt, Named404, Plain404, Redirect};
-    let responses = [
-        Plain404,
-        Named404,
-        BadGateway,
-        Redirect,
-        LoginPage,
-        LoginPrompt,
-    ];
-    fail_each_request("cli-proxy", &responses.map(Fault::Replaced)).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn commands_report_or_survive_any_one_denied_request() {
-    let responses = [ProxyResponse::Unauthorized, ProxyResponse::Forbidden];
-    fail_each_request("cli-denied", &responses.map(Fault::Replaced)).await;
-}
-
 async fn fail_each_request(test: &str, faults: &[Fault]) {
     let fixture = Fixture::new(test).await;
     let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
@@ -390,65 +362,100 @@ async fn fail_each_request(test: &str, faults: &[Fault]) {
     fixture.finish().await;
 }
 
-#[tokio::test]
-#[ignore = "sweep"]
-async fn commands_survive_slow_writes() {
-    let fixture = Fixture::new("cli-slow").await;
-    let acquire = format!(
-        "acquire --lock NAME --parent {} --on-loss nothing",
-        std::process::id()
-    );
-    let waiting = ["lock NAME -- true", "hold lock/NAME --for 1h", &acquire];
-    let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
-    for millis in [300, 1_000, 3_000] {
-        let slow = |index: usize, label: &str| {
-            let faults = Faults {
-                write_delay: Duration::from_millis(millis),
-                ..Faults::default()
-            };
-            start(
-                &fixture,
-                &proxies[index],
-                &format!("{label}-{index}-{millis}"),
-                faults,
-            )
-        };
-        let check = async |(index, operation)| slow(index, "slow").check(operation).await;
-        join_all(OPERATIONS.into_iter().enumerate().map(check)).await;
-        let cancel = async |(index, line)| slow(index, "cancelled").cancel(line).await;
-        join_all(waiting.into_iter().enumerate().map(cancel)).await;
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test]
+    async fn commands_survive_any_one_failed_request() {
+        let _machine = machine::reserve().await;
+        fail_each_request("cli-sweep", &FAULTS).await;
     }
-    fixture.finish().await;
+
+    #[tokio::test]
+    async fn commands_survive_slow_writes() {
+        let _machine = machine::reserve().await;
+        let fixture = Fixture::new("cli-slow").await;
+        let acquire = format!(
+            "acquire --lock NAME --parent {} --on-loss nothing",
+            std::process::id()
+        );
+        let waiting = ["lock NAME -- true", "hold lock/NAME --for 1h", &acquire];
+        let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
+        for millis in [300, 1_000, 3_000] {
+            let slow = |index: usize, label: &str| {
+                let faults = Faults {
+                    write_delay: Duration::from_millis(millis),
+                    ..Faults::default()
+                };
+                start(
+                    &fixture,
+                    &proxies[index],
+                    &format!("{label}-{index}-{millis}"),
+                    faults,
+                )
+            };
+            let check = async |(index, operation)| slow(index, "slow").check(operation).await;
+            join_all(OPERATIONS.into_iter().enumerate().map(check)).await;
+            let cancel = async |(index, line)| slow(index, "cancelled").cancel(line).await;
+            join_all(waiting.into_iter().enumerate().map(cancel)).await;
+        }
+        fixture.finish().await;
+    }
+
+    #[tokio::test]
+    async fn create_delivered_after_exit_expires() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::new("cli-late").await;
+        let proxy = HttpProxy::start(&fixture);
+        let any_claim_is = async |phase| {
+            let claims = fixture.all_claims().await;
+            claims.iter().any(|it| phase_of(it) == phase)
+        };
+
+        let free = start(&fixture, &proxy, "free", Faults::default());
+        fixture.lock("free").await;
+        free.create_after_exit().await;
+        fixture
+            .eventually("the grant", async || {
+                any_claim_is(ClaimPhase::Granted).await
+            })
+            .await;
+        free.direct("lock NAME --timeout 60s -- true").await;
+
+        let busy = start(&fixture, &proxy, "busy", Faults::default());
+        busy.block().await;
+        busy.create_after_exit().await;
+        fixture
+            .eventually("the timeout", async || {
+                any_claim_is(ClaimPhase::TimedOut).await
+            })
+            .await;
+        busy.release_only_claim().await;
+        fixture.finish().await;
+    }
 }
 
-#[tokio::test]
-#[ignore = "sweep"]
-async fn create_delivered_after_exit_expires() {
-    let fixture = Fixture::new("cli-late").await;
-    let proxy = HttpProxy::start(&fixture);
-    let any_claim_is = async |phase| {
-        let claims = fixture.all_claims().await;
-        claims.iter().any(|it| phase_of(it) == phase)
-    };
+mod long {
+    use super::*;
 
-    let free = start(&fixture, &proxy, "free", Faults::default());
-    fixture.lock("free").await;
-    free.create_after_exit().await;
-    fixture
-        .eventually("the grant", async || {
-            any_claim_is(ClaimPhase::Granted).await
-        })
-        .await;
-    free.direct("lock NAME --timeout 60s -- true").await;
+    #[tokio::test]
+    async fn commands_survive_any_one_response_of_a_proxy() {
+        use ProxyResponse::{BadGateway, LoginPage, LoginPrompt, Named404, Plain404, Redirect};
+        let responses = [
+            Plain404,
+            Named404,
+            BadGateway,
+            Redirect,
+            LoginPage,
+            LoginPrompt,
+        ];
+        fail_each_request("cli-proxy", &responses.map(Fault::Replaced)).await;
+    }
 
-    let busy = start(&fixture, &proxy, "busy", Faults::default());
-    busy.block().await;
-    busy.create_after_exit().await;
-    fixture
-        .eventually("the timeout", async || {
-            any_claim_is(ClaimPhase::TimedOut).await
-        })
-        .await;
-    busy.release_only_claim().await;
-    fixture.finish().await;
+    #[tokio::test]
+    async fn commands_report_or_survive_any_one_denied_request() {
+        let responses = [ProxyResponse::Unauthorized, ProxyResponse::Forbidden];
+        fail_each_request("cli-denied", &responses.map(Fault::Replaced)).await;
+    }
 }

@@ -43,7 +43,6 @@ fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn command_behaves_the_same_with_and_without_sluice() {
     // Without one of these a situation fails the same way with and without `sluice`, which would count as a pass.
     require_pid_namespaces();

@@ -38,7 +38,6 @@ pub(super) async fn wait_for_text(
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_updates_live_and_supports_keyboard_navigation() {
     let fixture = Fixture::with_limit("ui", "gpu", 1).await;
     fixture.limit("idle", 5).await;
@@ -106,7 +105,6 @@ async fn page_updates_live_and_supports_keyboard_navigation() {
 
 /// A browser does not reload the page for a link that differs only in its fragment.
 #[tokio::test]
-#[ignore = "full"]
 async fn new_link_works_in_an_open_page() {
     let fixture = Fixture::with_limit("ui-again", "gpu", 1).await;
     let mut page = serve(&fixture);
@@ -124,7 +122,6 @@ async fn new_link_works_in_an_open_page() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_works_without_storage_and_clipboard() {
     let fixture = Fixture::with_limit("ui-storage", "gpu", 1).await;
     let page = serve(&fixture);
@@ -143,7 +140,6 @@ async fn page_works_without_storage_and_clipboard() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn markup_in_names_is_escaped() {
     let fixture = Fixture::with_limit("ui-text", "gpu", 1).await;
     let markup = "<img src=x onerror=\"document.title='owned'\"><b>bold</b>";
@@ -182,7 +178,6 @@ async fn markup_in_names_is_escaped() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn overview_reports_a_deleted_hold_that_blocks_a_queue() {
     let fixture = Fixture::with_limit("ui-stuck", "gpu", 1).await;
     fixture.sluice("hold gpu --for 4h --id freeze");
@@ -237,7 +232,6 @@ async fn busy_cluster() -> Fixture {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_is_accessible_on_small_and_large_screens() {
     let fixture = busy_cluster().await;
     let screenshots = std::env::var_os("SLUICE_PICTURES").map(|it| repository().join(it));

@@ -25,7 +25,6 @@ fn output(fixture: &Fixture, line: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
     let fixture = Fixture::new("cli-awaiting-proof").await;
     let strict = json!({"slots": 1, "releasePolicy": "Confirmed"});
@@ -93,7 +92,6 @@ async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn why_reports_a_holders_image_pull_failure() {
     let fixture = Fixture::with_limit("cli-holder-image", "gpu", 1).await;
     // Without a node, no kubelet overwrites the status.
@@ -131,7 +129,6 @@ async fn why_reports_a_holders_image_pull_failure() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deleted_hold_is_reported_with_a_working_fix() {
     let fixture = Fixture::with_limit("cli-deleted-hold", "gpu", 1).await;
     fixture.sluice("hold gpu --for 4h --id freeze");
@@ -157,7 +154,6 @@ async fn deleted_hold_is_reported_with_a_working_fix() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn why_reports_the_problem_of_a_whole_jobs_pod() {
     let fixture = Fixture::with_limit("cli-stuck-job", "gpu", 1).await;
     let pod = json!({"restartPolicy": "Never", "nodeSelector": {"fits": "nowhere"},
@@ -194,7 +190,6 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn released_holder_is_reported_while_it_runs() {
     let fixture = Fixture::with_limit("cli-released", "gpu", 1).await;
     fixture.pod("a").slots("gpu").create().await;

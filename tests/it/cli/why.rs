@@ -11,7 +11,6 @@ use crate::support::browser::Browser;
 use crate::support::tools::run_to_exit;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn hold_is_displayed_with_its_user_reason_and_end() {
     let fixture = Fixture::with_limit("why-hold", "staging", 1).await;
     let end = Timestamp::now() + SignedDuration::from_hours(4);
@@ -76,7 +75,6 @@ async fn hold_is_displayed_with_its_user_reason_and_end() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn hold_is_hidden_without_read_permission() {
     let fixture = Fixture::builder("why-hidden").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
@@ -130,7 +128,6 @@ async fn why_and_queue_agree_on_overtaking() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
     // `check` reports the whole cluster, so other tests could displace this finding.
     let fixture = Fixture::builder("why-service").on_api_server().await;
@@ -166,7 +163,6 @@ async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn mistakes_in_names_and_annotations_are_explained() {
     let fixture = Fixture::with_limit("why-mistakes", "warehouse", 1).await;
     fixture.lock("nightly").await;
@@ -206,7 +202,6 @@ async fn mistakes_in_names_and_annotations_are_explained() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn fix_for_a_corrected_template_starts_the_workload() {
     let fixture = Fixture::with_limit("why-template", "gpu", 2).await;
     let apply = async |slots: &str| {

@@ -18,7 +18,6 @@ fn code<const N: usize>(language: &str, separator: &str) -> [String; N] {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn page_behaves_as_documented() {
     let [gpu, finetune, process, exports, preview, extended, step] = code("yaml", "\n---\n");
     let [

@@ -9,7 +9,6 @@ use super::table::Kind;
 use super::{api, create, kubectl, set_up, words};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn new_claim_is_pending() {
     let (_, client, namespace) = set_up("pending").await;
     let claims = api(&client, &namespace, Kind::Claim);
@@ -34,7 +33,6 @@ async fn new_claim_is_pending() {
 
 /// The controller's first patch tests the phase, which the server defaults because no status has been written yet.
 #[tokio::test]
-#[ignore = "full"]
 async fn json_patch_can_test_the_default_phase() {
     let (_, client, namespace) = set_up("tested").await;
     let claims = api(&client, &namespace, Kind::Claim);
@@ -72,7 +70,6 @@ async fn json_patch_can_test_the_default_phase() {
 
 /// The server drops a status that is sent in a create request.
 #[tokio::test]
-#[ignore = "full"]
 async fn users_cannot_create_a_grant() {
     let (_, client, namespace) = set_up("forged").await;
     let claims = api(&client, &namespace, Kind::Claim);
@@ -87,7 +84,6 @@ async fn users_cannot_create_a_grant() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn largest_claim_is_within_the_cost_budget() {
     let (_, client, namespace) = set_up("largest").await;
     let claims = api(&client, &namespace, Kind::Claim);
@@ -120,7 +116,6 @@ async fn largest_claim_is_within_the_cost_budget() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn kubectl_get_shows_phase_reason_and_holder() {
     let (plane, client, namespace) = set_up("sclaim").await;
     let claims = api(&client, &namespace, Kind::Claim);

@@ -23,7 +23,6 @@ fn clients_reject_the_same_specs_as_the_api_server() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn limit_cannot_scale_beyond_its_names() {
     let (_, client, namespace) = set_up("scale-names").await;
     let limits = api(&client, &namespace, Kind::Limit);
@@ -45,7 +44,6 @@ async fn limit_cannot_scale_beyond_its_names() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn wide_output_displays_names_paused_names_and_reasons() {
     let (plane, client, namespace) = set_up("get-names").await;
     let limits = api(&client, &namespace, Kind::Limit);

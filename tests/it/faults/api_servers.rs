@@ -28,53 +28,6 @@ enum Fault {
     RollingRestart,
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn grants_resume_before_the_scheduler_does() {
-    let plane = ControlPlane::start(Options::default().without_controller_manager())
-        .await
-        .unwrap();
-    let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default())
-        .await
-        .unwrap();
-    let builder = Fixture::builder("servers").on(plane, Some(nodes));
-    let fixture = builder.leader_election().controllers(0).start().await;
-    let replicas = fixture.plane().start_replicas(3).await.unwrap();
-    fixture.connect_through(&replicas.balancer);
-    fixture.start_controller();
-    fixture.limit("gpu", 1).await;
-    fixture.lock("door").await;
-    let mut config = fixture.plane().config();
-    config.cluster_url = replicas.balancer.url().parse().unwrap();
-    let client = Client::builder()
-        .config(config)
-        .namespace(fixture.namespace());
-    let client = client.own_claims().connect().await.unwrap();
-    for fault in [Fault::Freeze, Fault::EtcdLoss, Fault::RollingRestart] {
-        // A deposed leader exits, and a kubelet would restart it.
-        let exited = fixture.exited_controllers();
-        while fixture.controllers().len() - exited < 2 {
-            fixture.start_controller();
-        }
-        let lock = client.request().lock("door").lease(Duration::from_secs(15));
-        let lock = lock.acquire().await.unwrap();
-        let (grants, bindings) = measure(&fixture, &replicas, fault).await;
-        eprintln!(
-            "{fault:?}: longest gap between grants {grants:.1?}, between bindings {bindings:.1?}"
-        );
-        // A restart closes its connections, so neither side waits for a timeout.
-        let allowed = if fault == Fault::RollingRestart {
-            WATCH_PERIOD
-        } else {
-            bindings
-        };
-        assert!(grants <= allowed, "{fault:?}: {grants:?} and {bindings:?}");
-        // This fails if the lease was lost.
-        lock.release().await.unwrap();
-    }
-    fixture.finish().await;
-}
-
 /// Injects a fault into the server that has all watches and the leading scheduler's connection.
 async fn measure(fixture: &Fixture, replicas: &Replicas, fault: Fault) -> (Duration, Duration) {
     let (plane, name) = (fixture.plane(), format!("{fault:?}").to_lowercase());
@@ -154,4 +107,54 @@ async fn longest_gap(is_over: &Cell<bool>, step: impl AsyncFn(usize)) -> Duratio
         longest = longest.max(started.elapsed());
     }
     longest
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn grants_resume_before_the_scheduler_does() {
+        let plane = ControlPlane::start(Options::default().without_controller_manager())
+            .await
+            .unwrap();
+        let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default())
+            .await
+            .unwrap();
+        let builder = Fixture::builder("servers").on(plane, Some(nodes));
+        let fixture = builder.leader_election().controllers(0).start().await;
+        let replicas = fixture.plane().start_replicas(3).await.unwrap();
+        fixture.connect_through(&replicas.balancer);
+        fixture.start_controller();
+        fixture.limit("gpu", 1).await;
+        fixture.lock("door").await;
+        let mut config = fixture.plane().config();
+        config.cluster_url = replicas.balancer.url().parse().unwrap();
+        let client = Client::builder()
+            .config(config)
+            .namespace(fixture.namespace());
+        let client = client.own_claims().connect().await.unwrap();
+        for fault in [Fault::Freeze, Fault::EtcdLoss, Fault::RollingRestart] {
+            // A deposed leader exits, and a kubelet would restart it.
+            let exited = fixture.exited_controllers();
+            while fixture.controllers().len() - exited < 2 {
+                fixture.start_controller();
+            }
+            let lock = client.request().lock("door").lease(Duration::from_secs(15));
+            let lock = lock.acquire().await.unwrap();
+            let (grants, bindings) = measure(&fixture, &replicas, fault).await;
+            eprintln!(
+                "{fault:?}: longest gap between grants {grants:.1?}, between bindings {bindings:.1?}"
+            );
+            // A restart closes its connections, so neither side waits for a timeout.
+            let allowed = if fault == Fault::RollingRestart {
+                WATCH_PERIOD
+            } else {
+                bindings
+            };
+            assert!(grants <= allowed, "{fault:?}: {grants:?} and {bindings:?}");
+            // This fails if the lease was lost.
+            lock.release().await.unwrap();
+        }
+        fixture.finish().await;
+    }
 }

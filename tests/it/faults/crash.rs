@@ -70,93 +70,93 @@ async fn all_succeeded(fixture: &Fixture) -> bool {
         .all(|pod| pod.phase() == "Succeeded")
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn crash_during_grant_and_release() {
-    let setup = async |fixture: &Fixture| {
-        fixture.limit_with("left", json!({"slots": 1})).await;
-        fixture.limit_with("right", json!({"slots": 2})).await;
-        for (name, slots) in [
-            ("a", "left, right"),
-            ("b", "right, left"),
-            ("c", "left"),
-            ("d", "right=2"),
-        ] {
-            fixture
-                .pod(name)
-                .slots(slots)
-                .run_for("10ms")
-                .create()
-                .await;
-        }
-    };
-    every_crash_point("crash-grant", setup, all_succeeded).await;
-}
+mod long {
+    use super::*;
 
-#[tokio::test]
-#[ignore = "long"]
-async fn crash_during_name_assignment() {
-    let setup = async |fixture: &Fixture| {
-        fixture.limit_with("env", three_names()).await;
-        for (name, slots) in [("a", "env"), ("b", "env=2"), ("c", "env=2"), ("d", "env")] {
-            fixture
-                .pod(name)
-                .slots(slots)
-                .run_for("10ms")
-                .create()
-                .await;
-        }
-    };
-    every_crash_point("crash-names", setup, all_succeeded).await;
-}
+    #[tokio::test]
+    async fn crash_during_grant_and_release() {
+        let setup = async |fixture: &Fixture| {
+            fixture.limit_with("left", json!({"slots": 1})).await;
+            fixture.limit_with("right", json!({"slots": 2})).await;
+            for (name, slots) in [
+                ("a", "left, right"),
+                ("b", "right, left"),
+                ("c", "left"),
+                ("d", "right=2"),
+            ] {
+                fixture
+                    .pod(name)
+                    .slots(slots)
+                    .run_for("10ms")
+                    .create()
+                    .await;
+            }
+        };
+        every_crash_point("crash-grant", setup, all_succeeded).await;
+    }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn crash_during_recount() {
-    let setup = async |fixture: &Fixture| {
-        for (name, slots) in [("a", "left, right"), ("b", "right, left"), ("c", "right=2")] {
-            fixture
-                .pod(name)
-                .slots(slots)
-                .run_for("10ms")
-                .create()
-                .await;
-        }
-        let ungated = fixture
-            .pod("ungated")
-            .slots("left")
-            .ungated()
-            .run_for("300ms");
-        ungated.label("sluice.dev/managed", "true").create().await;
-        for (name, slots) in [("left", 1), ("right", 2)] {
-            fixture.limit_with(name, json!({"slots": slots})).await;
-        }
-    };
-    every_crash_point("crash-recount", setup, all_succeeded).await;
-}
+    #[tokio::test]
+    async fn crash_during_name_assignment() {
+        let setup = async |fixture: &Fixture| {
+            fixture.limit_with("env", three_names()).await;
+            for (name, slots) in [("a", "env"), ("b", "env=2"), ("c", "env=2"), ("d", "env")] {
+                fixture
+                    .pod(name)
+                    .slots(slots)
+                    .run_for("10ms")
+                    .create()
+                    .await;
+            }
+        };
+        every_crash_point("crash-names", setup, all_succeeded).await;
+    }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn crash_with_a_family_and_confirmed_release() {
-    let setup = async |fixture: &Fixture| {
-        let spec =
-            json!({"slots": 1, "releasePolicy": "Confirmed", "perWorker": {"idleSeconds": 0}});
-        fixture.limit_with("build", spec).await;
-        for (name, worker) in [("a", "w1"), ("b", "w1"), ("c", "w2")] {
-            fixture
-                .pod(name)
-                .slots("build")
-                .worker(worker)
-                .run_for("10ms")
-                .create()
-                .await;
-        }
-    };
-    let done = async |fixture: &Fixture| {
-        let pods = fixture.all_pods().await;
-        let free = pods.iter().all(|pod| pod.metadata.finalizers.is_none());
-        let children = fixture.all_limits().await.len() - 1;
-        free && children == 0 && all_succeeded(fixture).await
-    };
-    every_crash_point("crash-family", setup, done).await;
+    #[tokio::test]
+    async fn crash_during_recount() {
+        let setup = async |fixture: &Fixture| {
+            for (name, slots) in [("a", "left, right"), ("b", "right, left"), ("c", "right=2")] {
+                fixture
+                    .pod(name)
+                    .slots(slots)
+                    .run_for("10ms")
+                    .create()
+                    .await;
+            }
+            let ungated = fixture
+                .pod("ungated")
+                .slots("left")
+                .ungated()
+                .run_for("300ms");
+            ungated.label("sluice.dev/managed", "true").create().await;
+            for (name, slots) in [("left", 1), ("right", 2)] {
+                fixture.limit_with(name, json!({"slots": slots})).await;
+            }
+        };
+        every_crash_point("crash-recount", setup, all_succeeded).await;
+    }
+
+    #[tokio::test]
+    async fn crash_with_a_family_and_confirmed_release() {
+        let setup = async |fixture: &Fixture| {
+            let spec =
+                json!({"slots": 1, "releasePolicy": "Confirmed", "perWorker": {"idleSeconds": 0}});
+            fixture.limit_with("build", spec).await;
+            for (name, worker) in [("a", "w1"), ("b", "w1"), ("c", "w2")] {
+                fixture
+                    .pod(name)
+                    .slots("build")
+                    .worker(worker)
+                    .run_for("10ms")
+                    .create()
+                    .await;
+            }
+        };
+        let done = async |fixture: &Fixture| {
+            let pods = fixture.all_pods().await;
+            let free = pods.iter().all(|pod| pod.metadata.finalizers.is_none());
+            let children = fixture.all_limits().await.len() - 1;
+            free && children == 0 && all_succeeded(fixture).await
+        };
+        every_crash_point("crash-family", setup, done).await;
+    }
 }

@@ -10,43 +10,48 @@ use crate::support::{Fault, Fixture, PodFacts as _};
 /// expires, and a margin of five.
 const FAILOVER_SECONDS: u64 = 10 + 3 + 5;
 
-#[tokio::test]
-#[ignore = "timing"]
-async fn leader_with_a_hung_reconciler_is_replaced() {
-    let fixture = Fixture::builder("hung")
-        .leader_election()
-        .controllers(0)
-        .start()
-        .await;
-    fixture.set_controller_fault(Fault::HangAt("hang"));
-    fixture.start_controller();
-    fixture.leader().await;
-    fixture.clear_controller_faults();
-    fixture.start_controller();
-    fixture.ready().await;
-    fixture.limit("other", 1).await;
-    fixture.one_runs_one_waits().await;
-    assert!(fixture.controllers()[0].is_healthy());
-    fixture.pod("hang").slots("other").create().await;
-    let hung = Instant::now();
-    fixture.end("a").await;
-    fixture
-        .within(
-            FAILOVER_SECONDS,
-            "another controller to grant",
-            async || !fixture.get("b").await.is_gated(),
-        )
-        .await;
-    eprintln!(
-        "takeover from a hung reconciler: {:.1} s",
-        hung.elapsed().as_secs_f64()
-    );
-    assert!(
-        !fixture.controllers()[0].is_healthy(),
-        "the hung controller reports healthy"
-    );
-    assert!(fixture.controllers()[1].is_healthy());
-    // The kubelet would kill the hung controller too.
-    fixture.kill_nth(0);
-    fixture.finish().await;
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test]
+    async fn leader_with_a_hung_reconciler_is_replaced() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::builder("hung")
+            .leader_election()
+            .controllers(0)
+            .start()
+            .await;
+        fixture.set_controller_fault(Fault::HangAt("hang"));
+        fixture.start_controller();
+        fixture.leader().await;
+        fixture.clear_controller_faults();
+        fixture.start_controller();
+        fixture.ready().await;
+        fixture.limit("other", 1).await;
+        fixture.one_runs_one_waits().await;
+        assert!(fixture.controllers()[0].is_healthy());
+        fixture.pod("hang").slots("other").create().await;
+        let hung = Instant::now();
+        fixture.end("a").await;
+        fixture
+            .within(
+                FAILOVER_SECONDS,
+                "another controller to grant",
+                async || !fixture.get("b").await.is_gated(),
+            )
+            .await;
+        eprintln!(
+            "takeover from a hung reconciler: {:.1} s",
+            hung.elapsed().as_secs_f64()
+        );
+        assert!(
+            !fixture.controllers()[0].is_healthy(),
+            "the hung controller reports healthy"
+        );
+        assert!(fixture.controllers()[1].is_healthy());
+        // The kubelet would kill the hung controller too.
+        fixture.kill_nth(0);
+        fixture.finish().await;
+    }
 }

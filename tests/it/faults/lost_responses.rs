@@ -41,31 +41,11 @@ async fn completes_under(prefix: &str, faults: &[Fault]) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn pods_complete_when_every_third_response_is_lost() {
-    completes_under("lost-third", &[Fault::LoseResponses(3)]).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn pods_complete_when_every_response_is_lost() {
-    completes_under("lost-all", &[Fault::LoseResponses(1)]).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn pods_complete_when_every_second_status_write_conflicts() {
-    completes_under("conflicts", &[Fault::Conflicts(2)]).await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn pods_complete_under_conflicts_and_lost_responses() {
     completes_under("both", &[Fault::Conflicts(3), Fault::LoseResponses(4)]).await;
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn continuously_relabelled_limit_still_grants() {
     let fixture = Fixture::with_limit("labeller", "gpu", 2).await;
     let label = async || {
@@ -93,4 +73,23 @@ async fn continuously_relabelled_limit_still_grants() {
         () = label().fuse() => unreachable!("the labelling loop never finishes"),
     }
     fixture.finish().await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn pods_complete_when_every_third_response_is_lost() {
+        completes_under("lost-third", &[Fault::LoseResponses(3)]).await;
+    }
+
+    #[tokio::test]
+    async fn pods_complete_when_every_response_is_lost() {
+        completes_under("lost-all", &[Fault::LoseResponses(1)]).await;
+    }
+
+    #[tokio::test]
+    async fn pods_complete_when_every_second_status_write_conflicts() {
+        completes_under("conflicts", &[Fault::Conflicts(2)]).await;
+    }
 }

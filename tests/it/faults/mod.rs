@@ -13,6 +13,3 @@ mod server;
 mod split_brain;
 mod stop;
 mod webhook;
-
-/// Serializes the tests that measure latency or keep the API server busy for seconds.
-static TIMING_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -5,37 +5,42 @@ use crate::support::{Fault, Fixture, three_names};
 /// The number of pods that are created before the failover, and again after it.
 const PODS: usize = 6;
 
-#[tokio::test]
-#[ignore = "quiet"]
-async fn names_survive_failover_conflicts_and_lost_responses() {
-    let builder = Fixture::builder("names-failover")
-        .leader_election()
-        .controllers(2);
-    let builder = builder
-        .fault(Fault::Conflicts(3))
-        .fault(Fault::LoseResponses(4));
-    let fixture = builder.start().await;
-    fixture.granting("staging", three_names()).await;
-    let held = fixture.named_holder("holder", "staging").await;
+mod timed {
+    use super::*;
+    use crate::support::machine;
 
-    let pods: Vec<String> = (0..2 * PODS).map(|index| format!("p{index}")).collect();
-    for (index, pod) in pods.iter().enumerate() {
-        if index == PODS {
-            fixture.granted("p0").await;
-            fixture.kill_nth(fixture.leader().await);
+    #[tokio::test]
+    async fn names_survive_failover_conflicts_and_lost_responses() {
+        let _machine = machine::share().await;
+        let builder = Fixture::builder("names-failover")
+            .leader_election()
+            .controllers(2);
+        let builder = builder
+            .fault(Fault::Conflicts(3))
+            .fault(Fault::LoseResponses(4));
+        let fixture = builder.start().await;
+        fixture.granting("staging", three_names()).await;
+        let held = fixture.named_holder("holder", "staging").await;
+
+        let pods: Vec<String> = (0..2 * PODS).map(|index| format!("p{index}")).collect();
+        for (index, pod) in pods.iter().enumerate() {
+            if index == PODS {
+                fixture.granted("p0").await;
+                fixture.kill_nth(fixture.leader().await);
+            }
+            let slots = ["staging", "staging", "staging=2"][index % 3];
+            fixture.pod(pod).slots(slots).run_for("20ms").create().await;
         }
-        let slots = ["staging", "staging", "staging=2"][index % 3];
-        fixture.pod(pod).slots(slots).run_for("20ms").create().await;
+        for (index, pod) in pods.iter().enumerate() {
+            fixture.succeeded(pod).await;
+            let names = fixture.pod_names(pod, "staging").await;
+            assert_eq!(names.split(',').count(), [1, 1, 2][index % 3], "{pod}");
+            assert!(!names.contains(&held), "{pod} was granted {names}");
+        }
+        fixture.lease_has_names("staging", "holder", &held).await;
+        fixture.counted("sluice_unknown_outcomes_total").await;
+        fixture.counted("sluice_status_conflicts_total").await;
+        // The history checker verifies that the other two names never had overlapping holders.
+        fixture.finish().await;
     }
-    for (index, pod) in pods.iter().enumerate() {
-        fixture.succeeded(pod).await;
-        let names = fixture.pod_names(pod, "staging").await;
-        assert_eq!(names.split(',').count(), [1, 1, 2][index % 3], "{pod}");
-        assert!(!names.contains(&held), "{pod} was granted {names}");
-    }
-    fixture.lease_has_names("staging", "holder", &held).await;
-    fixture.counted("sluice_unknown_outcomes_total").await;
-    fixture.counted("sluice_status_conflicts_total").await;
-    // The history checker verifies that the other two names never had overlapping holders.
-    fixture.finish().await;
 }

@@ -46,7 +46,6 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
     // The length of the outage is part of the test, so this sleep waits for no condition.
     tokio::time::sleep(outage).await;
     assert!(fixture.get("b").await.is_gated());
-    let timing_guard = super::TIMING_LOCK.lock().await;
     proxy.set(Link::Healthy);
     let recovered = Instant::now();
     let seconds = match link {
@@ -59,7 +58,6 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
         })
         .await;
     let took = recovered.elapsed().as_secs_f64();
-    drop(timing_guard);
     eprintln!("{link:?}, {controllers} controllers: {took:.1} s");
     // A leader exits only if another controller has taken over in the meantime. Nothing else makes a controller exit.
     assert!(
@@ -69,99 +67,104 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
     fixture.finish().await;
 }
 
-#[tokio::test]
-#[ignore = "quiet"]
-async fn grants_resume_within_seconds_of_recovery() {
-    futures::join!(
-        recovers_from(Fixture::builder("away"), 1, Link::Reset, outage_duration()),
-        recovers_from(
-            Fixture::builder("away-elects").leader_election(),
-            2,
-            Link::Reset,
-            outage_duration()
-        ),
-        recovers_from(
-            Fixture::builder("away-dead").leader_election(),
-            2,
-            Link::Blackholed,
-            outage_duration()
-        ),
-        recovers_from(
-            Fixture::builder("away-brief").leader_election(),
-            1,
-            Link::Blackholed,
-            BRIEF
-        ),
-    );
-}
+mod timed {
+    use super::*;
+    use crate::support::machine;
 
-#[tokio::test]
-#[ignore = "quiet"]
-async fn reelected_leader_leaves_holders_time_to_renew() {
-    let builder = Fixture::builder("away-renews").leader_election();
-    let fixture = builder.controllers(0).start().await;
-    let proxy = Proxy::to_server(&fixture);
-    start_behind(&proxy, &fixture, 1).await;
-    fixture.limit("db", 2).await;
-    for name in ["alive", "dead"] {
-        let claim = fixture.claim(name).slots("db", 1).short_lease();
-        claim.create().await;
-        fixture.claim_granted(name).await;
+    #[tokio::test]
+    async fn grants_resume_within_seconds_of_recovery() {
+        let _machine = machine::share().await;
+        futures::join!(
+            recovers_from(Fixture::builder("away"), 1, Link::Reset, outage_duration()),
+            recovers_from(
+                Fixture::builder("away-elects").leader_election(),
+                2,
+                Link::Reset,
+                outage_duration()
+            ),
+            recovers_from(
+                Fixture::builder("away-dead").leader_election(),
+                2,
+                Link::Blackholed,
+                outage_duration()
+            ),
+            recovers_from(
+                Fixture::builder("away-brief").leader_election(),
+                1,
+                Link::Blackholed,
+                BRIEF
+            ),
+        );
     }
-    proxy.set(Link::Reset);
-    fixture.end("a").await;
-    // Both leases of 15 s elapse during the outage, so this sleep waits for no condition.
-    tokio::time::sleep(Duration::from_secs(OUTAGE_SECONDS)).await;
-    proxy.set(Link::Healthy);
-    fixture.granted("b").await;
-    assert!(fixture.renew_claim("alive", 1).await, "it was revoked");
-    fixture.claim_is("dead", ClaimPhase::Revoked).await;
-    fixture.finish().await;
-}
 
-#[tokio::test]
-#[ignore = "quiet"]
-async fn leadership_is_stable_under_slow_responses() {
-    let fixture = Fixture::builder("slow")
-        .leader_election()
-        .controllers(0)
-        .start()
-        .await;
-    let proxy = Proxy::to_server(&fixture);
-    start_behind(&proxy, &fixture, 2).await;
-    let leases: Api<Lease> = fixture.api();
-    let holder = async || {
-        let spec = leases.get("sluice-controller").await.unwrap().spec.unwrap();
-        (spec.holder_identity, spec.lease_transitions)
-    };
-    let before = holder().await;
-    proxy.set(Link::Slow);
-    let end = Instant::now() + outage_duration();
-    fixture.end("a").await;
-    let slow = Instant::now();
-    fixture.granted("b").await;
-    eprintln!(
-        "a grant while responses are slow: {:.1} s",
-        slow.elapsed().as_secs_f64()
-    );
-    while Instant::now() < end {
-        assert_eq!(holder().await, before);
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    #[tokio::test]
+    async fn reelected_leader_leaves_holders_time_to_renew() {
+        let _machine = machine::share().await;
+        let builder = Fixture::builder("away-renews").leader_election();
+        let fixture = builder.controllers(0).start().await;
+        let proxy = Proxy::to_server(&fixture);
+        start_behind(&proxy, &fixture, 1).await;
+        fixture.limit("db", 2).await;
+        for name in ["alive", "dead"] {
+            let claim = fixture.claim(name).slots("db", 1).short_lease();
+            claim.create().await;
+            fixture.claim_granted(name).await;
+        }
+        proxy.set(Link::Reset);
+        fixture.end("a").await;
+        // Both leases of 15 s elapse during the outage, so this sleep waits for no condition.
+        tokio::time::sleep(Duration::from_secs(OUTAGE_SECONDS)).await;
+        proxy.set(Link::Healthy);
+        fixture.granted("b").await;
+        assert!(fixture.renew_claim("alive", 1).await, "it was revoked");
+        fixture.claim_is("dead", ClaimPhase::Revoked).await;
+        fixture.finish().await;
     }
-    proxy.set(Link::Healthy);
-    assert!(!fixture.crashed());
-    fixture.finish().await;
-}
 
-#[tokio::test]
-#[ignore = "quiet"]
-async fn silent_watches_resume_although_no_request_fails() {
-    let fixture = Fixture::builder("silent").controllers(0).start().await;
-    let proxy = Proxy::to_server(&fixture);
-    start_behind(&proxy, &fixture, 1).await;
-    proxy.drop_connections().await;
-    fixture.end("a").await;
-    let is_granted = async || !fixture.get("b").await.is_gated();
-    fixture.within(20, "the next grant", is_granted).await;
-    fixture.finish().await;
+    #[tokio::test]
+    async fn leadership_is_stable_under_slow_responses() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::builder("slow")
+            .leader_election()
+            .controllers(0)
+            .start()
+            .await;
+        let proxy = Proxy::to_server(&fixture);
+        start_behind(&proxy, &fixture, 2).await;
+        let leases: Api<Lease> = fixture.api();
+        let holder = async || {
+            let spec = leases.get("sluice-controller").await.unwrap().spec.unwrap();
+            (spec.holder_identity, spec.lease_transitions)
+        };
+        let before = holder().await;
+        proxy.set(Link::Slow);
+        let end = Instant::now() + outage_duration();
+        fixture.end("a").await;
+        let slow = Instant::now();
+        fixture.granted("b").await;
+        eprintln!(
+            "a grant while responses are slow: {:.1} s",
+            slow.elapsed().as_secs_f64()
+        );
+        while Instant::now() < end {
+            assert_eq!(holder().await, before);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        proxy.set(Link::Healthy);
+        assert!(!fixture.crashed());
+        fixture.finish().await;
+    }
+
+    #[tokio::test]
+    async fn silent_watches_resume_although_no_request_fails() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::builder("silent").controllers(0).start().await;
+        let proxy = Proxy::to_server(&fixture);
+        start_behind(&proxy, &fixture, 1).await;
+        proxy.drop_connections().await;
+        fixture.end("a").await;
+        let is_granted = async || !fixture.get("b").await.is_gated();
+        fixture.within(20, "the next grant", is_granted).await;
+        fixture.finish().await;
+    }
 }

@@ -9,7 +9,6 @@ use crate::support::{Fixture, PodFacts as _, crds_are_served};
 const PODS: usize = 40;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pods_complete_across_two_api_server_restarts() {
     let plane = ControlPlane::start(Options::default().without_controller_manager())
         .await

@@ -25,47 +25,6 @@ async fn create_pods(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn two_controllers_serve_one_namespace() {
-    let fixture = Fixture::builder("rivals").controllers(2).start().await;
-    fixture.limit_with("left", json!({"slots": 2})).await;
-    fixture.limit_with("right", json!({"slots": 3})).await;
-    fixture.lock_with("door", json!({})).await;
-    create_pods(&fixture).await;
-    fixture.all_succeeded().await;
-    fixture.finish().await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn two_controllers_handle_a_new_limit_and_a_family() {
-    let fixture = Fixture::builder("rivals-recount")
-        .controllers(2)
-        .start()
-        .await;
-    create_pods(&fixture).await;
-    for index in 0..6 {
-        let pod = fixture
-            .pod(&format!("f{index}"))
-            .slots("build")
-            .run_for("30ms");
-        pod.worker(&format!("w{}", index % 2)).create().await;
-    }
-    fixture.limit_with("left", json!({"slots": 2})).await;
-    fixture
-        .limit_with(
-            "build",
-            json!({"slots": 1, "perWorker": {"idleSeconds": 0}}),
-        )
-        .await;
-    fixture.lock_with("door", json!({})).await;
-    fixture.limit_with("right", json!({"slots": 3})).await;
-    fixture.all_succeeded().await;
-    fixture.finish().await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn competing_controllers_are_killed_and_replaced() {
     let fixture = Fixture::builder("rivals-killed")
         .controllers(2)
@@ -85,4 +44,46 @@ async fn competing_controllers_are_killed_and_replaced() {
     }
     fixture.all_succeeded().await;
     fixture.finish().await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn two_controllers_serve_one_namespace() {
+        let fixture = Fixture::builder("rivals").controllers(2).start().await;
+        fixture.limit_with("left", json!({"slots": 2})).await;
+        fixture.limit_with("right", json!({"slots": 3})).await;
+        fixture.lock_with("door", json!({})).await;
+        create_pods(&fixture).await;
+        fixture.all_succeeded().await;
+        fixture.finish().await;
+    }
+
+    #[tokio::test]
+    async fn two_controllers_handle_a_new_limit_and_a_family() {
+        let fixture = Fixture::builder("rivals-recount")
+            .controllers(2)
+            .start()
+            .await;
+        create_pods(&fixture).await;
+        for index in 0..6 {
+            let pod = fixture
+                .pod(&format!("f{index}"))
+                .slots("build")
+                .run_for("30ms");
+            pod.worker(&format!("w{}", index % 2)).create().await;
+        }
+        fixture.limit_with("left", json!({"slots": 2})).await;
+        fixture
+            .limit_with(
+                "build",
+                json!({"slots": 1, "perWorker": {"idleSeconds": 0}}),
+            )
+            .await;
+        fixture.lock_with("door", json!({})).await;
+        fixture.limit_with("right", json!({"slots": 3})).await;
+        fixture.all_succeeded().await;
+        fixture.finish().await;
+    }
 }

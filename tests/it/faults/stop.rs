@@ -1,10 +1,9 @@
 //! Tests a stopped, killed or absent controller: running pods keep running, waiting pods keep
 //! waiting, and the next controller catches up.
 
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_exits_cleanly_on_sigterm() {
     let fixture = Fixture::with_limit("sigterm", "gpu", 1).await;
     for name in ["a", "b"] {

@@ -12,7 +12,6 @@ use crate::chart::helm::rendered;
 const GROUP: &str = "admissionregistration.k8s.io";
 
 #[tokio::test]
-#[ignore = "full"]
 async fn v1beta1_policies_match_v1() {
     let admin = policy_cluster("beta").await.plane.client();
     let values = [r#"admission.policy="v1beta1""#];

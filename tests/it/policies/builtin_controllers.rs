@@ -73,7 +73,6 @@ async fn pods_are_gone(cluster: &PolicyCluster) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pods_of_every_workload_are_gated() {
     for kind in ["Job", "Deployment", "StatefulSet", "ReplicaSet"] {
         let cluster = policy_cluster("made").await;
@@ -83,7 +82,6 @@ async fn pods_of_every_workload_are_gated() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn garbage_collector_orphans_pods() {
     let cluster = policy_cluster("orphan").await;
     let pod = cluster.create_replica_set().await;
@@ -96,7 +94,6 @@ async fn garbage_collector_orphans_pods() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn garbage_collector_deletes_pods() {
     let cluster = policy_cluster("garbage").await;
     cluster.create_replica_set().await;
@@ -109,7 +106,6 @@ async fn garbage_collector_deletes_pods() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn job_controller_removes_its_finalizer() {
     let cluster = policy_cluster("job").await;
     let pod = cluster.create_workload("Job").await;
@@ -123,7 +119,6 @@ async fn job_controller_removes_its_finalizer() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn namespace_with_waiting_pods_can_be_deleted() {
     let cluster = policy_cluster("leaving").await;
     cluster.create_waiting_pod("pod").await;

@@ -201,7 +201,6 @@ async fn pod_cannot_choose_its_slot_names(cluster: PolicyCluster) {
 
 /// The controller emits an event for exactly the pods that the policy labels.
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_with_misspelt_key_is_labelled_not_gated() {
     let (cluster, older) = tokio::join!(policy_cluster("misspelt"), webhook_cluster("misspelt"));
     for (key, is_misspelt) in [

@@ -9,7 +9,6 @@ use crate::support::repository;
 use crate::support::tools::run_to_exit;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn server_accepts_every_example() {
     let cluster = policy_cluster("examples").await;
     let mut seen = 0;
@@ -67,7 +66,6 @@ const MINIMAL_OBJECTS: [(&str, &str); 11] = [
 const ORDERS: [[bool; 3]; 2] = [[false, true, true], [true, false, true]];
 
 #[tokio::test]
-#[ignore = "full"]
 async fn applying_an_example_again_changes_nothing() {
     let mut examples = Vec::new();
     files(&repository().join("examples"), "yaml", &mut examples);
@@ -98,7 +96,6 @@ async fn applying_an_example_again_changes_nothing() {
 
 /// The server may reject an apply that would empty an object, but must not store it.
 #[tokio::test]
-#[ignore = "full"]
 async fn applying_an_empty_object_again_changes_nothing() {
     let manifest = |(kind, spec)| {
         format!(

@@ -140,7 +140,6 @@ async fn check_case(
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn templates_of_every_workload() {
     let cluster = policy_cluster("templates").await;
     let dev = cluster.dev();
@@ -188,7 +187,6 @@ async fn templates_of_every_workload() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn waiting_pod_edits_are_validated() {
     let cluster = policy_cluster("edits").await;
     cluster.create_waiting_pod("pod").await;

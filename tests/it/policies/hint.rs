@@ -68,7 +68,6 @@ impl PolicyCluster {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn ineffective_pod_metadata_causes_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-pod").await;
     for (metadata, expected) in [
@@ -96,7 +95,6 @@ async fn ineffective_pod_metadata_causes_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn job_that_another_controller_runs_causes_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-managed").await;
     let mut job = whole_job("Job", &json!({"annotations": {"sluice.dev/slots": "gpu"}}));
@@ -111,7 +109,6 @@ async fn job_that_another_controller_runs_causes_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn requests_of_a_scheduling_gang_cause_a_warning() {
     static PLANE: tokio::sync::OnceCell<ControlPlane> = tokio::sync::OnceCell::const_new();
     let options = Options::default()
@@ -171,7 +168,6 @@ async fn requests_of_a_scheduling_gang_cause_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn fail_on_timeout_in_replica_sets_causes_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-fail").await;
     let fail = json!({"annotations": {"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1h",
@@ -187,7 +183,6 @@ async fn fail_on_timeout_in_replica_sets_causes_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn metadata_outside_pod_template_causes_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-template").await;
     let requesting = json!({"annotations": {"sluice.dev/slots": "gpu"}});
@@ -261,7 +256,6 @@ async fn metadata_outside_pod_template_causes_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn misspelt_key_gets_the_same_hint_in_every_place() {
     let cluster = PolicyCluster::with_warnings("hint-misspelt").await;
     for key in ["sluice.dev/slot", "sluice.dev/timout", "sluice.io/slots"] {
@@ -285,7 +279,6 @@ async fn misspelt_key_gets_the_same_hint_in_every_place() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn parallel_pods_on_one_slot_cause_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-parallel").await;
     let expected = "up to 3 pods of this Job run in parallel on one slot of matlab";
@@ -310,7 +303,6 @@ async fn parallel_pods_on_one_slot_cause_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn chosen_slot_name_causes_a_warning_unless_the_pod_is_a_copy() {
     let cluster = PolicyCluster::with_warnings("hint-chosen").await;
     let annotations =
@@ -324,7 +316,6 @@ async fn chosen_slot_name_causes_a_warning_unless_the_pod_is_a_copy() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn overridden_pod_replacement_policy_causes_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-replacement").await;
     let mut job = workload("Job", "train", &json!({}));
@@ -359,7 +350,6 @@ fn third_party_object((group, kind): (&str, &str), metadata: [&Value; 3]) -> Val
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn misplaced_third_party_annotations_cause_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-tool").await;
     let admin = cluster.plane.client();
@@ -443,7 +433,6 @@ fn limit(spec: &Value) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn slot_names_without_effect_cause_a_warning() {
     let cluster = policy_cluster("hint-names").await;
     let list = json!(["amber", "birch", "cedar"]);
@@ -478,7 +467,6 @@ async fn slot_names_without_effect_cause_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pause_is_never_dropped_silently() {
     let cluster = policy_cluster("hint-pause").await;
     let mut spec = json!({"slots": 2, "slotNames": ["amber", "birch"]});
@@ -506,7 +494,6 @@ async fn pause_is_never_dropped_silently() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn update_repeats_name_warning_only_if_cause_changes() {
     let cluster = policy_cluster("hint-names-update").await;
     let spec =
@@ -535,7 +522,6 @@ async fn update_repeats_name_warning_only_if_cause_changes() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn permanent_manifest_for_a_lock_created_on_demand_causes_a_warning() {
     let cluster = policy_cluster("hint-idle").await;
     let locks: Api<Lock> = Api::namespaced(cluster.plane.client(), &cluster.namespace);
@@ -571,7 +557,6 @@ async fn permanent_manifest_for_a_lock_created_on_demand_causes_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn capped_priority_causes_a_warning() {
     let cluster = PolicyCluster::with_warnings("hint-priority").await;
     // No controller runs here, so the command times out after it has created its claim.

@@ -188,7 +188,6 @@ async fn waiting_job_edits_increment_attempt(cluster: PolicyCluster) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn job_denials_explain_the_cause() {
     let cluster = super::cluster::policy_cluster("job-request").await;
     let dev = cluster.dev();
@@ -231,7 +230,6 @@ async fn job_denials_explain_the_cause() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn only_the_controller_starts_a_waiting_job() {
     let cluster = super::cluster::policy_cluster("job-guard").await;
     let (dev, operator) = (cluster.dev(), cluster.operator());
@@ -262,7 +260,6 @@ async fn only_the_controller_starts_a_waiting_job() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_changes_only_waiting_jobs() {
     let cluster = super::cluster::policy_cluster("job-cage").await;
     let controller = cluster.controller().await;

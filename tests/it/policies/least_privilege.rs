@@ -74,7 +74,6 @@ impl PolicyCluster {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_writes_are_allowed() {
     let cluster = policy_cluster("work").await;
     cluster.create_large_pod().await;
@@ -93,7 +92,6 @@ async fn controller_writes_are_allowed() {
 
 /// Other policies and webhooks add metadata on every update, including the controller's own writes.
 #[tokio::test]
-#[ignore = "full"]
 async fn other_policies_can_add_metadata_to_controller_writes() {
     let cluster = policy_cluster("marked").await;
     cluster.create_large_pod().await;
@@ -118,7 +116,6 @@ async fn other_policies_can_add_metadata_to_controller_writes() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn denial_names_changes_by_other_policies() {
     let cluster = policy_cluster("blamed").await;
     cluster.create_large_pod().await;
@@ -142,7 +139,6 @@ fn failed() -> Value {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_can_fail_or_annotate_only_waiting_pods() {
     let cluster = policy_cluster("free").await;
     let controller = cluster.controller().await;
@@ -169,7 +165,6 @@ async fn controller_can_fail_or_annotate_only_waiting_pods() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_changes_only_worker_limits() {
     let cluster = policy_cluster("limits").await;
     let (dev, controller) = (cluster.dev(), cluster.controller().await);
@@ -224,7 +219,6 @@ async fn controller_changes_only_worker_limits() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_deletes_only_locks_with_idle_seconds() {
     let cluster = policy_cluster("locks").await;
     let (dev, controller) = (cluster.dev(), cluster.controller().await);
@@ -246,7 +240,6 @@ async fn controller_deletes_only_locks_with_idle_seconds() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_cannot_change_other_pod_fields() {
     let cluster = policy_cluster("cage").await;
     cluster.create_large_pod().await;
@@ -270,7 +263,6 @@ async fn controller_cannot_change_other_pod_fields() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_is_restricted_even_with_admin_permissions() {
     let cluster = policy_cluster("rights").await;
     cluster.create_large_pod().await;
@@ -285,7 +277,6 @@ async fn controller_is_restricted_even_with_admin_permissions() {
 
 /// The policies also protect pods without Sluice's label, and pods in namespaces that are not served.
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_is_restricted_on_every_pod() {
     let cluster = policy_cluster("every").await;
     let (dev, controller) = (cluster.dev(), cluster.controller().await);
@@ -320,7 +311,6 @@ async fn controller_is_restricted_on_every_pod() {
 
 /// The policies apply even if an administrator has granted the controller more permissions than the chart does.
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_cannot_debug_resize_or_exec() {
     let cluster = policy_cluster("ways").await;
     let mut object = pod("pod", json!({}));

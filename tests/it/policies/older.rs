@@ -35,35 +35,6 @@ struct WebhookRelease {
     namespace: String,
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn webhook_failures_and_manual_gating() {
-    let options = Options::default()
-        .emulated_version(VERSION)
-        .without_scheduler();
-    let plane = ControlPlane::start(options).await.unwrap();
-    create_users(&plane.client()).await;
-    let release = WebhookRelease {
-        helm: Helm::on(&plane).await,
-        dev: plane.client_as("dev", &[]).unwrap(),
-        namespace: plane.namespace("older").await.unwrap(),
-        plane,
-    };
-    // The chart installs the webhook by default, because this server has no mutating policies.
-    release.helm.install(&[]).await.unwrap();
-    let mut replicas = Replicas::start(&release.plane).await;
-    wait_until_gating(&release.dev, &release.namespace).await;
-    release.create_waiting_pod("waiting").await;
-    release.controller_cannot_redirect_the_webhook().await;
-    release.replaced_ca_bundle_is_repaired().await;
-    release.rolling_update_has_no_downtime(&mut replicas).await;
-    release
-        .outage_denies_only_requesting_pods(&mut replicas)
-        .await;
-    release.uninstall_without_hooks_blocks_no_pods().await;
-    release.manual_gating().await;
-}
-
 impl WebhookRelease {
     async fn create_dry_run(&self, object: &Value) -> ApiResult {
         create_dry(&self.dev, &self.namespace, object).await
@@ -272,5 +243,37 @@ impl WebhookRelease {
             let result = edit(request("db", Some(forged)), false).await;
             denial_message("guard", result).unwrap();
         }
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn webhook_failures_and_manual_gating() {
+        let options = Options::default()
+            .emulated_version(VERSION)
+            .without_scheduler();
+        let plane = ControlPlane::start(options).await.unwrap();
+        create_users(&plane.client()).await;
+        let release = WebhookRelease {
+            helm: Helm::on(&plane).await,
+            dev: plane.client_as("dev", &[]).unwrap(),
+            namespace: plane.namespace("older").await.unwrap(),
+            plane,
+        };
+        // The chart installs the webhook by default, because this server has no mutating policies.
+        release.helm.install(&[]).await.unwrap();
+        let mut replicas = Replicas::start(&release.plane).await;
+        wait_until_gating(&release.dev, &release.namespace).await;
+        release.create_waiting_pod("waiting").await;
+        release.controller_cannot_redirect_the_webhook().await;
+        release.replaced_ca_bundle_is_repaired().await;
+        release.rolling_update_has_no_downtime(&mut replicas).await;
+        release
+            .outage_denies_only_requesting_pods(&mut replicas)
+            .await;
+        release.uninstall_without_hooks_blocks_no_pods().await;
+        release.manual_gating().await;
     }
 }

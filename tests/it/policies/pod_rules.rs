@@ -20,7 +20,6 @@ use crate::support::tools::{run_to_exit, words};
 use crate::support::{Fixture, SLUICE};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn by_policy() {
     let table = Table::read();
     let mut release = RunningRelease::cluster_wide(1, &[&table.value()]).await;
@@ -42,7 +41,6 @@ async fn by_policy() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn by_webhook() {
     let table = Table::read();
     let options = Options::default().emulated_version(OLDEST);

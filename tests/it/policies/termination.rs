@@ -70,7 +70,6 @@ fn has_finalizer(pod: &DynamicObject) -> bool {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn kubelet_confirms_pod_termination() {
     let cluster = policy_cluster("ends").await;
     cluster.create_bound_pod("succeeded", true).await;
@@ -108,7 +107,6 @@ async fn kubelet_confirms_pod_termination() {
 
 /// Replays each terminal status from a real kubelet as a dry run, on a pod with the same deletion state.
 #[tokio::test]
-#[ignore = "full"]
 async fn policy_accepts_only_proofs_from_kubelet_recordings() {
     let cluster = policy_cluster("real-ends").await;
     for name in ["live", "deleted", "forced"] {
@@ -170,7 +168,6 @@ async fn policy_accepts_only_proofs_from_kubelet_recordings() {
 
 /// A pod without a node cannot run containers. The pod garbage collector writes its status.
 #[tokio::test]
-#[ignore = "full"]
 async fn unscheduled_pod_needs_no_confirmation() {
     let cluster = policy_cluster("no-node").await;
     cluster.create_waiting_pod("pod").await;
@@ -193,7 +190,6 @@ async fn unscheduled_pod_needs_no_confirmation() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn finalizer_stays_until_kubelet_confirms_termination() {
     let cluster = policy_cluster("no-end").await;
     // The pod garbage collector writes this status when the node is gone.

@@ -9,7 +9,6 @@ use super::cluster::policy_cluster;
 use crate::chart::helm::eventually;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn policies_have_no_type_check_warnings() {
     let admin = policy_cluster("types").await.plane.client();
     let policies: Api<ValidatingAdmissionPolicy> = Api::all(admin);

@@ -15,56 +15,6 @@ use crate::support::tools::run_to_exit;
 const WATCH_RECOVERY_SECONDS: u64 = 90;
 
 #[tokio::test]
-#[ignore = "long"]
-async fn recovers_after_crds_are_reinstalled() {
-    let plane = ControlPlane::start(Options::default().without_controller_manager());
-    let plane = plane.await.unwrap();
-    let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default());
-    let nodes = nodes.await.unwrap();
-    let fixture = Fixture::builder("lost-crds")
-        .on(plane, Some(nodes))
-        .start()
-        .await;
-    fixture.one_runs_one_waits().await;
-
-    fixture.kubectl("delete crd concurrencylimits.sluice.dev locks.sluice.dev");
-    let crds: Api<CustomResourceDefinition> = Api::all(fixture.client());
-    fixture
-        .eventually("the CRD to be gone", async || {
-            let found = crds.get_opt("concurrencylimits.sluice.dev").await;
-            found.unwrap().is_none()
-        })
-        .await;
-    fixture.event("gpu", "GoneWhileHeld").await;
-    fixture.event("b", "LimitNotFound").await;
-    fixture
-        .counted("sluice_watch_errors_total{kind=\"limit\"}")
-        .await;
-    fixture.pod("c").slots("gpu").create().await;
-
-    fixture.plane().install_crds().await.unwrap();
-    fixture.limit_with("gpu", json!({"slots": 1})).await;
-    fixture
-        .within(
-            WATCH_RECOVERY_SECONDS,
-            "the limit to be fenced",
-            async || fixture.limit_now("gpu").await.is_fenced(),
-        )
-        .await;
-    assert!(!fixture.crashed(), "the controller crashed");
-    fixture.holders("gpu", ["a"]).await;
-    fixture.is_gated("b").await;
-    fixture.is_gated("c").await;
-    fixture.end("a").await;
-    fixture.granted("b").await;
-    fixture.is_gated("c").await;
-    outdated_crd_is_reported(&fixture).await;
-    invalid_stored_spec_quarantines_only_that_limit(&fixture).await;
-    fixture.finish().await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn commands_name_a_missing_crd() {
     let plane = ControlPlane::start(Options::default().without_controller_manager());
     let fixture = Fixture::builder("no-crds")
@@ -155,4 +105,56 @@ async fn invalid_stored_spec_quarantines_only_that_limit(fixture: &Fixture) {
     let sane = json!({"slots": 2, "settleSeconds": 5});
     fixture.edit_limit("odd", sane).await;
     fixture.granted("waits").await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn recovers_after_crds_are_reinstalled() {
+        let plane = ControlPlane::start(Options::default().without_controller_manager());
+        let plane = plane.await.unwrap();
+        let nodes = FakeNodes::start(&plane, &["node-1"], NodeOptions::default());
+        let nodes = nodes.await.unwrap();
+        let fixture = Fixture::builder("lost-crds")
+            .on(plane, Some(nodes))
+            .start()
+            .await;
+        fixture.one_runs_one_waits().await;
+
+        fixture.kubectl("delete crd concurrencylimits.sluice.dev locks.sluice.dev");
+        let crds: Api<CustomResourceDefinition> = Api::all(fixture.client());
+        fixture
+            .eventually("the CRD to be gone", async || {
+                let found = crds.get_opt("concurrencylimits.sluice.dev").await;
+                found.unwrap().is_none()
+            })
+            .await;
+        fixture.event("gpu", "GoneWhileHeld").await;
+        fixture.event("b", "LimitNotFound").await;
+        fixture
+            .counted("sluice_watch_errors_total{kind=\"limit\"}")
+            .await;
+        fixture.pod("c").slots("gpu").create().await;
+
+        fixture.plane().install_crds().await.unwrap();
+        fixture.limit_with("gpu", json!({"slots": 1})).await;
+        fixture
+            .within(
+                WATCH_RECOVERY_SECONDS,
+                "the limit to be fenced",
+                async || fixture.limit_now("gpu").await.is_fenced(),
+            )
+            .await;
+        assert!(!fixture.crashed(), "the controller crashed");
+        fixture.holders("gpu", ["a"]).await;
+        fixture.is_gated("b").await;
+        fixture.is_gated("c").await;
+        fixture.end("a").await;
+        fixture.granted("b").await;
+        fixture.is_gated("c").await;
+        outdated_crd_is_reported(&fixture).await;
+        invalid_stored_spec_quarantines_only_that_limit(&fixture).await;
+        fixture.finish().await;
+    }
 }

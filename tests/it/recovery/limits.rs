@@ -3,7 +3,6 @@
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn recreated_limits_adopt_their_holders() {
     let fixture = Fixture::with_limit("lost-limits", "gpu", 2).await;
     fixture.lock("door").await;

@@ -26,7 +26,6 @@ async fn pod_with_record(fixture: &Fixture, name: &str, record: &Value) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn recreated_limit_adopts_pod_and_claim_names() {
     let fixture = Fixture::new("names-recreated").await;
     let mut spec = three_names();
@@ -76,7 +75,6 @@ async fn lease_is_rewritten_to_match_its_record(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn duplicate_name_is_unavailable_until_both_holders_finish() {
     let fixture = Fixture::new("names-conflict").await;
     fixture.granting("staging", three_names()).await;

@@ -4,7 +4,6 @@
 use crate::chart::running_release::RunningRelease;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn reinstall_counts_pods_ungated_by_uninstall() {
     let mut release = RunningRelease::cluster_wide(1, &[]).await;
     release.fixture.limit("gpu", 1).await;

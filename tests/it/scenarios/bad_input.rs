@@ -9,7 +9,6 @@ use crate::support::{Fixture, PodFacts as _};
 const HUGE: usize = 255 * 1024;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn invalid_annotation_is_reported() {
     let fixture = Fixture::with_limit("bad-text", "gpu", 2).await;
     fixture.pod("weight").slots("gpu, gpu=0").create().await;
@@ -49,7 +48,6 @@ async fn invalid_annotation_is_reported() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn request_for_the_maximum_number_of_limits_is_granted() {
     let fixture = Fixture::new("longest").await;
     let keys: Vec<String> = (0..64).map(|index| format!("limit-{index}")).collect();
@@ -71,7 +69,6 @@ async fn request_for_the_maximum_number_of_limits_is_granted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn oversized_request_waits_until_the_limit_grows() {
     let fixture = Fixture::with_limit("exceeds", "gpu", 2).await;
     fixture.pod("big").slots("gpu=3").create().await;

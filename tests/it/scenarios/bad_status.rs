@@ -14,7 +14,6 @@ fn lease(uid: &str, name: &str, token: &Value) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lease_of_a_nonexistent_pod_is_released_after_settling() {
     let fixture = Fixture::new("ghost").await;
     fixture
@@ -31,7 +30,6 @@ async fn lease_of_a_nonexistent_pod_is_released_after_settling() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn manually_deleted_leases_are_restored() {
     let fixture = Fixture::with_limit("wiped", "gpu", 2).await;
     for name in ["a", "b"] {
@@ -68,7 +66,6 @@ async fn manually_deleted_leases_are_restored() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn status_with_a_newer_schema_is_not_modified() {
     let fixture = Fixture::with_limit("newer", "gpu", 1).await;
     fixture.limit("other", 1).await;
@@ -101,7 +98,6 @@ async fn status_with_a_newer_schema_is_not_modified() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn edited_informational_status_is_restored() {
     let fixture = Fixture::with_limit("unknown", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
@@ -119,7 +115,6 @@ async fn edited_informational_status_is_restored() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn limit_recounts_when_its_status_is_no_longer_fenced() {
     let fixture = Fixture::with_limit("unfenced", "gpu", 1).await;
     fixture.holder("a", "gpu").await;

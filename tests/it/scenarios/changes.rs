@@ -5,7 +5,6 @@ use serde_json::json;
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn flapping_spec_blocks_no_pod() {
     let fixture = Fixture::with_limit("flapping", "gpu", 2).await;
     fixture

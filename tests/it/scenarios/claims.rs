@@ -5,7 +5,6 @@ use sluice::api::ClaimPhase;
 use crate::support::{Fixture, reason_of, tokens_of};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn finished_claims_are_retained_for_the_configured_time() {
     let builder = Fixture::builder("claim-kept");
     let fixture = builder

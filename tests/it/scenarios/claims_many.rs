@@ -52,52 +52,6 @@ async fn renew_all(fixture: &Fixture, count: usize, seq: i64) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn hundred_claims_survive_controller_restarts() {
-    const COUNT: usize = 100;
-    const LEASE_SECONDS: i32 = 15;
-    let fixture = holders("claims-outlive", COUNT, LEASE_SECONDS).await;
-    let since = Instant::now();
-    // No controller runs from second 4 to 8 and from 26 to 29. In between, a controller runs for longer than a lease.
-    let kills = [4, 26].map(Duration::from_secs);
-    let starts = [8, 29].map(Duration::from_secs);
-    let (mut killed, mut started) = (0, 0);
-    let mut seq = 0;
-    while since.elapsed() < Duration::from_secs(34) {
-        if kills.get(killed).is_some_and(|at| since.elapsed() > *at) {
-            fixture.kill_controllers();
-            killed += 1;
-        }
-        if starts.get(started).is_some_and(|at| since.elapsed() > *at) {
-            fixture.start_controller();
-            started += 1;
-        }
-        seq += 1;
-        assert_eq!(
-            renew_all(&fixture, COUNT, seq).await,
-            0,
-            "renewal {seq} was rejected"
-        );
-        let next = Duration::from_secs(3 * u64::try_from(seq).unwrap());
-        fixture
-            .eventually("the time of the next renewal", async || {
-                since.elapsed() >= next
-            })
-            .await;
-    }
-    assert_eq!((killed, started), (2, 2));
-    fixture.ready().await;
-    let held = fixture.limit_now("gpu").await.holders().len();
-    let granted = fixture.all_claims().await;
-    let granted = granted
-        .iter()
-        .filter(|it| phase_of(it) == ClaimPhase::Granted);
-    assert_eq!((held, granted.count()), (COUNT, COUNT));
-    fixture.finish().await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn renewals_do_not_write_the_limit_status() {
     const COUNT: usize = 50;
     const ROUNDS: i64 = 4;
@@ -117,4 +71,52 @@ async fn renewals_do_not_write_the_limit_status() {
     let after = fixture.limit_now("gpu").await;
     assert_eq!(after.object(), before.object());
     fixture.finish().await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn hundred_claims_survive_controller_restarts() {
+        const COUNT: usize = 100;
+        const LEASE_SECONDS: i32 = 15;
+        let fixture = holders("claims-outlive", COUNT, LEASE_SECONDS).await;
+        let since = Instant::now();
+        // No controller runs from second 4 to 8 and from 26 to 29. In between, a controller runs for longer than a lease.
+        let kills = [4, 26].map(Duration::from_secs);
+        let starts = [8, 29].map(Duration::from_secs);
+        let (mut killed, mut started) = (0, 0);
+        let mut seq = 0;
+        while since.elapsed() < Duration::from_secs(34) {
+            if kills.get(killed).is_some_and(|at| since.elapsed() > *at) {
+                fixture.kill_controllers();
+                killed += 1;
+            }
+            if starts.get(started).is_some_and(|at| since.elapsed() > *at) {
+                fixture.start_controller();
+                started += 1;
+            }
+            seq += 1;
+            assert_eq!(
+                renew_all(&fixture, COUNT, seq).await,
+                0,
+                "renewal {seq} was rejected"
+            );
+            let next = Duration::from_secs(3 * u64::try_from(seq).unwrap());
+            fixture
+                .eventually("the time of the next renewal", async || {
+                    since.elapsed() >= next
+                })
+                .await;
+        }
+        assert_eq!((killed, started), (2, 2));
+        fixture.ready().await;
+        let held = fixture.limit_now("gpu").await.holders().len();
+        let granted = fixture.all_claims().await;
+        let granted = granted
+            .iter()
+            .filter(|it| phase_of(it) == ClaimPhase::Granted);
+        assert_eq!((held, granted.count()), (COUNT, COUNT));
+        fixture.finish().await;
+    }
 }

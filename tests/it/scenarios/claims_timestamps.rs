@@ -26,7 +26,6 @@ async fn renew(fixture: &Fixture, name: &str, time: &str) -> bool {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn claim_expires_regardless_of_its_renewal_timestamp() {
     let fixture = Fixture::with_limit("claim-times", "gpu", 2).await;
     for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
@@ -63,45 +62,48 @@ async fn install_old_schema(fixture: &Fixture) {
     patched.unwrap();
 }
 
-/// Clusters may still have such claims, which were created with the old schema.
-#[tokio::test]
-#[ignore = "long"]
-async fn claims_with_the_old_schema_can_be_revoked() {
-    let builder = Fixture::builder("claim-former").on_api_server().await;
-    let fixture = builder.start().await;
-    install_old_schema(&fixture).await;
-    fixture.limit("gpu", 2).await;
-    for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
+mod long {
+    use super::*;
+
+    /// Clusters may still have such claims, which were created with the old schema.
+    #[tokio::test]
+    async fn claims_with_the_old_schema_can_be_revoked() {
+        let builder = Fixture::builder("claim-former").on_api_server().await;
+        let fixture = builder.start().await;
+        install_old_schema(&fixture).await;
+        fixture.limit("gpu", 2).await;
+        for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
+            fixture
+                .claim(name)
+                .slots("gpu", 1)
+                .short_lease()
+                .create()
+                .await;
+            fixture.claim_granted(name).await;
+            fixture
+                .eventually("the old schema to be served", async || {
+                    renew(&fixture, name, time).await
+                })
+                .await;
+        }
+        fixture.claim_is("long", ClaimPhase::Revoked).await;
+        // The server cannot compare this time with itself, so it rejects every write to the claim. An operator can still free
+        // the slot.
+        let small = fixture.claim_granted("small").await;
+        fixture.holders("gpu", ["small"]).await;
+        let release = json!({"metadata": {"annotations": {(names::RELEASE): small.metadata.uid.clone().unwrap()}}});
+        fixture.patch_limit("gpu", release).await;
         fixture
-            .claim(name)
-            .slots("gpu", 1)
-            .short_lease()
-            .create()
-            .await;
-        fixture.claim_granted(name).await;
-        fixture
-            .eventually("the old schema to be served", async || {
-                renew(&fixture, name, time).await
+            .within(60, "its slot to be free", async || {
+                fixture.limit_now("gpu").await.holders().is_empty()
             })
             .await;
+        fixture.claim_granted("small").await;
+        let limit = ObjectRef::new(Kind::Limit, fixture.namespace(), "gpu");
+        fixture.assume(|it| it.except(Invariant::Release, limit));
+        // With the current schema, the claim is revoked as well.
+        fixture.plane().install_crds().await.unwrap();
+        fixture.claim_is("small", ClaimPhase::Revoked).await;
+        fixture.finish().await;
     }
-    fixture.claim_is("long", ClaimPhase::Revoked).await;
-    // The server cannot compare this time with itself, so it rejects every write to the claim. An operator can still free
-    // the slot.
-    let small = fixture.claim_granted("small").await;
-    fixture.holders("gpu", ["small"]).await;
-    let release = json!({"metadata": {"annotations": {(names::RELEASE): small.metadata.uid.clone().unwrap()}}});
-    fixture.patch_limit("gpu", release).await;
-    fixture
-        .within(60, "its slot to be free", async || {
-            fixture.limit_now("gpu").await.holders().is_empty()
-        })
-        .await;
-    fixture.claim_granted("small").await;
-    let limit = ObjectRef::new(Kind::Limit, fixture.namespace(), "gpu");
-    fixture.assume(|it| it.except(Invariant::Release, limit));
-    // With the current schema, the claim is revoked as well.
-    fixture.plane().install_crds().await.unwrap();
-    fixture.claim_is("small", ClaimPhase::Revoked).await;
-    fixture.finish().await;
 }

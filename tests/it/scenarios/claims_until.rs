@@ -6,7 +6,6 @@ use serde_json::json;
 use crate::support::{Fixture, reason_of};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn hold_gets_a_day_and_its_deletion_shortens_the_linger_time() {
     let fixture = Fixture::with_limit("until", "gpu", 2).await;
     let end = format!("{:.0}", Timestamp::now() + SignedDuration::from_mins(10));

@@ -48,7 +48,6 @@ async fn wait_for_one_running(fixture: &TestNamespace) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_denied_by_a_policy_keeps_its_slot_and_names_it() {
     let fixture = two_waiters("denied").await;
     let message = "hands off, says another team";
@@ -62,7 +61,6 @@ async fn pod_denied_by_a_policy_keeps_its_slot_and_names_it() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unavailable_webhook_is_named_in_the_pods_event() {
     let fixture = two_waiters("mesh").await;
     let webhook = mesh(fixture.namespace());

@@ -5,7 +5,7 @@ use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use sluice::api::names;
 
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::Fixture;
 
 #[tokio::test]
 async fn worker_limit_can_be_scaled_with_kubectl() {
@@ -58,7 +58,6 @@ async fn worker_limit_can_be_scaled_with_kubectl() {
 
 /// Velero restores objects without their owners.
 #[tokio::test]
-#[ignore = "full"]
 async fn restored_worker_limit_is_adopted() {
     let fixture = Fixture::new("family-restored").await;
     fixture.family("build", 1).await;
@@ -98,7 +97,6 @@ async fn restored_worker_limit_is_adopted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn manual_edits_of_a_worker_limit_are_reverted() {
     let fixture = Fixture::new("family-edit").await;
     fixture.family("build", 1).await;
@@ -133,7 +131,6 @@ async fn manual_edits_of_a_worker_limit_are_reverted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deleted_worker_limit_is_recreated_with_its_holders() {
     let fixture = Fixture::new("family-deleted").await;
     fixture.family("build", 1).await;
@@ -154,7 +151,6 @@ async fn deleted_worker_limit_is_recreated_with_its_holders() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn family_is_deleted_with_its_children() {
     let fixture = Fixture::new("family-gone").await;
     fixture.family("build", 1).await;

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_without_a_worker_waits_with_an_event() {
     let fixture = Fixture::new("no-worker").await;
     fixture.family("build", 9).await;
@@ -42,7 +41,6 @@ async fn pod_without_a_worker_waits_with_an_event() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn user_created_limit_is_never_adopted() {
     let fixture = Fixture::new("name-taken").await;
     fixture.limit("build--w", 7).await;
@@ -67,7 +65,6 @@ async fn user_created_limit_is_never_adopted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn many_workers_run_concurrently() {
     let fixture = Fixture::new("many-workers").await;
     fixture
@@ -96,7 +93,6 @@ async fn many_workers_run_concurrently() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn worker_limit_creation_failure_is_reported() {
     let fixture = Fixture::new("worker-refused").await;
     let creations = json!({
@@ -134,7 +130,6 @@ async fn worker_limit_creation_failure_is_reported() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn overlong_worker_name_does_not_count_towards_max_workers() {
     let fixture = Fixture::new("worker-name").await;
     let family = "f".repeat(240);

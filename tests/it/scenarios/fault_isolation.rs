@@ -20,45 +20,6 @@ async fn full_pod(namespace: &TestNamespace, name: &str) {
 }
 
 #[tokio::test]
-#[ignore = "timing"]
-async fn unpatchable_pods_block_no_limit() {
-    let fixture = Fixture::builder("unpatchable").namespaces(2).start().await;
-    let (tenant, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-    let names: Vec<String> = (0..FULL_PODS)
-        .map(|number| format!("full{number}"))
-        .collect();
-    for name in &names {
-        full_pod(tenant, name).await;
-    }
-    tenant.pod("ordinary").slots("own").create().await;
-    other.pod("a").slots("gpu").create().await;
-    // A recount raises only the attempts of pods that predate its list, which may be the leader's first.
-    fixture.restart_controller().await;
-    tenant.limit_with("own", json!({"slots": 1})).await;
-    tenant
-        .limit_is("own", "being fenced", |it| it.status()["batch"].is_string())
-        .await;
-    other.limit_with("gpu", json!({"slots": 1})).await;
-    let is_granted =
-        async |namespace: &TestNamespace, name: &str| !namespace.get(name).await.is_gated();
-    other
-        .within(5, "a grant in the other namespace", async || {
-            is_granted(other, "a").await
-        })
-        .await;
-    tenant
-        .within(15, "a grant despite unpatchable pods", async || {
-            is_granted(tenant, "ordinary").await
-        })
-        .await;
-    for name in &names {
-        tenant.delete(name).await;
-    }
-    fixture.finish().await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn continuously_edited_limit_still_grants() {
     let fixture = Fixture::new("edited").await;
     for number in 0..60 {
@@ -82,7 +43,6 @@ async fn continuously_edited_limit_still_grants() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn clock_skew_does_not_time_out_pods() {
     let fixture = Fixture::builder("clock")
         .fault(Fault::ClockAheadSeconds(7_200))
@@ -97,4 +57,47 @@ async fn clock_skew_does_not_time_out_pods() {
     fixture.end("holder").await;
     fixture.granted("patient").await;
     fixture.finish().await;
+}
+
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test]
+    async fn unpatchable_pods_block_no_limit() {
+        let _machine = machine::reserve().await;
+        let fixture = Fixture::builder("unpatchable").namespaces(2).start().await;
+        let (tenant, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+        let names: Vec<String> = (0..FULL_PODS)
+            .map(|number| format!("full{number}"))
+            .collect();
+        for name in &names {
+            full_pod(tenant, name).await;
+        }
+        tenant.pod("ordinary").slots("own").create().await;
+        other.pod("a").slots("gpu").create().await;
+        // A recount raises only the attempts of pods that predate its list, which may be the leader's first.
+        fixture.restart_controller().await;
+        tenant.limit_with("own", json!({"slots": 1})).await;
+        tenant
+            .limit_is("own", "being fenced", |it| it.status()["batch"].is_string())
+            .await;
+        other.limit_with("gpu", json!({"slots": 1})).await;
+        let is_granted =
+            async |namespace: &TestNamespace, name: &str| !namespace.get(name).await.is_gated();
+        other
+            .within(5, "a grant in the other namespace", async || {
+                is_granted(other, "a").await
+            })
+            .await;
+        tenant
+            .within(15, "a grant despite unpatchable pods", async || {
+                is_granted(tenant, "ordinary").await
+            })
+            .await;
+        for name in &names {
+            tenant.delete(name).await;
+        }
+        fixture.finish().await;
+    }
 }

@@ -71,22 +71,6 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
     scenarios.filter(move |scenario| !scenario.uses(&words))
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn golden_scenarios_pass() {
-    let scenarios: Vec<Scenario> = scenarios().filter(|it| !it.uses(&["crash"])).collect();
-    assert!(scenarios.len() >= 30, "only {} scenarios", scenarios.len());
-    run(&scenarios).await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn golden_scenarios_with_crashes_pass() {
-    let scenarios: Vec<Scenario> = scenarios().filter(|it| it.uses(&["crash"])).collect();
-    assert!(scenarios.len() >= 2, "only {} scenarios", scenarios.len());
-    join_all(scenarios.chunks(1).map(run)).await;
-}
-
 /// Runs scenarios concurrently against one controller.
 async fn run(scenarios: &[Scenario]) {
     let guests = scenarios
@@ -266,5 +250,23 @@ impl Runner<'_> {
         let events = self.home.api::<Event>();
         let events = events.list(&ListParams::default()).await.unwrap().items;
         events.into_iter().filter_map(|it| it.reason).collect()
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn golden_scenarios_pass() {
+        let scenarios: Vec<Scenario> = scenarios().filter(|it| !it.uses(&["crash"])).collect();
+        assert!(scenarios.len() >= 30, "only {} scenarios", scenarios.len());
+        run(&scenarios).await;
+    }
+
+    #[tokio::test]
+    async fn golden_scenarios_with_crashes_pass() {
+        let scenarios: Vec<Scenario> = scenarios().filter(|it| it.uses(&["crash"])).collect();
+        assert!(scenarios.len() >= 2, "only {} scenarios", scenarios.len());
+        join_all(scenarios.chunks(1).map(run)).await;
     }
 }

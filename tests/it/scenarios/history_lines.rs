@@ -71,7 +71,6 @@ fn fields(line: &str) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn json_lines_have_the_documented_fields() {
     let (lines, facts) = history("json").await;
     let namespace = facts["namespace"].as_str().unwrap();
@@ -107,7 +106,6 @@ async fn json_lines_have_the_documented_fields() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn description_cannot_forge_a_text_line() {
     let (lines, _) = history("text").await;
     assert_eq!(lines.len(), 8, "{lines:#?}");

@@ -5,7 +5,6 @@ use serde_json::json;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn limit_is_repeatedly_recreated_under_load() {
     let fixture = Fixture::with_limit("churn", "gpu", 2).await;
     fixture

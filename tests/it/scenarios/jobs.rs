@@ -129,7 +129,6 @@ async fn job_starts_when_it_has_all_its_slots() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
     let fixture = Fixture::new("job-deleted").await;
     let spec = json!({"slots": 1, "settleSeconds": 1});
@@ -181,7 +180,6 @@ async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn timed_out_job_fails_without_pods() {
     let fixture = Fixture::with_limit("job-timeout", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
@@ -211,7 +209,6 @@ async fn timed_out_job_fails_without_pods() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn suspended_job_keeps_its_slots() {
     let fixture = Fixture::with_limit("job-suspended", "gpu", 1).await;
     job(&fixture, "a", slots("gpu"), slow).await;
@@ -239,7 +236,6 @@ async fn suspended_job_keeps_its_slots() {
 
 /// Admission sets `podReplacementPolicy`. This checks that the Job controller then waits in both cases.
 #[tokio::test]
-#[ignore = "full"]
 async fn stopping_pod_of_a_job_is_not_replaced() {
     let fixture = Fixture::with_limit("job-replaced", "gpu", 1).await;
     job(&fixture, "a", slots("gpu"), slow).await;
@@ -274,7 +270,6 @@ async fn stopping_pod_of_a_job_is_not_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn job_without_pods_gets_an_event() {
     let fixture = Fixture::with_limit("job-podless", "gpu", 1).await;
     let account = |spec: &mut Value| {
@@ -291,7 +286,6 @@ async fn job_without_pods_gets_an_event() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn confirmed_limit_does_not_serve_whole_jobs() {
     let fixture = Fixture::new("job-proof").await;
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
@@ -308,7 +302,6 @@ async fn confirmed_limit_does_not_serve_whole_jobs() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn jobs_are_granted_despite_controller_crashes() {
     for writes in 1..=5 {
         let crash = Fault::CrashAfterWrites(writes);
@@ -332,7 +325,6 @@ async fn jobs_are_granted_despite_controller_crashes() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn jobs_wait_by_priority_without_using_quota() {
     let fixture = Fixture::builder("job-quota").controllers(2).start().await;
     fixture.limit("gpu", 3).await;
@@ -366,7 +358,6 @@ async fn jobs_wait_by_priority_without_using_quota() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn newer_job_supersedes_a_waiting_one() {
     let fixture = Fixture::with_limit("job-latest", "gpu", 1).await;
     fixture.holder("holder", "gpu").await;

@@ -5,7 +5,6 @@ use sluice::api::ClaimPhase;
 use crate::support::{Fixture, reason_of};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn only_the_newest_waiting_pod_runs() {
     let fixture = Fixture::with_limit("latest", "gpu", 1).await;
     fixture.holder("holder", "gpu").await;
@@ -31,7 +30,6 @@ async fn only_the_newest_waiting_pod_runs() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn newer_pod_supersedes_a_waiting_claim() {
     let fixture = Fixture::with_limit("latest-claim", "gpu", 1).await;
     fixture.holder("holder", "gpu").await;

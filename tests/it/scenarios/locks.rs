@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::Fixture;
 
 /// A lock with `mode: Disabled` blocks and counts no pod. When it is active again, it counts the pods again.
 #[tokio::test]

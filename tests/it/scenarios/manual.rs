@@ -23,16 +23,6 @@ const SEEDS: u64 = 6;
 const ROUNDS: usize = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-#[tokio::test]
-#[ignore = "long"]
-async fn controller_follows_the_manual() {
-    let seeds = match std::env::var("SLUICE_SEED") {
-        Ok(seed) => vec![seed.parse().unwrap()],
-        Err(_) => (0..SEEDS).collect(),
-    };
-    join_all(seeds.into_iter().map(run)).await;
-}
-
 async fn run(seed: u64) {
     let mut generator = Generator::new(seed, Scope::Pods);
     let history = History {
@@ -318,5 +308,18 @@ fn state(pod: &Pod) -> State {
     State::Started {
         names,
         is_ready: conditions.any(|it| it.type_ == "Ready"),
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn controller_follows_the_manual() {
+        let seeds = match std::env::var("SLUICE_SEED") {
+            Ok(seed) => vec![seed.parse().unwrap()],
+            Err(_) => (0..SEEDS).collect(),
+        };
+        join_all(seeds.into_iter().map(run)).await;
     }
 }

@@ -5,7 +5,6 @@ use serde_json::json;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn requests_are_edited_while_they_are_granted() {
     let fixture = Fixture::with_limit("edited-granting", "gpu", 4).await;
     fixture.limit("db", 4).await;
@@ -27,7 +26,6 @@ async fn requests_are_edited_while_they_are_granted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_name_is_reused() {
     let fixture = Fixture::with_limit("name-again", "gpu", 1).await;
     let old = fixture.pod("a").slots("gpu").create().await;
@@ -45,7 +43,6 @@ async fn pod_name_is_reused() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_name_is_reused_after_force_deletion() {
     let fixture = Fixture::new("name-forced").await;
     fixture
@@ -75,7 +72,6 @@ async fn pod_name_is_reused_after_force_deletion() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn namespace_with_holders_and_waiters_can_be_deleted() {
     let fixture = Fixture::new("doomed").await;
     fixture

@@ -68,7 +68,6 @@ async fn api_server_rejects_a_name_in_two_leases(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn name_is_released_with_its_lease_and_its_token_increases() {
     let fixture = Fixture::new("names-release").await;
     let mut spec = three_names();
@@ -108,7 +107,6 @@ async fn name_is_released_with_its_lease_and_its_token_increases() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn rolling_update_needs_a_spare_name_or_no_surge() {
     let fixture = Fixture::new("names-rollout").await;
     let spec = json!({"slots": 2, "slotNames": ["0..1"]});
@@ -140,7 +138,6 @@ async fn rolling_update_needs_a_spare_name_or_no_surge() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn requests_that_cannot_receive_names_block_no_others() {
     let fixture = Fixture::new("names-ineligible").await;
     let spec = json!({"slots": 300, "slotNames": ["0..299"], "order": "Strict"});

@@ -16,7 +16,6 @@ async fn recalled(fixture: &Fixture, claim: &str) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn paused_name_stays_with_its_holder_and_is_not_granted_again() {
     let fixture = Fixture::new("names-paused").await;
     let mut spec = three_names();
@@ -47,7 +46,6 @@ async fn paused_name_stays_with_its_holder_and_is_not_granted_again() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn holder_keeps_a_retired_removed_or_reordered_name_and_still_counts() {
     let fixture = Fixture::new("names-edited").await;
     fixture.granting("staging", three_names()).await;
@@ -80,7 +78,6 @@ async fn holder_keeps_a_retired_removed_or_reordered_name_and_still_counts() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
     let fixture = Fixture::with_limit("names-added", "staging", 4).await;
     fixture.holder("old", "staging").await;
@@ -124,7 +121,6 @@ async fn reusable_claim_has_one_copy_and_is_recalled_by_a_pause(fixture: &Fixtur
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn each_worker_has_its_own_names_and_pauses() {
     let fixture = Fixture::new("names-workers").await;
     let spec = json!({

@@ -69,7 +69,6 @@ async fn fair_sharing_serves_a_later_namespace() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn messages_name_no_holders_of_another_namespace() {
     let fixture = Fixture::builder("discreet").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
@@ -93,7 +92,6 @@ async fn messages_name_no_holders_of_another_namespace() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lock_is_shared_across_namespaces() {
     let fixture = Fixture::builder("lock-across").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
@@ -124,7 +122,6 @@ async fn lock_is_shared_across_namespaces() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn cluster_wide_controller_reads_namespace_labels() {
     let builder = Fixture::builder("selector").namespaces(2).everywhere();
     let fixture = builder.on_api_server().await.start().await;

@@ -38,7 +38,6 @@ async fn assert_slot_is_released(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_that_never_ran_releases_its_slot() {
     let fixture = strict("never-ran").await;
     let pod = || fixture.pod("a").slots("strict");
@@ -55,7 +54,6 @@ async fn pod_that_never_ran_releases_its_slot() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unstarted_ephemeral_container_does_not_block_release() {
     let fixture = strict("no-debug-image").await;
     fixture.pod("a").slots("strict").create().await;
@@ -78,7 +76,6 @@ async fn unstarted_ephemeral_container_does_not_block_release() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_deleted_during_init_releases_its_slot() {
     let fixture = strict("init-deleted").await;
     // The kubelet leaves `Ready` at ContainersNotReady for such a pod.
@@ -101,7 +98,6 @@ async fn pod_deleted_during_init_releases_its_slot() {
 
 /// The limit is in another namespace, so it is not deleted together with the pods.
 #[tokio::test]
-#[ignore = "full"]
 async fn namespace_whose_pods_never_ran_can_be_deleted() {
     let fixture = Fixture::builder("guests").namespaces(2).start().await;
     let guests = fixture.nth_namespace(1);

@@ -8,7 +8,6 @@ use serde_json::json;
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn waiting_pod_gets_one_event_with_cause_and_position() {
     let fixture = Fixture::with_limit("told", "gpu", 2).await;
     for name in ["a", "b"] {
@@ -58,7 +57,6 @@ async fn waiting_pod_gets_one_event_with_cause_and_position() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn claim_status_reports_the_wait_reason() {
     let fixture = Fixture::with_limit("told-claim", "gpu", 1).await;
     fixture.claim("a").slots("gpu", 1).create().await;
@@ -89,7 +87,6 @@ async fn claim_status_reports_the_wait_reason() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     let fixture = Fixture::with_limit("told-holders", "gpu", 2).await;
     let claim = fixture.claim("claim-z6tg").slots("gpu", 1);
@@ -113,7 +110,6 @@ async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_with_the_longest_name_gets_events() {
     let fixture = Fixture::with_limit("told-long", "gpu", 0).await;
     let name = "a".repeat(253);
@@ -123,7 +119,6 @@ async fn pod_with_the_longest_name_gets_events() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unchanged_cause_is_reported_once() {
     let fixture = Fixture::with_limit("told-once", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
@@ -146,7 +141,6 @@ async fn unchanged_cause_is_reported_once() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn kubectl_get_displays_usage_columns() {
     let fixture = Fixture::new("columns").await;
     fixture
@@ -198,7 +192,6 @@ async fn kubectl_get_displays_usage_columns() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn metrics_report_waiters_and_usage() {
     let fixture = Fixture::with_limit("metrics", "gpu", 1).await;
     for name in ["a", "b", "c"] {

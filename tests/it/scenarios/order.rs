@@ -65,7 +65,6 @@ async fn priority_annotation_is_capped() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn blocked_pod_reserves_immediately_against_lower_priority() {
     let fixture = Fixture::new("priority-reserves").await;
     let spec = serde_json::json!({"slots": 2, "reserveAfterSeconds": 600});

@@ -4,7 +4,6 @@
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn ungated_unlabelled_pods_are_found_at_startup() {
     let fixture = Fixture::builder("ungated").controllers(0).start().await;
     fixture.pod("ungated").slots("gpu").ungated().create().await;
@@ -33,7 +32,6 @@ async fn ungated_unlabelled_pods_are_found_at_startup() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn reinstall_grants_nothing_before_it_counts_ungated_pods() {
     // With the check enabled, the gate policy is missing, as early in an install.
     let builder = Fixture::builder("reinstall").guarded().leader_election();

@@ -20,7 +20,6 @@ async fn limits(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deleted_unscheduled_pod_needs_no_proof() {
     let fixture = Fixture::new("confirmed-unscheduled").await;
     limits(&fixture).await;
@@ -35,7 +34,6 @@ async fn deleted_unscheduled_pod_needs_no_proof() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn finalizer_is_removed_once_unneeded() {
     let fixture = Fixture::new("confirmed").await;
     limits(&fixture).await;
@@ -68,7 +66,6 @@ async fn finalizer_is_removed_once_unneeded() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unconfirmed_termination_holds_until_forced_release() {
     let fixture = Fixture::new("operator").await;
     limits(&fixture).await;
@@ -96,7 +93,6 @@ async fn unconfirmed_termination_holds_until_forced_release() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn node_out_of_service_is_proof() {
     let plane = ControlPlane::start(Options::default()).await.unwrap();
     let names = ["node-1", "node-2"];
@@ -142,7 +138,6 @@ async fn node_out_of_service_is_proof() {
 
 /// Without a timeout, even a `Presumed` limit waits for the pod on a lost node.
 #[tokio::test]
-#[ignore = "full"]
 async fn terminating_timeout_releases_a_pod_on_a_lost_node() {
     let plane = ControlPlane::start(Options::default()).await.unwrap();
     let nodes = FakeNodes::start(&plane, &["node-1", "node-2"], NodeOptions::default());

@@ -9,7 +9,6 @@ const LOCKS: usize = 4;
 const TIMEOUT_SECONDS: u64 = 180;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn many_pods_over_twenty_limits() {
     let mut rng = RandomLoad::new(LIMITS, LOCKS);
     let fixture = Fixture::new("random").await;

@@ -22,7 +22,6 @@ fn rate_claim<'a>(fixture: &'a Fixture, name: &str, limit: &str, slots: i32) -> 
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pods_start_as_slots_refill() {
     let fixture = Fixture::new("rate-pods").await;
     create_rate_limit(&fixture, "api", 3, json!({"slots": 2})).await;
@@ -64,7 +63,6 @@ async fn pods_start_as_slots_refill() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn held_slots_drain_after_their_release_only() {
     let fixture = Fixture::new("rate-held").await;
     create_rate_limit(&fixture, "api", 4, json!({"slots": 1, "perSeconds": 3600})).await;
@@ -97,7 +95,6 @@ async fn held_slots_drain_after_their_release_only() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn rate_claim_consumes_slots_without_holding() {
     let fixture = Fixture::new("rate-claims").await;
     create_rate_limit(&fixture, "api", 2, json!({"slots": 1})).await;

@@ -6,7 +6,6 @@ use serde_json::json;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unschedulable_pod_times_out_and_unblocks_the_next() {
     let fixture = Fixture::new("startup-timeout").await;
     let created = fixture.sluice("create warmup --slots 1 --until-ready");
@@ -63,7 +62,6 @@ async fn unschedulable_pod_times_out_and_unblocks_the_next() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn replica_that_waits_for_its_siblings_gets_no_advice_to_scale_down() {
     let fixture = Fixture::new("startup-advice").await;
     fixture
@@ -84,7 +82,6 @@ async fn replica_that_waits_for_its_siblings_gets_no_advice_to_scale_down() {
 
 /// A StatefulSet deletes the old pod first, so it is down while the replacement waits.
 #[tokio::test]
-#[ignore = "full"]
 async fn stateful_set_replacement_with_a_higher_priority_starts_first() {
     let fixture = Fixture::new("startup-stateful").await;
     fixture

@@ -6,7 +6,6 @@ use sluice_testenv::STOP_AFTER;
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn terminating_waiter_is_not_granted() {
     let fixture = Fixture::with_limit("deleting-waiting", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
@@ -32,7 +31,6 @@ async fn terminating_waiter_is_not_granted() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deleted_unschedulable_pod_releases_immediately() {
     let fixture = Fixture::with_limit("deleted-unscheduled", "gpu", 1).await;
     fixture.pod("a").slots("gpu").fits_no_node().create().await;
@@ -72,7 +70,6 @@ async fn deleted_pod_holds_its_slot_until_it_stops() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn deployment_is_scaled_down_and_up() {
     let fixture = Fixture::with_limit("deployment", "gpu", 2).await;
     let mut template = fixture

@@ -3,7 +3,6 @@
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_fails_on_timeout() {
     let fixture = Fixture::with_limit("timeout-fail", "gpu", 1).await;
     fixture.holder("a", "gpu").await;
@@ -37,7 +36,6 @@ async fn pod_fails_on_timeout() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_keeps_waiting_after_timeout_by_default() {
     let fixture = Fixture::with_limit("timeout-wait", "gpu", 1).await;
     fixture.holder("a", "gpu").await;

@@ -4,7 +4,6 @@
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
     let fixture = Fixture::builder("unguarded").guarded().start().await;
     fixture.limit("gpu", 1).await;

@@ -96,7 +96,6 @@ async fn command_finds_its_worker_and_reports_a_full_family() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn setting_applies_or_is_reported() {
     let fixture = Fixture::new("worker-settings").await;
     let family = json!({"slots": 2, "perWorker": {"overrides": {"gpu:w": 1}}});

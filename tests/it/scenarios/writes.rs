@@ -23,7 +23,6 @@ async fn writes(fixture: &Fixture) -> (u64, u64) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn grant_costs_one_patch_and_its_share_of_a_status_write() {
     let builder = Fixture::builder("writes").flag("--events=false");
     let fixture = builder.on_api_server().await.start().await;

@@ -11,7 +11,6 @@ use super::helpers::{client, empty, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn dropped_at_every_step_of_the_protocol() {
     let fixture = Fixture::with_limit("sdk-steps", "gpu", 1).await;
     let mut completed = false;
@@ -37,7 +36,6 @@ async fn dropped_at_every_step_of_the_protocol() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn dropped_after_every_number_of_polls() {
     let fixture = Fixture::with_limit("sdk-polls", "gpu", 1).await;
     let client = client(&fixture).await;
@@ -63,7 +61,6 @@ async fn dropped_after_every_number_of_polls() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lost_create_response_yields_one_claim() {
     let fixture = Fixture::with_limit("sdk-lost-answer", "gpu", 2).await;
     let faulty = FaultyStore::new(&fixture);
@@ -77,7 +74,6 @@ async fn lost_create_response_yields_one_claim() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn late_create_is_released_after_cancellation() {
     let fixture = Fixture::with_limit("sdk-late", "gpu", 1).await;
     let faulty = FaultyStore::new(&fixture);
@@ -102,7 +98,6 @@ async fn late_create_is_released_after_cancellation() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn release_is_retried_until_it_succeeds() {
     let fixture = Fixture::with_limit("sdk-release", "gpu", 1).await;
     let faulty = FaultyStore::new(&fixture);
@@ -118,7 +113,6 @@ async fn release_is_retried_until_it_succeeds() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn failing_release_does_not_block_others() {
     let fixture = Fixture::with_limit("sdk-strand", "gpu", 3).await;
     let faulty = FaultyStore::new(&fixture);

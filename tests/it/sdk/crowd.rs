@@ -17,7 +17,6 @@ const ROUNDS: usize = 10;
 const SLOTS: u32 = 5;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn fifty_tasks_of_ten_acquisitions_share_five_slots() {
     let count: usize = std::env::var(CROWD).map_or(TASKS, |text| text.parse().unwrap());
     let fixture = Fixture::new("sdk-crowd").await;

@@ -13,7 +13,7 @@ const RECLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Uses a slot several times so that its client pools the claim, then idles until it is killed.
 #[tokio::test]
-#[ignore = "subprocess"]
+#[ignore = "is the child process of another test"]
 async fn subprocess_idle() {
     let client = child_client().await;
     for _ in 0..5 {
@@ -32,7 +32,7 @@ fn signal(child: &Running, signal: &str) {
 
 /// Aborts right after dropping its slots, before the release is sent.
 #[tokio::test]
-#[ignore = "subprocess"]
+#[ignore = "is the child process of another test"]
 async fn subprocess_aborting() {
     let client = child_client().await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -41,48 +41,9 @@ async fn subprocess_aborting() {
     std::process::abort();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "quiet"]
-async fn slots_dropped_just_before_a_crash_are_reclaimed() {
-    let fixture = Fixture::with_limit("sdk-kept-hasty", "gpu", 1).await;
-    let (mut child, _) =
-        first_message(start(&fixture, "sdk::dead_process::subprocess_aborting")).await;
-    let client = client(&fixture).await;
-    let exited = tokio::task::spawn_blocking(move || child.0.wait().unwrap());
-    assert!(!exited.await.unwrap().success());
-    let started = Instant::now();
-    let next = client.concurrency("gpu").acquire().await.unwrap();
-    assert!(
-        started.elapsed() < RECLAIM_TIMEOUT,
-        "{:?}",
-        started.elapsed()
-    );
-    next.release().await.unwrap();
-    finish_empty(fixture, "gpu").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "quiet"]
-async fn idle_claim_of_a_killed_process_is_reclaimed() {
-    let fixture = Fixture::with_limit("sdk-kept-killed", "gpu", 1).await;
-    let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
-    assert_eq!(
-        fixture.limit_now("gpu").await.holders().len(),
-        1,
-        "the idle claim must stay pooled"
-    );
-    drop(child);
-    let killed = Instant::now();
-    let client = client(&fixture).await;
-    let next = client.concurrency("gpu").acquire().await.unwrap();
-    assert!(killed.elapsed() < RECLAIM_TIMEOUT, "{:?}", killed.elapsed());
-    next.release().await.unwrap();
-    finish_empty(fixture, "gpu").await;
-}
-
 /// Starts another use of a pooled claim, and keeps using it until it is killed.
 #[tokio::test]
-#[ignore = "subprocess"]
+#[ignore = "is the child process of another test"]
 async fn subprocess_busy() {
     let client = child_client().await;
     for _ in 0..5 {
@@ -95,7 +56,6 @@ async fn subprocess_busy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
 async fn busy_claim_of_a_killed_process_lasts_for_its_lease() {
     let fixture = Fixture::with_limit("sdk-kept-busy", "gpu", 1).await;
     let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_busy")).await;
@@ -109,26 +69,70 @@ async fn busy_claim_of_a_killed_process_lasts_for_its_lease() {
     finish_empty(fixture, "gpu").await;
 }
 
-/// A stopped process is as silent as a dead one, but it can resume, so its slots are not free until its lease expires.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "timing"]
-async fn idle_claim_of_a_stopped_process_is_not_reclaimed() {
-    let fixture = Fixture::with_limit("sdk-kept-stopped", "gpu", 1).await;
-    let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
-    signal(&child, "STOP");
-    let stopped = Instant::now();
-    let client = client(&fixture).await;
-    let next = tokio::spawn(client.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 1).await;
-    let next = next.await.unwrap().unwrap();
-    assert!(
-        stopped.elapsed() > LEASE.mul_f64(0.6),
-        "{:?}",
-        stopped.elapsed()
-    );
-    signal(&child, "CONT");
-    assert_eq!(next.check(), Ok(()));
-    next.release().await.unwrap();
-    drop(child);
-    finish_empty(fixture, "gpu").await;
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn slots_dropped_just_before_a_crash_are_reclaimed() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("sdk-kept-hasty", "gpu", 1).await;
+        let (mut child, _) =
+            first_message(start(&fixture, "sdk::dead_process::subprocess_aborting")).await;
+        let client = client(&fixture).await;
+        let exited = tokio::task::spawn_blocking(move || child.0.wait().unwrap());
+        assert!(!exited.await.unwrap().success());
+        let started = Instant::now();
+        let next = client.concurrency("gpu").acquire().await.unwrap();
+        assert!(
+            started.elapsed() < RECLAIM_TIMEOUT,
+            "{:?}",
+            started.elapsed()
+        );
+        next.release().await.unwrap();
+        finish_empty(fixture, "gpu").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn idle_claim_of_a_killed_process_is_reclaimed() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("sdk-kept-killed", "gpu", 1).await;
+        let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
+        assert_eq!(
+            fixture.limit_now("gpu").await.holders().len(),
+            1,
+            "the idle claim must stay pooled"
+        );
+        drop(child);
+        let killed = Instant::now();
+        let client = client(&fixture).await;
+        let next = client.concurrency("gpu").acquire().await.unwrap();
+        assert!(killed.elapsed() < RECLAIM_TIMEOUT, "{:?}", killed.elapsed());
+        next.release().await.unwrap();
+        finish_empty(fixture, "gpu").await;
+    }
+
+    /// A stopped process is as silent as a dead one, but it can resume, so its slots are not free until its lease expires.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn idle_claim_of_a_stopped_process_is_not_reclaimed() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("sdk-kept-stopped", "gpu", 1).await;
+        let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
+        signal(&child, "STOP");
+        let stopped = Instant::now();
+        let client = client(&fixture).await;
+        let next = tokio::spawn(client.concurrency("gpu").acquire());
+        fixture.waiting("gpu", 1).await;
+        let next = next.await.unwrap().unwrap();
+        assert!(
+            stopped.elapsed() > LEASE.mul_f64(0.6),
+            "{:?}",
+            stopped.elapsed()
+        );
+        signal(&child, "CONT");
+        assert_eq!(next.check(), Ok(()));
+        next.release().await.unwrap();
+        drop(child);
+        finish_empty(fixture, "gpu").await;
+    }
 }

@@ -10,7 +10,6 @@ use super::helpers::{builder, client, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn missing_limits_are_ignored_on_request() {
     let fixture = Fixture::with_limit("sdk-ignored", "gpu", 2).await;
     let client = client(&fixture).await;
@@ -23,7 +22,6 @@ async fn missing_limits_are_ignored_on_request() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn missing_permissions_are_reported() {
     let fixture = Fixture::with_limit("sdk-forbidden", "gpu", 1).await;
     let nobody = fixture.plane().client_as("nobody", &[]).unwrap();
@@ -40,7 +38,6 @@ async fn missing_permissions_are_reported() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn unreachable_server_is_unavailable() {
     let fixture = Fixture::new("sdk-unavailable").await;
     let mut config = fixture.plane().config();

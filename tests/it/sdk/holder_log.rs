@@ -95,7 +95,6 @@ impl HolderLog {
 }
 
 #[test]
-#[ignore = "full"]
 fn overcommitted_intervals_are_detected() {
     let holder_log = HolderLog::default();
     let first = holder_log.begin("a", 1);

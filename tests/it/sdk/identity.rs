@@ -16,7 +16,6 @@ sed "s/UNTIL/$(date -u -d '+9 seconds' +%Y-%m-%dT%H:%M:%SZ)/" "$1/$n.json"
 "#;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn claim_follows_its_holder_to_the_next_login() {
     let fixture = Fixture::with_limit("sdk-login", "gpu", 1).await;
     let folder = tempfile::tempdir().unwrap();

@@ -11,7 +11,6 @@ use super::holder_log::HolderLog;
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn id_is_taken_over_after_the_previous_lease_expires() {
     let fixture = Fixture::with_limit("sdk-adopt", "gpu", 1).await;
     let (here, there) = (client(&fixture).await, client(&fixture).await);
@@ -33,7 +32,6 @@ async fn id_is_taken_over_after_the_previous_lease_expires() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn id_of_a_finished_claim_can_be_reused() {
     let fixture = Fixture::with_limit("sdk-room", "gpu", 1).await;
     let client = client(&fixture).await;
@@ -54,7 +52,6 @@ async fn id_of_a_finished_claim_can_be_reused() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn claim_records_the_host_of_its_current_process() {
     use kube::api::{Patch, PatchParams};
     use sluice::api::{SlotClaim, names};

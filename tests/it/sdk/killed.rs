@@ -16,7 +16,7 @@ const MESSAGE_PREFIX: &str = "child message: ";
 
 /// Holds a slot until the process is killed.
 #[tokio::test]
-#[ignore = "subprocess"]
+#[ignore = "is the child process of another test"]
 async fn subprocess_holding() {
     let client = child_client().await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
@@ -71,7 +71,6 @@ pub(super) async fn first_message(mut child: Running) -> (Running, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
 async fn slots_of_a_killed_process_are_freed_on_expiry() {
     let fixture = Fixture::with_limit("sdk-killed", "gpu", 1).await;
     let (child, claim) = first_message(start(&fixture, "sdk::killed::subprocess_holding")).await;

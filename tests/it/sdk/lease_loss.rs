@@ -27,7 +27,6 @@ impl Clock for JumpingClock {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lease_is_lost_before_the_next_holder_starts() {
     let fixture = Fixture::with_limit("sdk-expired", "gpu", 1).await;
     let faulty = FaultyStore::new(&fixture);
@@ -59,7 +58,6 @@ async fn lease_is_lost_before_the_next_holder_starts() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn long_system_sleep_loses_the_slots() {
     let fixture = Fixture::with_limit("sdk-slept", "gpu", 1).await;
     let clock = Arc::new(JumpingClock::default());
@@ -85,7 +83,6 @@ async fn long_system_sleep_loses_the_slots() {
 
 /// Cloning a machine while a process holds slots leaves two processes with the same session.
 #[tokio::test]
-#[ignore = "full"]
 async fn renewal_by_a_clone_is_detected_without_a_watch() {
     let fixture = Fixture::with_limit("sdk-copied", "gpu", 1).await;
     let faulty = FaultyStore::new(&fixture);
@@ -113,7 +110,6 @@ async fn renewal_by_a_clone_is_detected_without_a_watch() {
 }
 
 #[test]
-#[ignore = "full"]
 fn blocked_runtime_keeps_its_lease() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -10,7 +10,6 @@ use super::helpers::client;
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
     let fixture = Fixture::new("sdk-on-demand").await;
     let client = client(&fixture).await;
@@ -33,7 +32,6 @@ async fn lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn lock_creation_error_names_the_missing_permission() {
     let fixture = Fixture::new("sdk-no-create").await;
     let metadata = json!({"name": "claimer"});
@@ -76,7 +74,6 @@ async fn lock_creation_error_names_the_missing_permission() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn release_that_no_controller_processes_is_an_error() {
     let fixture = Fixture::new("sdk-still-held").await;
     fixture.nth_namespace(0).lock("report").await;

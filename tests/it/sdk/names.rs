@@ -16,7 +16,6 @@ async fn staging(prefix: &str) -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
 async fn loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
     let fixture = staging("names-reuse").await;
     let client = client(&fixture).await;
@@ -39,7 +38,6 @@ async fn loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn restarted_container_gets_the_same_name() {
     let fixture = staging("names-restart").await;
     let pod = fixture.client_pod("w").await;

@@ -65,13 +65,11 @@ async fn run_partitioned(name: &str, link: Link) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn reset_holder_stops_before_the_next_starts() {
     run_partitioned("sdk-cut", Link::Reset).await;
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn stalled_holder_stops_before_the_next_starts() {
     run_partitioned("sdk-silent", Link::Stalled).await;
 }
@@ -79,7 +77,6 @@ async fn stalled_holder_stops_before_the_next_starts() {
 /// The claim of a live pod is not revoked. After a whole lease without contact, its process merely stops considering
 /// the lease valid.
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_bound_claim_survives_a_partition() {
     let fixture = Fixture::with_limit("sdk-silent-pod", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
@@ -116,41 +113,6 @@ async fn pod_bound_claim_survives_a_partition() {
 }
 
 #[tokio::test]
-#[ignore = "quiet"]
-async fn dropped_connections_cost_neither_a_lease_nor_a_turn() {
-    let fixture = Fixture::with_limit("sdk-dropped", "gpu", 1).await;
-    fixture.lock("free").await;
-    let proxy = Proxy::to_server(&fixture);
-    let holder = client_through(&fixture, &proxy, None).await;
-    let waiter = client_through(&fixture, &proxy, None).await;
-    let held = holder.concurrency("gpu").acquire().await.unwrap();
-    let older = tokio::spawn(waiter.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 1).await;
-    // The newer request would keep the slot.
-    fixture.pod("newer").slots("gpu").create().await;
-    fixture.event("newer", "WaitingForSlots").await;
-
-    proxy.drop_connections().await;
-    let free = holder
-        .request()
-        .lock("free")
-        .timeout(Duration::from_secs(8));
-    free.acquire().await.unwrap().release().await.unwrap();
-    proxy.drop_connections().await;
-    held.release().await.unwrap();
-    fixture
-        .eventually("the older request's grant", async || older.is_finished())
-        .await;
-    let held = older.await.unwrap().unwrap();
-    proxy.drop_connections().await;
-    assert!(tokio::time::timeout(LEASE, held.lost()).await.is_err());
-    fixture.is_gated("newer").await;
-    held.release().await.unwrap();
-    fixture.finish().await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn continuing_work_returns_neither_after_a_replacement_nor_after_a_release() {
     let fixture = Fixture::with_limit("sdk-replaced", "gpu", 2).await;
     let proxy = Proxy::to_server(&fixture);
@@ -180,4 +142,43 @@ async fn continuing_work_returns_neither_after_a_replacement_nor_after_a_release
     );
     replacement.release().await.unwrap();
     fixture.finish().await;
+}
+
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test]
+    async fn dropped_connections_cost_neither_a_lease_nor_a_turn() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("sdk-dropped", "gpu", 1).await;
+        fixture.lock("free").await;
+        let proxy = Proxy::to_server(&fixture);
+        let holder = client_through(&fixture, &proxy, None).await;
+        let waiter = client_through(&fixture, &proxy, None).await;
+        let held = holder.concurrency("gpu").acquire().await.unwrap();
+        let older = tokio::spawn(waiter.concurrency("gpu").acquire());
+        fixture.waiting("gpu", 1).await;
+        // The newer request would keep the slot.
+        fixture.pod("newer").slots("gpu").create().await;
+        fixture.event("newer", "WaitingForSlots").await;
+
+        proxy.drop_connections().await;
+        let free = holder
+            .request()
+            .lock("free")
+            .timeout(Duration::from_secs(8));
+        free.acquire().await.unwrap().release().await.unwrap();
+        proxy.drop_connections().await;
+        held.release().await.unwrap();
+        fixture
+            .eventually("the older request's grant", async || older.is_finished())
+            .await;
+        let held = older.await.unwrap().unwrap();
+        proxy.drop_connections().await;
+        assert!(tokio::time::timeout(LEASE, held.lost()).await.is_err());
+        fixture.is_gated("newer").await;
+        held.release().await.unwrap();
+        fixture.finish().await;
+    }
 }

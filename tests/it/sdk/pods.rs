@@ -51,7 +51,6 @@ async fn crash(client: Client) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pod_bound_claim_lasts_until_the_pod_terminates() {
     let fixture = Fixture::with_limit("sdk-pod-end", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
@@ -88,49 +87,6 @@ async fn pod_bound_claim_lasts_until_the_pod_terminates() {
 }
 
 #[tokio::test]
-#[ignore = "quiet"]
-async fn restarted_container_recovers_its_claims() {
-    let fixture = Fixture::with_limit("sdk-pod-again", "gpu", 2).await;
-    let pod = fixture.client_pod("w").await;
-    let previous = crashing_client_in(&fixture, &pod).await;
-    let first = previous.concurrency("gpu").acquire().await.unwrap();
-    let second = previous.concurrency("gpu").acquire().await.unwrap();
-    let names = [first.claim().unwrap(), second.claim().unwrap()];
-    assert!(
-        names[0].ends_with("-0") && names[1].ends_with("-1"),
-        "{names:?}"
-    );
-    // Another process in the container does not take over the claims of a live process.
-    let sibling = client_in(&fixture, &pod).await;
-    let third = sibling.concurrency("gpu").try_acquire().await;
-    assert!(third.is_err(), "{third:?}");
-    assert_eq!((first.check(), second.check()), (Ok(()), Ok(())));
-    let uids = [first.uid(), second.uid()];
-    crash(previous).await;
-    assert!(first.check().is_err());
-    drop((first, second));
-    let started = Instant::now();
-    let restarted = client_in(&fixture, &pod).await;
-    let first = restarted.concurrency("gpu").acquire().await.unwrap();
-    let second = restarted.concurrency("gpu").acquire().await.unwrap();
-    assert_eq!([first.uid(), second.uid()], uids);
-    assert!(
-        started.elapsed() < LEASE / 2,
-        "recovery must not wait for the previous process's lease: {:?}",
-        started.elapsed()
-    );
-    // A claim that was released is not recovered. The next claim gets its number.
-    first.release().await.unwrap();
-    wait_until_name_is_free(&names[0]).await;
-    let other = restarted.concurrency("gpu").acquire().await.unwrap();
-    assert_eq!(other.claim().unwrap(), names[0]);
-    assert_ne!(other.uid(), uids[0]);
-    drop((other, second));
-    finish_empty(fixture, "gpu").await;
-}
-
-#[tokio::test]
-#[ignore = "full"]
 async fn unrecovered_claims_are_released_after_a_restart() {
     let fixture = Fixture::with_limit("sdk-pod-less", "gpu", 3).await;
     let pod = fixture.client_pod("w").await;
@@ -155,7 +111,6 @@ async fn unrecovered_claims_are_released_after_a_restart() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn changed_request_releases_the_previous_claim() {
     let fixture = Fixture::with_limit("sdk-pod-other", "gpu", 3).await;
     let pod = fixture.client_pod("w").await;
@@ -198,7 +153,6 @@ async fn only_uid(fixture: &Fixture, pod: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn detached_claim_resumes_only_in_its_pod() {
     let fixture = Fixture::with_limit("sdk-pod-resume", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
@@ -226,7 +180,6 @@ async fn detached_claim_resumes_only_in_its_pod() {
 /// The pod is force-deleted, which does not prove that it has stopped, and its process is partitioned. The process
 /// stops before the next holder starts.
 #[tokio::test]
-#[ignore = "full"]
 async fn force_deleted_pod_holds_until_its_lease_expires() {
     let fixture = Fixture::with_limit("sdk-pod-gone", "gpu", 1).await;
     let pod = fixture.client_pod("w").await;
@@ -252,4 +205,51 @@ async fn force_deleted_pod_holds_until_its_lease_expires() {
     holder_log.end(second);
     next.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
+}
+
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test]
+    async fn restarted_container_recovers_its_claims() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("sdk-pod-again", "gpu", 2).await;
+        let pod = fixture.client_pod("w").await;
+        let previous = crashing_client_in(&fixture, &pod).await;
+        let first = previous.concurrency("gpu").acquire().await.unwrap();
+        let second = previous.concurrency("gpu").acquire().await.unwrap();
+        let names = [first.claim().unwrap(), second.claim().unwrap()];
+        assert!(
+            names[0].ends_with("-0") && names[1].ends_with("-1"),
+            "{names:?}"
+        );
+        // Another process in the container does not take over the claims of a live process.
+        let sibling = client_in(&fixture, &pod).await;
+        let third = sibling.concurrency("gpu").try_acquire().await;
+        assert!(third.is_err(), "{third:?}");
+        assert_eq!((first.check(), second.check()), (Ok(()), Ok(())));
+        let uids = [first.uid(), second.uid()];
+        crash(previous).await;
+        assert!(first.check().is_err());
+        drop((first, second));
+        let started = Instant::now();
+        let restarted = client_in(&fixture, &pod).await;
+        let first = restarted.concurrency("gpu").acquire().await.unwrap();
+        let second = restarted.concurrency("gpu").acquire().await.unwrap();
+        assert_eq!([first.uid(), second.uid()], uids);
+        assert!(
+            started.elapsed() < LEASE / 2,
+            "recovery must not wait for the previous process's lease: {:?}",
+            started.elapsed()
+        );
+        // A claim that was released is not recovered. The next claim gets its number.
+        first.release().await.unwrap();
+        wait_until_name_is_free(&names[0]).await;
+        let other = restarted.concurrency("gpu").acquire().await.unwrap();
+        assert_eq!(other.claim().unwrap(), names[0]);
+        assert_ne!(other.uid(), uids[0]);
+        drop((other, second));
+        finish_empty(fixture, "gpu").await;
+    }
 }

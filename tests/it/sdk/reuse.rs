@@ -30,94 +30,6 @@ fn keep_busy(client: &Client, tasks: usize, hold_time: Duration) -> (LoopingTask
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "timing"]
-async fn pooled_claim_serves_consecutive_acquisitions() {
-    let fixture = Fixture::with_limit("reuse-cycles", "api", 2).await;
-    let client = client(&fixture).await;
-    let mut tokens = BTreeSet::new();
-    let mut names = BTreeSet::new();
-    for _ in 0..200 {
-        let slots = client.concurrency("api").acquire().await.unwrap();
-        let token = slots.token("api").unwrap();
-        assert!(tokens.last().is_none_or(|last| *last < token));
-        tokens.insert(token);
-        names.insert(slots.claim().unwrap());
-        slots.release().await.unwrap();
-    }
-    assert!(names.len() <= 3, "{names:?}");
-    let pooled = fixture.all_claims().await;
-    assert!(pooled.iter().any(|claim| claim.spec.reusable), "{pooled:?}");
-    // Another client gets pooled idle slots, even with a single attempt.
-    let there = self::client(&fixture).await;
-    let both = there.concurrency("api").occupy(2).try_acquire().await;
-    both.unwrap().release().await.unwrap();
-    empty(&fixture, "api").await;
-    let own = client.concurrency("api").own_claim();
-    let first = own.clone().acquire().await.unwrap().claim();
-    assert_ne!(own.acquire().await.unwrap().claim(), first);
-    finish_empty(fixture, "api").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "quiet"]
-async fn tasks_share_a_claim_and_release_surplus_copies() {
-    let fixture = Fixture::with_limit("reuse-copies", "api", 40).await;
-    let client = client(&fixture).await;
-    // The first acquisition has a dedicated claim.
-    let first = client.concurrency("api").acquire().await.unwrap();
-    let all = (0..39).map(|_| client.concurrency("api").acquire());
-    let all = futures::future::try_join_all(all).await.unwrap();
-    let tokens: BTreeSet<i64> = all.iter().filter_map(|it| it.token("api")).collect();
-    assert_eq!(tokens.len(), 39, "tokens must be distinct");
-    let limit = fixture.limit_now("api").await;
-    assert_eq!(limit.number("inUse"), 40);
-    assert!(limit.holders().len() <= 5, "{:?}", limit.holders());
-    // The waiting pod gets the slots that some of the tasks release. The other tasks keep theirs.
-    fixture.pod("big").slots("api=10").create().await;
-    fixture.waiting("api", 1).await;
-    let mut all = all;
-    for slots in all.drain(..12) {
-        slots.release().await.unwrap();
-    }
-    fixture.granted("big").await;
-    assert!(all.iter().all(|slots| slots.check().is_ok()));
-    fixture.end("big").await;
-    for slots in all {
-        slots.release().await.unwrap();
-    }
-    first.release().await.unwrap();
-    drop(client);
-    finish_empty(fixture, "api").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "timing"]
-async fn busy_client_does_not_starve_a_pod() {
-    let fixture = Fixture::with_limit("reuse-pod", "api", 2).await;
-    let client = client(&fixture).await;
-    let (busy, overlap) = keep_busy(&client, 16, Duration::from_millis(2));
-    busy.wait_for_progress(&fixture, 100).await;
-    for name in ["one", "two"] {
-        let started = Instant::now();
-        fixture.holder(name, "api").await;
-        assert!(
-            started.elapsed() < Duration::from_secs(5),
-            "{:?}",
-            started.elapsed()
-        );
-    }
-    for name in ["one", "two"] {
-        fixture.end(name).await;
-    }
-    busy.wait_for_progress(&fixture, 100).await;
-    busy.stop().await;
-    overlap.assert_peak(2);
-    drop(client);
-    finish_empty(fixture, "api").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
 async fn pods_are_granted_while_a_client_uses_all_slots() {
     let fixture = Fixture::with_limit("reuse-beside", "api", 8).await;
     let client = client(&fixture).await;
@@ -135,29 +47,6 @@ async fn pods_are_granted_while_a_client_uses_all_slots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "quiet"]
-async fn second_client_gets_its_share() {
-    let fixture = Fixture::with_limit("reuse-share", "api", 4).await;
-    let (here, there) = (client(&fixture).await, client(&fixture).await);
-    let (first, first_overlap) = keep_busy(&here, 8, Duration::from_millis(2));
-    first.wait_for_progress(&fixture, 100).await;
-    let (second, second_overlap) = keep_busy(&there, 8, Duration::from_millis(2));
-    second.wait_for_progress(&fixture, 100).await;
-    let (one, two) = (first.count(), second.count());
-    second.wait_for_progress(&fixture, 100).await;
-    first.wait_for_progress(&fixture, 100).await;
-    let (one, two) = (first.count() - one, second.count() - two);
-    assert!(one.min(two) * 10 >= one.max(two), "{one} and {two}");
-    for (tasks, overlap) in [(first, first_overlap), (second, second_overlap)] {
-        tasks.stop().await;
-        overlap.assert_peak(4);
-    }
-    drop((here, there));
-    finish_empty(fixture, "api").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
 async fn pooling_clients_obey_a_paused_or_smaller_limit() {
     let fixture = Fixture::with_limit("reuse-paused", "api", 3).await;
     let client = client(&fixture).await;
@@ -184,7 +73,6 @@ async fn pooling_clients_obey_a_paused_or_smaller_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full"]
 async fn loss_of_a_pooled_claim_is_reported() {
     let fixture = Fixture::with_limit("reuse-lost", "api", 1).await;
     let client = client(&fixture).await;
@@ -208,25 +96,139 @@ async fn loss_of_a_pooled_claim_is_reported() {
     finish_empty(fixture, "api").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "quiet"]
-async fn pooled_claims_are_released_with_the_last_client_handle() {
-    let fixture = Fixture::with_limit("reuse-last", "api", 1).await;
-    fixture.limit("db", 1).await;
-    let client = builder(&fixture).connect().await.unwrap();
-    for _ in 0..3 {
-        let slots = client.concurrency("api").acquire().await.unwrap();
-        slots.release().await.unwrap();
+mod timed {
+    use super::*;
+    use crate::support::machine;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn pooled_claim_serves_consecutive_acquisitions() {
+        let _machine = machine::reserve().await;
+        let fixture = Fixture::with_limit("reuse-cycles", "api", 2).await;
+        let client = client(&fixture).await;
+        let mut tokens = BTreeSet::new();
+        let mut names = BTreeSet::new();
+        for _ in 0..200 {
+            let slots = client.concurrency("api").acquire().await.unwrap();
+            let token = slots.token("api").unwrap();
+            assert!(tokens.last().is_none_or(|last| *last < token));
+            tokens.insert(token);
+            names.insert(slots.claim().unwrap());
+            slots.release().await.unwrap();
+        }
+        assert!(names.len() <= 3, "{names:?}");
+        let pooled = fixture.all_claims().await;
+        assert!(pooled.iter().any(|claim| claim.spec.reusable), "{pooled:?}");
+        // Another client gets pooled idle slots, even with a single attempt.
+        let there = self::client(&fixture).await;
+        let both = there.concurrency("api").occupy(2).try_acquire().await;
+        both.unwrap().release().await.unwrap();
+        empty(&fixture, "api").await;
+        let own = client.concurrency("api").own_claim();
+        let first = own.clone().acquire().await.unwrap().claim();
+        assert_ne!(own.acquire().await.unwrap().claim(), first);
+        finish_empty(fixture, "api").await;
     }
-    // Another request from the same client does not wait for slots that the client itself has pooled.
-    for _ in 0..3 {
-        let both = client
-            .concurrency(["api", "db"])
-            .timeout(Duration::from_secs(3));
-        both.acquire().await.unwrap().release().await.unwrap();
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn tasks_share_a_claim_and_release_surplus_copies() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("reuse-copies", "api", 40).await;
+        let client = client(&fixture).await;
+        // The first acquisition has a dedicated claim.
+        let first = client.concurrency("api").acquire().await.unwrap();
+        let all = (0..39).map(|_| client.concurrency("api").acquire());
+        let all = futures::future::try_join_all(all).await.unwrap();
+        let tokens: BTreeSet<i64> = all.iter().filter_map(|it| it.token("api")).collect();
+        assert_eq!(tokens.len(), 39, "tokens must be distinct");
+        let limit = fixture.limit_now("api").await;
+        assert_eq!(limit.number("inUse"), 40);
+        assert!(limit.holders().len() <= 5, "{:?}", limit.holders());
+        // The waiting pod gets the slots that some of the tasks release. The other tasks keep theirs.
+        fixture.pod("big").slots("api=10").create().await;
+        fixture.waiting("api", 1).await;
+        let mut all = all;
+        for slots in all.drain(..12) {
+            slots.release().await.unwrap();
+        }
+        fixture.granted("big").await;
+        assert!(all.iter().all(|slots| slots.check().is_ok()));
+        fixture.end("big").await;
+        for slots in all {
+            slots.release().await.unwrap();
+        }
+        first.release().await.unwrap();
+        drop(client);
+        finish_empty(fixture, "api").await;
     }
-    drop(client);
-    let pooled = fixture.all_claims().await;
-    assert!(pooled.iter().all(|claim| claim.spec.release), "{pooled:?}");
-    finish_empty(fixture, "api").await;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn busy_client_does_not_starve_a_pod() {
+        let _machine = machine::reserve().await;
+        let fixture = Fixture::with_limit("reuse-pod", "api", 2).await;
+        let client = client(&fixture).await;
+        let (busy, overlap) = keep_busy(&client, 16, Duration::from_millis(2));
+        busy.wait_for_progress(&fixture, 100).await;
+        for name in ["one", "two"] {
+            let started = Instant::now();
+            fixture.holder(name, "api").await;
+            assert!(
+                started.elapsed() < Duration::from_secs(5),
+                "{:?}",
+                started.elapsed()
+            );
+        }
+        for name in ["one", "two"] {
+            fixture.end(name).await;
+        }
+        busy.wait_for_progress(&fixture, 100).await;
+        busy.stop().await;
+        overlap.assert_peak(2);
+        drop(client);
+        finish_empty(fixture, "api").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn second_client_gets_its_share() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("reuse-share", "api", 4).await;
+        let (here, there) = (client(&fixture).await, client(&fixture).await);
+        let (first, first_overlap) = keep_busy(&here, 8, Duration::from_millis(2));
+        first.wait_for_progress(&fixture, 100).await;
+        let (second, second_overlap) = keep_busy(&there, 8, Duration::from_millis(2));
+        second.wait_for_progress(&fixture, 100).await;
+        let (one, two) = (first.count(), second.count());
+        second.wait_for_progress(&fixture, 100).await;
+        first.wait_for_progress(&fixture, 100).await;
+        let (one, two) = (first.count() - one, second.count() - two);
+        assert!(one.min(two) * 10 >= one.max(two), "{one} and {two}");
+        for (tasks, overlap) in [(first, first_overlap), (second, second_overlap)] {
+            tasks.stop().await;
+            overlap.assert_peak(4);
+        }
+        drop((here, there));
+        finish_empty(fixture, "api").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn pooled_claims_are_released_with_the_last_client_handle() {
+        let _machine = machine::share().await;
+        let fixture = Fixture::with_limit("reuse-last", "api", 1).await;
+        fixture.limit("db", 1).await;
+        let client = builder(&fixture).connect().await.unwrap();
+        for _ in 0..3 {
+            let slots = client.concurrency("api").acquire().await.unwrap();
+            slots.release().await.unwrap();
+        }
+        // Another request from the same client does not wait for slots that the client itself has pooled.
+        for _ in 0..3 {
+            let both = client
+                .concurrency(["api", "db"])
+                .timeout(Duration::from_secs(3));
+            both.acquire().await.unwrap().release().await.unwrap();
+        }
+        drop(client);
+        let pooled = fixture.all_claims().await;
+        assert!(pooled.iter().all(|claim| claim.spec.release), "{pooled:?}");
+        finish_empty(fixture, "api").await;
+    }
 }

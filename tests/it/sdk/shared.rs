@@ -79,4 +79,4 @@ impl Backend for Fixture {
     }
 }
 
-all_sdk_tests!(fixture, ignore = "full");
+all_sdk_tests!(fixture);

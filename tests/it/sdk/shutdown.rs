@@ -8,7 +8,6 @@ use super::helpers::{client, empty, finish_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
-#[ignore = "full"]
 async fn close_cancels_waiters_and_waits_for_holders() {
     let fixture = Fixture::with_limit("sdk-close", "gpu", 1).await;
     let client = client(&fixture).await;
@@ -30,7 +29,6 @@ async fn close_cancels_waiters_and_waits_for_holders() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn slots_held_at_close_are_lost_and_expire() {
     let fixture = Fixture::with_limit("sdk-close-held", "gpu", 1).await;
     let client = client(&fixture).await;
@@ -45,7 +43,6 @@ async fn slots_held_at_close_are_lost_and_expire() {
 }
 
 #[test]
-#[ignore = "full"]
 fn drain_guard_blocks_until_all_slots_are_released() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (fixture, drain, slots) = runtime.block_on(async {

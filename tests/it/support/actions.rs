@@ -270,7 +270,7 @@ impl TestNamespace {
             .await
     }
 
-    /// Makes a pod exit: as Succeeded, or as Failed if it was created with [`PodBuilder::fails`].
+    /// Makes a pod exit.
     pub(crate) async fn end(&self, pod: &str) {
         self.annotate(pod, RUN_FOR, Some("0s")).await;
     }

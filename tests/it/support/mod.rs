@@ -22,6 +22,7 @@ mod controller;
 mod finish;
 mod fixture;
 mod limit;
+pub(crate) mod machine;
 mod observe;
 mod paths;
 mod pod;

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::PostParams;
 use serde_json::{Value, json};
 use sluice::api::names;
-use sluice_testenv::{EXIT_CODE, RUN_FOR};
+use sluice_testenv::RUN_FOR;
 
 use super::fixture::TestNamespace;
 
@@ -54,11 +54,6 @@ impl<'a> PodBuilder<'a> {
     pub(crate) fn waits_at_most(self, time: &str) -> Self {
         self.annotation(names::TIMEOUT, time)
             .annotation(names::ON_TIMEOUT, "Fail")
-    }
-
-    /// Makes the pod terminate as Failed.
-    pub(crate) fn fails(self) -> Self {
-        self.annotation(EXIT_CODE, "1")
     }
 
     /// Adds an init container, whose behaviour is controlled by the test environment's annotations.

@@ -2,7 +2,7 @@
 //!
 //! Only the listed seeds and runs are used, so the result is deterministic. A code change can alter
 //! a seed's behaviour, so each bug has either a directed run or several seeds, of which one must
-//! catch it. To find more seeds, run `cargo run -p sluice-sim -- bugs --search 20`.
+//! catch it. To find more seeds, run `cargo run --release -p sluice-sim -- bugs --search 20`.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -43,7 +43,6 @@ macro_rules! contract {
         mod real {
             $(
                 #[tokio::test]
-                #[ignore = "full"]
                 async fn $name() {
                     super::$name(&super::Real::new(stringify!($name)).await).await;
                 }

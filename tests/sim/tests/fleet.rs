@@ -7,8 +7,11 @@ fn hundreds_of_workers_pass_through_a_default_family() {
     pass_through(400).unwrap();
 }
 
-#[test]
-#[ignore = "long"]
-fn ten_thousand_workers_pass_through_a_default_family() {
-    println!("{} s of virtual time", pass_through(10_000).unwrap());
+mod long {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_workers_pass_through_a_default_family() {
+        println!("{} s of virtual time", pass_through(10_000).unwrap());
+    }
 }

@@ -1,6 +1,6 @@
 //! The `sluice-testenv` binary.
 //!
-//! `cargo run -p sluice-testenv -- up` starts a control plane with three fake nodes for manual
+//! `cargo run --bin sluice-testenv -- up` starts a control plane with three fake nodes for manual
 //! testing. `-- build` only builds missing binaries.
 
 use std::process::ExitCode;

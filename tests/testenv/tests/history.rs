@@ -184,7 +184,7 @@ fn revision(version: Option<String>) -> i64 {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn every_version_is_recorded_and_checked() {
     let plane = ControlPlane::start(Options::default().without_scheduler())
         .await
@@ -270,7 +270,7 @@ async fn every_version_is_recorded_and_checked() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn recording_survives_compaction_and_restore() {
     let options = Options::default()
         .without_scheduler()

@@ -53,7 +53,7 @@ async fn all_gone(ids: &[u32]) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn components_exit_when_parent_is_killed() {
     let (mut child, kubeconfig) = start(up());
     let ids = components(child.id());
@@ -71,7 +71,7 @@ async fn components_exit_when_parent_is_killed() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn ctrl_c_stops_components_and_cleans_up() {
     let (mut child, kubeconfig) = start(up());
     let ids = components(child.id());
@@ -83,7 +83,7 @@ async fn ctrl_c_stops_components_and_cleans_up() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn setup_envtest_binaries_work_without_go() {
     let directory = tempfile::tempdir().unwrap();
     let kubectl = sluice_testenv::assets::kubectl().await.unwrap();
@@ -112,7 +112,7 @@ async fn setup_envtest_binaries_work_without_go() {
 }
 
 #[test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 fn missing_binaries_produce_one_line_of_advice() {
     let empty = tempfile::tempdir().unwrap();
     let output = up()
@@ -134,7 +134,7 @@ fn bare() -> Options {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn control_plane_uses_loopback_and_cleans_up() {
     let plane = ControlPlane::start(bare()).await.unwrap();
     // Traffic sent to a Service address must not leave this machine.
@@ -161,7 +161,7 @@ async fn control_plane_uses_loopback_and_cleans_up() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
+#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn startup_error_names_component_and_log() {
     let options = bare().apiserver_argument("--no-such-flag");
     let error = ControlPlane::start(options).await.err().unwrap();

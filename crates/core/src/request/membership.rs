@@ -4,7 +4,7 @@
 //! A holder counts where it was granted. If the limit or family that it requested has since changed
 //! its form or its worker label, the holder also counts in the one limit that now serves it.
 //!
-//! Tested against the model of the manual in `crates/core/tests/histories/manual`.
+//! Tested against the model of the manual in `tests/histories/manual`.
 
 use super::Request;
 use super::resolve::worker_of;

@@ -23,16 +23,6 @@ pub mod scenario;
 mod seeded_bugs;
 pub mod server;
 
-/// Returns `true` in the full tier, which `tests/run` selects.
-pub fn is_full_tier() -> bool {
-    std::env::var_os("SLUICE_FULL_TIER").is_some()
-}
-
-/// Returns the number of seeds, or the size, for this tier.
-pub fn by_tier<T>(light: T, full: T) -> T {
-    if is_full_tier() { full } else { light }
-}
-
 /// Returns the spec of a limit with this many slots and the API's defaults.
 pub fn limit_spec(slots: u64) -> LimitSpec {
     LimitSpec::new(slots)

@@ -1,7 +1,7 @@
 //! Random histories: up to two ledgers run against users, kubelets, faults and crashes, with
 //! invariants checked at every step.
 //!
-//! `crates/core/tests/histories` runs them. A failure reports its seed.
+//! `tests/histories` runs them. A failure reports its seed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -328,7 +328,7 @@ fn run_all(seeds: u64, new_check: fn() -> EntryCheck) -> Vec<(u64, Result<Covera
     })
 }
 
-/// Runs the histories for 4 seeds (150 in the full tier), the first `SLUICE_SEEDS` seeds, or only
+/// Runs the histories for 150 seeds, the first `SLUICE_SEEDS` seeds, or only
 /// `SLUICE_SEED`, each with a new checker.
 pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
     if let Ok(seed) = std::env::var("SLUICE_SEED") {
@@ -337,7 +337,7 @@ pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
         return;
     }
     let seeds =
-        std::env::var("SLUICE_SEEDS").map_or(super::by_tier(4, 150), |it| it.parse().unwrap());
+        std::env::var("SLUICE_SEEDS").map_or(150, |it| it.parse().unwrap());
     let (mut total, mut failures) = (BTreeMap::new(), Vec::new());
     for (seed, result) in run_all(seeds, new_check) {
         let coverage = match result {
@@ -366,7 +366,7 @@ pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
     println!("{seeds} seeds: {total:?}");
     for (what, count) in &total {
         assert!(
-            *count > 20 || !super::is_full_tier(),
+            *count > 20,
             "insufficient coverage: {what} happened only {count} times in {seeds} seeds"
         );
     }

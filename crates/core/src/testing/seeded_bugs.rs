@@ -1,7 +1,7 @@
 //! Seeded bugs for the random histories.
 //!
 //! Each one breaks an assumption of the histories or a rule for controllers, and the checker must
-//! detect it (`crates/core/tests/histories`).
+//! detect it (`tests/histories`).
 
 use super::super::*;
 

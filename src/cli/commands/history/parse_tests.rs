@@ -96,7 +96,7 @@ fn all_formats_and_exports_give_the_same_history() {
 }
 
 #[test]
-#[ignore = "full"]
+#[ignore = "takes seconds; tests/run runs it"]
 fn response_of_any_size_is_streamed() {
     let [line, ..] = lines("demo");
     let filler = json!(["1798252867", format!("{}\"]}}", "x".repeat(1 << 20))]);

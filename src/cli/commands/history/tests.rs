@@ -311,34 +311,38 @@ fn lossy_log_never_yields_false_statements() {
     assert!(known > 1_000 && unknown > 1_000, "{known} {unknown}");
 }
 
-/// Compares the whole command, from bytes to table, with merely parsing each line as JSON. For
-/// the figures, run it with `--release` and `--nocapture`.
-#[test]
-#[ignore = "long"]
-fn million_lines_take_seconds() {
-    let (lines, leases) = generate(&mut fastrand::Rng::with_seed(1), 999_999, 100_000);
-    let input = lines.join("\n");
-    let start = Instant::now();
-    assert!(
-        lines
-            .iter()
-            .all(|it| serde_json::from_str::<Value>(it).is_ok())
-    );
-    let baseline = start.elapsed();
-    let start = Instant::now();
-    let history = read_bytes(input.as_bytes(), super::BUFFER_BYTES).0.unwrap();
-    let output = render(
-        &View::new(&history, Period::Range(None, None), None),
-        &TimeZone::UTC,
-    );
-    let elapsed = start.elapsed();
-    assert!(output.lines().count() > leases.len());
-    let ratio = elapsed.as_secs_f64() / baseline.as_secs_f64();
-    let result = format!(
-        "{} lines, {} MB: {elapsed:.1?}, {ratio:.2} times the {baseline:.1?} of serde_json::Value",
-        lines.len(),
-        input.len() / 1_000_000
-    );
-    crate::cli::output::print_line(&result).unwrap();
-    assert!(ratio < 5.0, "{result}");
+mod long {
+    use super::*;
+
+    /// Compares the whole command, from bytes to table, with merely parsing each line as JSON. For
+    /// the figures, run it with `--release` and `--nocapture`.
+    #[test]
+    #[ignore = "is slow; .ci/long runs it"]
+    fn million_lines_take_seconds() {
+        let (lines, leases) = generate(&mut fastrand::Rng::with_seed(1), 999_999, 100_000);
+        let input = lines.join("\n");
+        let start = Instant::now();
+        assert!(
+            lines
+                .iter()
+                .all(|it| serde_json::from_str::<Value>(it).is_ok())
+        );
+        let baseline = start.elapsed();
+        let start = Instant::now();
+        let history = read_bytes(input.as_bytes(), super::super::BUFFER_BYTES).0.unwrap();
+        let output = render(
+            &View::new(&history, Period::Range(None, None), None),
+            &TimeZone::UTC,
+        );
+        let elapsed = start.elapsed();
+        assert!(output.lines().count() > leases.len());
+        let ratio = elapsed.as_secs_f64() / baseline.as_secs_f64();
+        let result = format!(
+            "{} lines, {} MB: {elapsed:.1?}, {ratio:.2} times the {baseline:.1?} of serde_json::Value",
+            lines.len(),
+            input.len() / 1_000_000
+        );
+        crate::cli::output::print_line(&result).unwrap();
+        assert!(ratio < 5.0, "{result}");
+    }
 }

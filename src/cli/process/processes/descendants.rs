@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "full"]
+    #[ignore = "needs ps; tests/run runs it"]
     fn orphan_ignoring_sigterm_is_still_tracked() {
         let script = r#"sh -c 'trap "" TERM; echo $$; exec sleep 60' & wait"#;
         let mut shell = Command::new("sh");
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "full"]
+    #[ignore = "needs ps; tests/run runs it"]
     fn reused_process_id_is_not_a_descendant() {
         let mut descendants = tracked_by_ps(Pid::from_raw(i32::MAX));
         descendants

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "full"]
+    #[ignore = "needs ps; tests/run runs it"]
     fn ps_describes_this_process() {
         let own = Ps.process(Pid::this()).unwrap();
         assert_eq!(own.parent, Pid::parent());

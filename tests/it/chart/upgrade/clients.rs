@@ -20,7 +20,7 @@ use crate::support::{Fixture, dry_run, phase_of};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "rollback"]
+#[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn clients_from_an_earlier_version_and_back() {
     let mut fleet = Fleet::install(&earlier_folder()).await;
     let new = fleet.release.program().await.0;

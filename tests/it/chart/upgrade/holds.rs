@@ -15,7 +15,7 @@ use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, dry_run, phase_of};
 
 #[tokio::test]
-#[ignore = "rollback"]
+#[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn holds_from_an_earlier_version_and_back() {
     let mut fleet = Fleet::install(&earlier_folder()).await;
     let new = fleet.release.program().await.0;

@@ -18,7 +18,7 @@ use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, PodFacts as _, SLUICE, dry_run, name_annotations, rule_message};
 
 #[tokio::test]
-#[ignore = "rollback"]
+#[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn named_limits_from_an_earlier_version_and_back() {
     let mut fleet = Fleet::install(&earlier_folder()).await;
     crds_store_names(&fleet.release.fixture, false).await;

@@ -13,7 +13,7 @@ const RULES: &str = r#"admission.podRules=[{"name": "shop", "namespaceSelector":
 const CREATE: &str = "create warmup --slots 1 --until-ready";
 
 #[tokio::test]
-#[ignore = "rollback"]
+#[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn startup_limits_from_an_earlier_version_and_back() {
     let mut fleet = Fleet::install(&earlier_folder()).await;
     let new = fleet.release.program().await.0;

@@ -13,7 +13,7 @@ use crate::support::Fixture;
 const MAPPED: &str = "gpu--big-co-4322f781";
 
 #[tokio::test]
-#[ignore = "rollback"]
+#[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn workers_from_an_earlier_version_and_back() {
     let mut fleet = Fleet::install(&earlier_folder()).await;
     let new = fleet.release.program().await.0;

@@ -33,7 +33,6 @@ async fn set_up_jobs(reader: &Reader<'_>) -> [String; 2] {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn github_and_gitlab_jobs_deploy_in_turn() {
     let fixture = Fixture::new("cli-recipe-ci").await;
     let reader = Reader::open(&fixture).await;
@@ -63,7 +62,6 @@ async fn github_and_gitlab_jobs_deploy_in_turn() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn freeze_delays_new_deployments_until_it_is_lifted() {
     let fixture = Fixture::new("cli-recipe-freeze").await;
     let reader = Reader::open(&fixture).await;

@@ -11,7 +11,6 @@ pub(super) const BRANCH: &str = "Lock a branch, table or partition by name";
 pub(super) const MIGRATE: &str = "Migrate a database from one replica at a time";
 
 #[tokio::test]
-#[ignore = "full"]
 async fn overlapping_run_is_skipped_and_failures_are_reported() {
     let fixture = Fixture::new("cli-recipe-skip").await;
     let reader = Reader::open(&fixture).await;
@@ -36,7 +35,6 @@ async fn overlapping_run_is_skipped_and_failures_are_reported() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     let fixture = Fixture::new("cli-recipe-branch").await;
     let reader = Reader::open(&fixture).await;
@@ -79,7 +77,6 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
 /// Simulated nodes run no containers, so this runs the init container's command for each replica,
 /// with the credentials of the pods' ServiceAccount.
 #[tokio::test]
-#[ignore = "full"]
 async fn replicas_migrate_in_turn() {
     let fixture = Fixture::new("cli-recipe-migrate").await;
     let reader = Reader::open(&fixture).await;

@@ -20,7 +20,6 @@ async fn create_pod(fixture: &Fixture, recipe: &Recipe, name: &str) {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn nightly_load_overtakes_a_queued_backfill() {
     let fixture = Fixture::new("cli-recipe-priority").await;
     let reader = Reader::open(&fixture).await;
@@ -56,7 +55,6 @@ async fn nightly_load_overtakes_a_queued_backfill() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn pods_start_no_faster_than_burst_and_refill_allow() {
     const PODS: usize = 25;
     const BURST: f64 = 10.0;
@@ -85,7 +83,6 @@ async fn pods_start_no_faster_than_burst_and_refill_allow() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn tenant_gets_its_cap_and_all_share_the_global_limit() {
     let fixture = Fixture::new("cli-recipe-tenants").await;
     let reader = Reader::open(&fixture).await;

@@ -11,7 +11,6 @@ pub(super) const NOTIFY: &str = "Get a notification when a hold is granted";
 pub(super) const ONE_WAITING: &str = "Let one run of a CronJob wait";
 
 #[tokio::test]
-#[ignore = "full"]
 async fn command_that_exceeds_its_run_time_releases_its_slot() {
     let fixture = Fixture::with_limit("cli-recipe-maximum", "matlab", 1).await;
     let reader = Reader::open(&fixture).await;
@@ -30,7 +29,6 @@ async fn command_that_exceeds_its_run_time_releases_its_slot() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn work_starts_at_night_and_continues_in_the_morning() {
     let fixture = Fixture::new("cli-recipe-night").await;
     let reader = Reader::open(&fixture).await;
@@ -47,7 +45,6 @@ async fn work_starts_at_night_and_continues_in_the_morning() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn notification_follows_the_grant() {
     let fixture = Fixture::with_limit("cli-recipe-notify", "staging", 1).await;
     let reader = Reader::open(&fixture).await;
@@ -65,7 +62,6 @@ async fn notification_follows_the_grant() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn newest_run_of_a_cron_job_supersedes_the_waiting_one() {
     let fixture = Fixture::new("cli-recipe-one-waiting").await;
     let reader = Reader::open(&fixture).await;

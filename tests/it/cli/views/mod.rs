@@ -58,7 +58,6 @@ impl Differences {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn every_view_agrees_with_the_truth() {
     // `sluice check` reads all namespaces, so no other test may share the control plane.
     let builder = Fixture::builder("views").namespaces(2);

@@ -103,7 +103,6 @@ fn all_faults() -> Vec<Fault> {
 }
 
 #[test]
-#[ignore = "full"]
 fn controller_survives_a_sample_of_failed_requests() {
     let mut sample = Vec::new();
     for (index, fault) in all_faults().into_iter().enumerate() {
@@ -116,8 +115,11 @@ fn controller_survives_a_sample_of_failed_requests() {
     sweep(sample, check);
 }
 
-#[test]
-#[ignore = "long"]
-fn controller_survives_any_failed_request() {
-    sweep(all_faults(), check);
+mod long {
+    use super::*;
+
+    #[test]
+    fn controller_survives_any_failed_request() {
+        sweep(all_faults(), check);
+    }
 }

@@ -122,7 +122,6 @@ fn every_concurrent_call_names_the_missing_controller() {
 /// Without a controller, a released claim retains its name. The next call with that name alternates
 /// between a rejected create and a read, and the latency decides which of them its deadline interrupts.
 #[test]
-#[ignore = "full"]
 fn error_does_not_depend_on_the_request_in_flight() {
     let sequential = Duration::from_secs(40);
     let mut failures = Vec::new();

@@ -124,7 +124,6 @@ fn granted_claims(store: &Mutex<Store>) -> usize {
 }
 
 #[test]
-#[ignore = "full"]
 fn sdk_survives_any_failed_request() {
     for operation in [Operation::Hold, Operation::CreateLock] {
         let requests = check(operation, None).unwrap();

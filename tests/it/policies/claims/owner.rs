@@ -17,7 +17,6 @@ use super::{claim, one_slot_spec, path, phase, release, renewal};
 use crate::chart::helm::{CONTROLLER, RELEASE, eventually};
 
 #[tokio::test]
-#[ignore = "full"]
 async fn users_cannot_change_another_users_claim() {
     let cluster = policy_cluster("another").await;
     cluster.create_claim("claim").await;
@@ -55,7 +54,6 @@ async fn users_cannot_change_another_users_claim() {
 
 /// Storage version migration makes such writes to rewrite all objects after an API version change.
 #[tokio::test]
-#[ignore = "full"]
 async fn no_op_claim_writes_are_allowed() {
     let cluster = policy_cluster("migration").await;
     cluster.create_claim("claim").await;
@@ -67,7 +65,6 @@ async fn no_op_claim_writes_are_allowed() {
 
 /// On some clusters the user's name contains a session that changes with each login.
 #[tokio::test]
-#[ignore = "full"]
 async fn only_the_claim_user_can_transfer_it() {
     let cluster = policy_cluster("handed-over").await;
     cluster.create_claim("claim").await;
@@ -87,7 +84,6 @@ async fn only_the_claim_user_can_transfer_it() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn only_the_controller_writes_claim_status() {
     let cluster = policy_cluster("grant").await;
     cluster.create_claim("claim").await;
@@ -113,7 +109,6 @@ async fn only_the_controller_writes_claim_status() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn controller_deletes_only_finished_claims_and_edits_none() {
     let cluster = policy_cluster("caged").await;
     let controller = cluster.controller().await;
@@ -170,7 +165,6 @@ async fn controller_deletes_only_finished_claims_and_edits_none() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn claimer_role_is_sufficient() {
     let cluster = policy_cluster("claimer").await;
     let admin = cluster.plane.client();
@@ -235,7 +229,6 @@ async fn claimer_role_is_sufficient() {
 }
 
 #[tokio::test]
-#[ignore = "full"]
 async fn garbage_collector_and_namespace_deletion_remove_claims() {
     let cluster = policy_cluster("tidy").await;
     let admin = cluster.plane.client();

@@ -9,7 +9,7 @@
 //! `tests/sim/bugs.txt` describes each bug and the seeds or directed run that catch it (see
 //! [`list`]). It also lists bugs that can exist only inside the core, each with a directed test
 //! that failed with the bug. `tests/bugs.rs` verifies the whole list, and
-//! `cargo run -p sluice-sim -- bugs` prints it.
+//! `cargo run --release -p sluice-sim -- bugs` prints it.
 
 pub mod catch;
 pub mod client_bugs;

@@ -4,7 +4,7 @@
 //! The sibling modules need ground truth that only a simulation has: the true time, the running
 //! containers, and the processes that consider their lease valid.
 
-#[path = "../../../../crates/core/tests/histories/limits.rs"]
+#[path = "../../../histories/limits.rs"]
 pub(super) mod limits;
 
 use std::collections::BTreeMap;

@@ -150,28 +150,6 @@ async fn plugin_credentials_are_shared_and_refreshed_on_rejection() {
 }
 
 #[tokio::test]
-#[ignore = "timing"]
-async fn credentials_are_renewed_before_they_expire_without_blocking_requests() {
-    let (server, mut config) = Server::start("token-1").await;
-    let until = r#"date -u -d '+6 seconds' "+  expirationTimestamp: '%Y-%m-%dT%H:%M:%SZ'""#;
-    // The second run takes a second, during which the first token stays in use.
-    let plugin = Plugin::new(until, r#"[ $(wc -l < "$1/runs") = 1 ] || sleep 1"#);
-    config.auth_info = plugin.user();
-    let (client, _) = connect_with(config).unwrap();
-    let started = Instant::now();
-    while plugin.runs() < 2 {
-        assert!(started.elapsed() < TIMEOUT);
-        let sent_at = Instant::now();
-        get_version(&client).await.unwrap();
-        assert!(sent_at.elapsed() < Duration::from_millis(800));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(started.elapsed() < Duration::from_secs(6));
-    server.expect_token("token-2");
-    get_version(&client).await.unwrap();
-}
-
-#[tokio::test]
 async fn replaced_token_file_is_reloaded() {
     let (server, mut config) = Server::start("first").await;
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -224,4 +202,30 @@ async fn request_to_an_unresponsive_server_times_out() {
         .unwrap()
         .unwrap_err();
     assert!(error.contains("did not respond within"), "{error}");
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "asserts a latency; tests/run runs it"]
+    async fn credentials_are_renewed_before_they_expire_without_blocking_requests() {
+        let (server, mut config) = Server::start("token-1").await;
+        let until = r#"date -u -d '+6 seconds' "+  expirationTimestamp: '%Y-%m-%dT%H:%M:%SZ'""#;
+        // The second run takes a second, during which the first token stays in use.
+        let plugin = Plugin::new(until, r#"[ $(wc -l < "$1/runs") = 1 ] || sleep 1"#);
+        config.auth_info = plugin.user();
+        let (client, _) = connect_with(config).unwrap();
+        let started = Instant::now();
+        while plugin.runs() < 2 {
+            assert!(started.elapsed() < TIMEOUT);
+            let sent_at = Instant::now();
+            get_version(&client).await.unwrap();
+            assert!(sent_at.elapsed() < Duration::from_millis(800));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        assert!(started.elapsed() < Duration::from_secs(6));
+        server.expect_token("token-2");
+        get_version(&client).await.unwrap();
+    }
 }

@@ -146,7 +146,7 @@ fn idle_limit_admits_a_full_minute_immediately() {
 }
 
 #[test]
-#[ignore = "full"]
+#[ignore = "takes seconds; tests/run runs it"]
 fn mixed_sizes_never_exceed_the_per_minute_limit() {
     let mut random = fastrand::Rng::with_seed(41);
     for most in [1, 5, 500] {

@@ -24,6 +24,7 @@ fn has_event(harness: &Harness, reason: &str) -> bool {
 }
 
 #[test]
+#[ignore = "takes seconds; tests/run runs it"]
 fn request_waits_when_the_lease_list_is_full() {
     let mut harness = harness(&[("gpu", LEASES_MAX as u64 + 1)]);
     let uids: Vec<Uid> = (0..=LEASES_MAX)

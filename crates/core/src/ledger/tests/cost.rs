@@ -90,6 +90,7 @@ fn cost_with(holders: usize) -> Cost {
 }
 
 #[test]
+#[ignore = "takes seconds; tests/run runs it"]
 fn cost_per_grant_does_not_grow_with_the_holders() {
     let (few, many) = (cost_with(GRANTS), cost_with(LEASES_MAX));
     println!("{GRANTS} holders: {few:?}\n{LEASES_MAX} holders: {many:?}");
@@ -138,7 +139,7 @@ fn blocked_cost_with(holders: usize, priority: i32) -> Cost {
 }
 
 #[test]
-#[ignore = "full"]
+#[ignore = "takes seconds; tests/run runs it"]
 fn cost_of_a_blocked_request_for_several_limits_does_not_grow_with_the_holders() {
     for priority in [0, 1] {
         let [few, many] = [GRANTS, LEASES_MAX].map(|it| blocked_cost_with(it, priority));

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::testing::by_tier;
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{
     create, harness_with_specs, is_gate_open, status, submit, terminate,
@@ -217,7 +216,17 @@ fn competing_shares(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> 
 
 #[test]
 fn busy_namespaces_converge_to_equal_shares() {
-    for seed in 0..by_tier(3, 12) {
+    assert_equal_shares(3);
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn busy_namespaces_converge_to_equal_shares_with_all_seeds() {
+    assert_equal_shares(12);
+}
+
+fn assert_equal_shares(seeds: u64) {
+    for seed in 0..seeds {
         let largest = 1 + seed % 3;
         for (a, b) in competing_shares(seed, largest, false) {
             assert!(a.abs_diff(b) <= largest, "seed {seed}: {a} and {b}");

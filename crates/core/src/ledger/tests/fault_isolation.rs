@@ -189,7 +189,7 @@ fn wait_before_a_failover_counts_towards_the_timeout() {
 }
 
 #[test]
-#[ignore = "full"]
+#[ignore = "takes seconds; tests/run runs it"]
 fn request_is_not_starved_while_the_lease_list_is_full() {
     let mut harness = harness(&[("big", LEASES_MAX as u64 + 50), ("small", 4)]);
     let big: Vec<Uid> = (0..LEASES_MAX)

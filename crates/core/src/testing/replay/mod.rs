@@ -1,6 +1,6 @@
 //! Replays jobs that last minutes to days through the ledger, in virtual time and without latency.
 //!
-//! The liveness tests (`crates/core/tests/histories/liveness`) and the `queue` benchmark share this
+//! The liveness tests (`tests/histories/liveness`) and the `queue` benchmark share this
 //! module. Times are milliseconds since the start of the workload.
 
 mod cluster;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use super::random::TakeLog;
 use super::*;
-use crate::testing::by_tier;
 use crate::testing::claim_helpers::{phase, release, renew};
 
 /// Returns a reusable claim of kind `RateLimit` for `slots` of `api`.
@@ -174,8 +173,19 @@ fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
 /// Pods and clients take as much as they can, and clients release their allotments when recalled.
 #[test]
 fn pods_and_allotments_together_respect_the_rate() {
+    assert_shared_rate(1, 40);
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn pods_and_allotments_together_respect_the_rate_with_all_seeds() {
+    assert_shared_rate(12, 500);
+}
+
+/// Pods and clients must each take more than `minimum` slots.
+fn assert_shared_rate(seeds: u64, minimum: usize) {
     let (mut by_pods, mut by_clients) = (0, 0);
-    for seed in 1..=by_tier(1, 12) {
+    for seed in 1..=seeds {
         let mut rng = Rng::new(seed);
         let capacity = 10 + rng.roll(20);
         let rate = decay(20 + u32::try_from(rng.roll(40)).unwrap(), 1);
@@ -222,7 +232,7 @@ fn pods_and_allotments_together_respect_the_rate() {
         by_pods += opened(&harness);
     }
     assert!(
-        by_pods > by_tier(40, 500) && by_clients > by_tier(40, 500),
+        by_pods > minimum && by_clients > minimum as u64,
         "pods took {by_pods}, clients {by_clients}"
     );
 }

@@ -1,7 +1,6 @@
 //! Randomized tests that no interval contains more takes than the limit allows.
 
 use super::*;
-use crate::testing::by_tier;
 use crate::testing::server::Change;
 
 /// The tick and slot count of every granted take.
@@ -53,8 +52,19 @@ impl TakeLog {
 
 #[test]
 fn random_faults_never_exceed_the_rate() {
+    assert_rate_under_faults(4, 33);
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn random_faults_never_exceed_the_rate_with_all_seeds() {
+    assert_rate_under_faults(60, 500);
+}
+
+/// More than `minimum` takes must be granted.
+fn assert_rate_under_faults(seeds: u64, minimum: usize) {
     let mut total_granted = 0;
-    for seed in 1..=by_tier(4, 60) {
+    for seed in 1..=seeds {
         let mut rng = Rng::new(seed);
         let capacity = 2 + rng.roll(8);
         let rate = decay(1 + u32::try_from(rng.roll(7)).unwrap(), 1 + rng.roll(5));
@@ -123,7 +133,7 @@ fn random_faults_never_exceed_the_rate() {
         assert_eq!(status(&harness).units(), 0, "seed {seed}");
     }
     assert!(
-        total_granted > by_tier(33, 500),
+        total_granted > minimum,
         "only {total_granted} takes were granted"
     );
 }

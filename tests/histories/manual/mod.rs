@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Cluster;
 use sluice_core::LedgerBug;
-use sluice_core::testing::by_tier;
 use sluice_manual::{Action, Generator, Model, ROUND_SECONDS, Rule, Scope, Violation};
 
 const ROUNDS: usize = 40;
@@ -131,7 +130,7 @@ fn ledger_follows_the_manual() {
     }
 
     let mut failures: BTreeMap<Rule, Vec<String>> = BTreeMap::new();
-    for seed in 0..number("SLUICE_SEEDS").unwrap_or(by_tier(6, 150)) {
+    for seed in 0..number("SLUICE_SEEDS").unwrap_or(150) {
         if let Err(Failure { violations, .. }) = run(seed, None) {
             let line = format!("SLUICE_SEED={seed}: {}", violations[0]);
             failures.entry(violations[0].rule).or_default().push(line);
@@ -142,7 +141,6 @@ fn ledger_follows_the_manual() {
 }
 
 #[test]
-#[ignore = "full"]
 fn model_catches_a_seeded_bug_for_each_rule_of_families() {
     for (bug, rule) in [
         (LedgerBug::WorkerSpecTrusted, Rule::ForbiddenStart),

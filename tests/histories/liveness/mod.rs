@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use generate::{Generator, NAMESPACES};
 use sluice_core::testing::replay::{Cluster, DAY, MINUTE, Workload, idle_percent};
-use sluice_core::testing::{by_tier, is_full_tier};
 use sluice_core::{LedgerBug, Sharing};
 
 /// Runs one seed, and returns the violation, if any.
@@ -23,7 +22,7 @@ fn seeds() -> Range<u64> {
         Some(seed) => seed..seed + 1,
         None => {
             0..variable("SLUICE_SEEDS")
-                .map_or(by_tier(1, 6), |it| it.div_ceil(HISTORIES_PER_WORKLOAD))
+                .map_or(6, |it| it.div_ceil(HISTORIES_PER_WORKLOAD))
         }
     }
 }
@@ -34,9 +33,6 @@ fn assert_holds_except_with(property: Property, bug: LedgerBug) {
         assert_eq!(result, Ok(()), "replay it with SLUICE_SEED={seed}");
     }
     // Detecting the bug can take several seeds.
-    if !is_full_tier() {
-        return;
-    }
     let is_detected = (0..6).any(|seed| property(&mut Generator::new(seed), Some(bug)).is_err());
     assert!(is_detected, "{bug:?} was not detected");
 }
@@ -150,7 +146,6 @@ fn namespace_without_slots_is_served_within_one_round_per_leader() {
 }
 
 #[test]
-#[ignore = "full"]
 fn ledger_returns_to_its_initial_size_after_a_month() {
     let subjects: [fn(&mut Generator) -> Workload; 4] = [
         |it| it.several_limits(Sharing::FirstCome),

@@ -1,7 +1,6 @@
 //! Runs the long random histories, passing every change to the history checker.
 //!
-//! This is a separate test target so that the other core tests finish in seconds. To replay a seed,
-//! run `SLUICE_SEED=n cargo test -p kube-sluice-core --features testing --test histories`.
+//! They need an optimised build. To replay a seed, run `SLUICE_SEED=n tests/run --test histories`.
 
 mod limits;
 mod liveness;
@@ -74,7 +73,6 @@ fn checker() -> random::EntryCheck {
 }
 
 #[test]
-#[ignore = "full"]
 fn checker_detects_slots_freed_while_pods_of_a_deleted_job_run() {
     random::seeded_bugs_are_detected(checker);
 }
