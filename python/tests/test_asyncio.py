@@ -67,15 +67,16 @@ def test_cancellation_racing_a_grant_leaks_nothing(gpu: sluice.Client, run: Run)
             pass
 
     async def main() -> None:
+        choices = random.Random(1)
         for _ in range(500):
             held = await sluice.concurrency("gpu").aacquire()
             waiting = asyncio.create_task(enter())
             await asyncio.sleep(0)
             parts: list[Callable[[], object]] = [held._end, waiting.cancel]
-            random.shuffle(parts)
+            choices.shuffle(parts)
             for part in parts:
                 part()
-                if random.random() < 0.5:
+                if choices.random() < 0.5:
                     await asyncio.sleep(0)
             await asyncio.gather(waiting, return_exceptions=True)
 

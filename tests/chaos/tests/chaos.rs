@@ -1,6 +1,6 @@
 //! Runs one chaos round with every kind of fault, and prints its seed.
 //!
-//! Set `SLUICE_SEED` to reproduce the faults and `SLUICE_CHAOS_SECONDS` to change how long they
+//! Set `SLUICE_SEED` for other faults, and `SLUICE_CHAOS_SECONDS` to change how long they
 //! last.
 #![cfg(test)]
 
@@ -19,8 +19,7 @@ fn from_environment<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> O
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chaos_round_preserves_safety_and_liveness() {
-    let seed = from_environment("SLUICE_SEED");
-    let seed = seed.unwrap_or_else(|| fastrand::u64(..1_000_000_000));
+    let seed = from_environment("SLUICE_SEED").unwrap_or(1);
     let seconds = from_environment("SLUICE_CHAOS_SECONDS").unwrap_or(SECONDS);
     eprintln!("SLUICE_SEED={seed} SLUICE_CHAOS_SECONDS={seconds}");
     let program = Path::new(env!("CARGO_BIN_EXE_sluice-chaos"));

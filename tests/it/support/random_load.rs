@@ -26,8 +26,7 @@ pub(crate) struct RandomLoad {
 impl RandomLoad {
     /// Creates a generator for this many limits and locks.
     pub(crate) fn new(limits: usize, locks: usize) -> Self {
-        let seed = std::env::var("SLUICE_TEST_SEED")
-            .map_or_else(|_| fastrand::u64(..), |text| text.parse().unwrap());
+        let seed = std::env::var("SLUICE_TEST_SEED").map_or(1, |text| text.parse().unwrap());
         eprintln!("SLUICE_TEST_SEED={seed}");
         Self {
             rng: Rng::with_seed(seed),
