@@ -27,7 +27,9 @@ Web UI: {link}
 The nodes are fake: a pod starts no process, and runs until you delete it."
     );
     if !stage.plane.is_available(Component::ControllerManager) {
-        println!("This control plane has no controller manager, so Jobs and Deployments create no pods.");
+        println!(
+            "This control plane has no controller manager, so Jobs and Deployments create no pods."
+        );
     }
     Ok(())
 }

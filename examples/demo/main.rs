@@ -107,7 +107,9 @@ async fn run(arguments: &Arguments) -> Result<Running> {
     }
     let stage = Stage::set(options).await?;
     if !stage.plane.is_available(Component::Scheduler) {
-        println!("This control plane has no scheduler, so the fake nodes bind pods once their gates are open.");
+        println!(
+            "This control plane has no scheduler, so the fake nodes bind pods once their gates are open."
+        );
     }
 
     println!("Installing Sluice: install.yaml.");

@@ -76,7 +76,7 @@ class Cluster:
         self.apply(*objects)
 
     def client(self, **options: Any) -> sluice.Client:
-        return sluice.Client(**{"namespace": self.namespace, "lease": 15, **options})
+        return sluice.Client(**{"namespace": self.namespace, "lease": 600, **options})
 
 
 @pytest.fixture(params=["embedded", "cluster"])

@@ -100,7 +100,11 @@ async fn archive(programs: &[&str]) -> Vec<u8> {
 
     let mut tar = Command::new("tar");
     tar.args(["-czf", "-", "-C"]).arg(root.path());
-    tar.args(programs.iter().map(|it| format!("controller-tools/envtest/{it}")));
+    tar.args(
+        programs
+            .iter()
+            .map(|it| format!("controller-tools/envtest/{it}")),
+    );
     let output = tar.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     output.stdout
@@ -118,7 +122,11 @@ async fn kept_cluster_from_the_archive_queues_the_gpu_example() {
     let archive = archive(&["etcd", "kube-apiserver", "kubectl"]).await;
     let machine = Machine::new(success(&archive), &archive);
     let mut command = machine.command(demo());
-    let mut demo = command.arg("--keep").stdout(Stdio::piped()).spawn().unwrap();
+    let mut demo = command
+        .arg("--keep")
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
 
     let mut lines = BufReader::new(demo.stdout.take().unwrap()).lines();
     let mut printed = String::new();
@@ -154,8 +162,17 @@ async fn kept_cluster_from_the_archive_queues_the_gpu_example() {
     assert_eq!(http_client::get(address, "/").await.unwrap().status(), 200);
 
     let interrupt = format!("kill -INT {}", demo.id().unwrap());
-    Command::new("sh").args(["-c", &interrupt]).status().unwrap();
-    assert!(timeout(TIMEOUT, demo.wait()).await.unwrap().unwrap().success());
+    Command::new("sh")
+        .args(["-c", &interrupt])
+        .status()
+        .unwrap();
+    assert!(
+        timeout(TIMEOUT, demo.wait())
+            .await
+            .unwrap()
+            .unwrap()
+            .success()
+    );
     assert!(http_client::get(address, "/").await.is_err());
 }
 
@@ -167,7 +184,11 @@ async fn failed_download_falls_through_to_go_and_caches_nothing() {
     let half = &complete[..complete.len() / 2];
     for (response, expected_archive, cause) in [
         (response("404 Not Found", 0, b""), &*complete, "404"),
-        (response("200 OK", complete.len(), half), &complete, "curl: (18)"),
+        (
+            response("200 OK", complete.len(), half),
+            &complete,
+            "curl: (18)",
+        ),
         (success(half), &complete, "its SHA-512 is"),
         (success(&incomplete), &complete, "its SHA-512 is"),
         (success(half), half, "tar:"),

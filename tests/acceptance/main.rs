@@ -30,7 +30,10 @@ async fn annotated_pod_is_gated_until_its_lease_is_in_the_status() {
     assert!(is_gated(&first), "admission adds the gate");
     ns.wait_for_phase("first", "Running").await;
     let limit = ns.get(LIMIT, "gpu").await;
-    assert_eq!(limit["status"]["leases"][0]["uid"], first["metadata"]["uid"]);
+    assert_eq!(
+        limit["status"]["leases"][0]["uid"],
+        first["metadata"]["uid"]
+    );
 
     ns.create_pod("second", json!({SLOTS: "gpu"})).await;
     let unrelated = ns.create_pod("unrelated", json!({})).await;
@@ -66,7 +69,8 @@ async fn failed_pod_releases_its_slot() {
     ns.create_limit("gpu", json!({"slots": 1})).await;
     let failing = json!({SLOTS: "gpu", RUN_FOR: "10ms", EXIT_CODE: "1"});
     ns.create_pod("a", failing).await;
-    ns.create_pod("b", json!({SLOTS: "gpu", RUN_FOR: "10ms"})).await;
+    ns.create_pod("b", json!({SLOTS: "gpu", RUN_FOR: "10ms"}))
+        .await;
 
     ns.wait_for_phase("a", "Failed").await;
     ns.wait_for_phase("b", "Succeeded").await;
@@ -126,7 +130,8 @@ async fn lock_is_held_by_one_pod_at_a_time() {
     ns.create_lock("door").await;
     let pods = ["a", "b", "c", "d", "e", "f"];
     for name in pods {
-        ns.create_pod(name, json!({LOCKS: "door", RUN_FOR: "20ms"})).await;
+        ns.create_pod(name, json!({LOCKS: "door", RUN_FOR: "20ms"}))
+            .await;
     }
     for name in pods {
         ns.wait_for_phase(name, "Succeeded").await;
@@ -168,7 +173,8 @@ async fn opposite_orders_do_not_deadlock() {
     }
 
     for index in 0..orders.len() {
-        ns.wait_for_phase(&format!("pod-{index}"), "Succeeded").await;
+        ns.wait_for_phase(&format!("pod-{index}"), "Succeeded")
+            .await;
     }
     ns.finish().await;
 }
@@ -183,7 +189,10 @@ async fn pod_is_annotated_with_its_tokens() {
     let first = ns.wait_for_grant("a").await;
     let lock = ns.get(LOCK, "door").await;
     let expected = format!("door={}", lock["status"]["lastToken"]);
-    assert_eq!(annotation(&first, "sluice.dev/lock-tokens"), Some(&*expected));
+    assert_eq!(
+        annotation(&first, "sluice.dev/lock-tokens"),
+        Some(&*expected)
+    );
 
     ns.create_pod("b", json!({SLOTS: "gpu"})).await;
     let second = ns.wait_for_grant("b").await;
@@ -230,11 +239,14 @@ async fn worker_is_named_by_label_or_by_key() {
     let spec = json!({"slots": 1, "perWorker": {"podLabel": "example.com/machine"}});
     ns.create_limit("build", spec).await;
     let labels = json!({"example.com/machine": "m1"});
-    ns.create_labelled_pod("by-label", labels, json!({SLOTS: "build"})).await;
+    ns.create_labelled_pod("by-label", labels, json!({SLOTS: "build"}))
+        .await;
     ns.wait_for_grant("by-label").await;
 
-    ns.create_pod("same-worker", json!({SLOTS: "build:m1"})).await;
-    ns.create_pod("other-worker", json!({SLOTS: "build:m2"})).await;
+    ns.create_pod("same-worker", json!({SLOTS: "build:m1"}))
+        .await;
+    ns.create_pod("other-worker", json!({SLOTS: "build:m2"}))
+        .await;
     let pod = ns.wait_for_grant("other-worker").await;
     assert_eq!(grant_record(&pod)["leases"][0]["key"], "build:m2");
     ns.wait_for_usage(LIMIT, "build--m1", 1, 1).await;
@@ -246,7 +258,8 @@ async fn worker_is_named_by_label_or_by_key() {
 async fn gpu_example_queues_its_third_pod() {
     let ns = Namespace::create("example").await;
     ns.run_kubectl("apply -f examples/gpu.yaml");
-    ns.wait_for_holders(LIMIT, "gpu--worker-1", &["render", "train"]).await;
+    ns.wait_for_holders(LIMIT, "gpu--worker-1", &["render", "train"])
+        .await;
     ns.wait_for_holders(LOCK, "dataset", &["train"]).await;
     ns.assert_gated("evaluate").await;
 
@@ -340,7 +353,10 @@ async fn command_runs_with_tokens_and_keeps_its_exit_code() {
     assert_eq!(command.close_stdin_and_wait().await, Some(7));
     ns.wait_for_holders(LIMIT, "gpu", &[]).await;
     ns.wait_for_holders(LOCK, "deploy", &[]).await;
-    ns.run_kubectl(&format!("wait --for=delete --timeout=60s slotclaim/{}", variables[0]));
+    ns.run_kubectl(&format!(
+        "wait --for=delete --timeout=60s slotclaim/{}",
+        variables[0]
+    ));
     ns.finish().await;
 }
 

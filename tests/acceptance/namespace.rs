@@ -121,13 +121,23 @@ impl Namespace {
         self.create_labelled_pod(name, json!({}), annotations).await
     }
 
-    pub(crate) async fn create_labelled_pod(&self, name: &str, labels: Value, annotations: Value) -> Value {
+    pub(crate) async fn create_labelled_pod(
+        &self,
+        name: &str,
+        labels: Value,
+        annotations: Value,
+    ) -> Value {
         let created = self.try_create_pod(name, labels, annotations).await;
         created.unwrap()
     }
 
     /// Creates a pod, or returns the message with which the API server denied it.
-    pub(crate) async fn try_create_pod(&self, name: &str, labels: Value, annotations: Value) -> Result<Value, String> {
+    pub(crate) async fn try_create_pod(
+        &self,
+        name: &str,
+        labels: Value,
+        annotations: Value,
+    ) -> Result<Value, String> {
         let pod = json!({
             "metadata": {"name": name, "labels": labels, "annotations": annotations},
             "spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "none"}]},
@@ -199,7 +209,13 @@ impl Namespace {
     }
 
     /// Waits until an object is in the state that `what` describes, and returns the object.
-    pub(crate) async fn wait_for(&self, kind: &str, name: &str, what: &str, is_reached: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) async fn wait_for(
+        &self,
+        kind: &str,
+        name: &str,
+        what: &str,
+        is_reached: impl Fn(&Value) -> bool,
+    ) -> Value {
         let latest = RefCell::new(Value::Null);
         let attempt = || async {
             latest.replace(self.get(kind, name).await);
@@ -224,8 +240,16 @@ impl Namespace {
     }
 
     /// Waits until a limit or lock has this many slots in use and requests waiting, and returns it.
-    pub(crate) async fn wait_for_usage(&self, kind: &str, name: &str, in_use: u64, waiting: u64) -> Value {
-        let has_usage = |limit: &Value| limit["status"]["inUse"] == in_use && limit["status"]["waiting"] == waiting;
+    pub(crate) async fn wait_for_usage(
+        &self,
+        kind: &str,
+        name: &str,
+        in_use: u64,
+        waiting: u64,
+    ) -> Value {
+        let has_usage = |limit: &Value| {
+            limit["status"]["inUse"] == in_use && limit["status"]["waiting"] == waiting
+        };
         let what = format!("at {in_use} in use and {waiting} waiting");
         self.wait_for(kind, name, &what, has_usage).await
     }
@@ -252,7 +276,10 @@ impl Namespace {
 
         let history = recording.into_history();
         if let Some(violation) = check(&history, &Assumptions::none()).first() {
-            panic!("{violation}\n{}", history.transcript(&violation.object.name));
+            panic!(
+                "{violation}\n{}",
+                history.transcript(&violation.object.name)
+            );
         }
         history.summary()
     }

@@ -20,10 +20,7 @@ fn seeds() -> Range<u64> {
     let variable = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     match variable("SLUICE_SEED") {
         Some(seed) => seed..seed + 1,
-        None => {
-            0..variable("SLUICE_SEEDS")
-                .map_or(6, |it| it.div_ceil(HISTORIES_PER_WORKLOAD))
-        }
+        None => 0..variable("SLUICE_SEEDS").map_or(6, |it| it.div_ceil(HISTORIES_PER_WORKLOAD)),
     }
 }
 

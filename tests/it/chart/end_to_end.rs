@@ -337,7 +337,8 @@ mod long {
 
     #[tokio::test]
     async fn in_listed_namespaces() {
-        let mut release = RunningRelease::for_namespaces(NAMESPACES, start_pod_before_install).await;
+        let mut release =
+            RunningRelease::for_namespaces(NAMESPACES, start_pod_before_install).await;
         release.preexisting_pod_is_counted().await;
         scenarios::all(&release.fixture, &release.audit).await;
         release.create_holders_and_waiters().await;

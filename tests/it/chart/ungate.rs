@@ -122,7 +122,8 @@ mod long {
 
     #[tokio::test]
     async fn ungate_all_before_and_after_uninstall() {
-        let mut release = RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
+        let mut release =
+            RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
         release.set_up_both_namespaces().await;
         let before = release.fixture.history().await.revision();
         release.user_without_bypass_is_denied().await;

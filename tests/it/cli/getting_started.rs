@@ -199,51 +199,45 @@ async fn why_resolves_cronjob_and_deployment_names() {
     assert!(stderr.contains("without a sign"), "{stderr}");
 }
 
-mod timed {
-    use super::*;
-    use crate::support::machine;
+#[tokio::test]
+async fn wait_and_denial_messages_give_the_cause() {
+    let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
+    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+    own.limit("gpu", 1).await;
+    own.sluice("pause gpu");
+    let (code, _, stderr) = run(&fixture, "run --slots gpu --timeout 3s", "true");
+    assert_eq!(code, Some(124), "{stderr}");
+    assert!(stderr.contains("limit gpu is paused"), "{stderr}");
+    assert!(!stderr.contains("slots are held"), "{stderr}");
 
-    #[tokio::test]
-    async fn wait_and_denial_messages_give_the_cause() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::builder("cli-reason").namespaces(2).start().await;
-        let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-        own.limit("gpu", 1).await;
-        own.sluice("pause gpu");
-        let (code, _, stderr) = run(&fixture, "run --slots gpu --timeout 3s", "true");
-        assert_eq!(code, Some(124), "{stderr}");
-        assert!(stderr.contains("limit gpu is paused"), "{stderr}");
-        assert!(!stderr.contains("slots are held"), "{stderr}");
+    // A limit that does not serve this namespace: waiting would not help.
+    other.limit("matlab", 2).await;
+    let matlab = format!("{}/matlab", other.namespace());
+    let (code, _, stderr) = run(&fixture, &format!("run --slots {matlab}"), "true");
+    assert_eq!(code, Some(123), "{stderr}");
+    assert!(stderr.contains("does not serve this namespace"), "{stderr}");
 
-        // A limit that does not serve this namespace: waiting would not help.
-        other.limit("matlab", 2).await;
-        let matlab = format!("{}/matlab", other.namespace());
-        let (code, _, stderr) = run(&fixture, &format!("run --slots {matlab}"), "true");
-        assert_eq!(code, Some(123), "{stderr}");
-        assert!(stderr.contains("does not serve this namespace"), "{stderr}");
+    // A second limit with that name would be counted separately.
+    let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
+    other.limit_with("arnold", open).await;
+    let hint = format!("use {}/arnold to refer to it", other.namespace());
+    let (code, _, stderr) = run(&fixture, "run --slots arnold", "true");
+    assert_eq!(code, Some(123), "{stderr}");
+    assert!(stderr.contains(&hint), "{stderr}");
+    own.pod("render").slots("arnold").create().await;
+    let message = own.event("render", "LimitNotFound").await;
+    let hint = format!("write {}/arnold to use it", other.namespace());
+    assert!(message.contains(&hint), "{message}");
+    assert_eq!(why(&fixture, "render").1, message);
+    own.delete("render").await;
 
-        // A second limit with that name would be counted separately.
-        let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-        other.limit_with("arnold", open).await;
-        let hint = format!("use {}/arnold to refer to it", other.namespace());
-        let (code, _, stderr) = run(&fixture, "run --slots arnold", "true");
-        assert_eq!(code, Some(123), "{stderr}");
-        assert!(stderr.contains(&hint), "{stderr}");
-        own.pod("render").slots("arnold").create().await;
-        let message = own.event("render", "LimitNotFound").await;
-        let hint = format!("write {}/arnold to use it", other.namespace());
-        assert!(message.contains(&hint), "{message}");
-        assert_eq!(why(&fixture, "render").1, message);
-        own.delete("render").await;
-
-        own.sluice("create api --slots 2 --decay 1/1h");
-        own.fenced("api").await;
-        own.sluice("rate-limit api --slots 2");
-        let late = own.sluice_fails("rate-limit api --timeout 3s");
-        assert!(
-            late.contains("2 of 2 slots are used and refilling"),
-            "{late}"
-        );
-        fixture.finish().await;
-    }
+    own.sluice("create api --slots 2 --decay 1/1h");
+    own.fenced("api").await;
+    own.sluice("rate-limit api --slots 2");
+    let late = own.sluice_fails("rate-limit api --timeout 3s");
+    assert!(
+        late.contains("2 of 2 slots are used and refilling"),
+        "{late}"
+    );
+    fixture.finish().await;
 }

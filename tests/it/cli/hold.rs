@@ -223,63 +223,63 @@ async fn hold_survives_changes_to_its_limit() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn ungranted_hold_leaves_no_claim() {
+    let fixture = Fixture::new("cli-hold-refused").await;
+    fixture.lock("schema").await;
+    fixture.family("build", 1).await;
+    fixture.granting("staging", three_names()).await;
+    let capped = json!({"slots": 2, "leaseDurationSeconds": 600});
+    fixture.granting("capped", capped).await;
+    fixture.claim("process").slots("capped", 1).create().await;
+    for (line, code, message) in [
+        ("lock/schema:shared --for 1h --id a --reason audit", 0, ""),
+        ("lock/schema --shared --for 1h --id b", 0, ""),
+        ("lock/schema --for 1h --timeout 0", 124, "is not free"),
+        ("lock/schema --for 1h --timeout 1s", 124, "audit"),
+        ("schema --for 1h", 123, "use lock/schema"),
+        ("nowhere --for 1h", 123, "does not exist"),
+        ("staging:birch --for 1h", 123, "birch is a slot name of"),
+        ("build --for 1h", 123, "add --worker NAME"),
+        ("build --for 1h --worker east --id c", 0, ""),
+        ("capped=3 --for 1m", 123, "ExceedsLimit"),
+        ("capped --for 11m", 123, "at most 600 s"),
+        ("capped --for 10m --id d", 0, ""),
+        ("claim/d --for 11m", 123, "at most 600 s"),
+        ("claim/process --for 1m", 123, "is not a hold"),
+        ("claim/nowhere --for 1m", 122, "does not exist"),
+    ] {
+        expect(&fixture, line, code, message).await;
+    }
+    let quiet_stderr = fixture.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
+    assert_eq!(quiet_stderr, "");
+
+    let (mut process, progress) = waiter(&fixture, "lock/schema --for 1h").await;
+    assert!(progress.contains("waiting for lock/schema"), "{progress}");
+    assert!(
+        progress.contains("audit") && progress.contains("until"),
+        "{progress}"
+    );
+    send("-TERM", process.child().id());
+    assert_eq!(process.child().wait().unwrap().signal(), Some(15));
+    let mut live = fixture.all_claims().await;
+    live.retain(|it| !it.spec.release && !crate::support::phase_of(it).is_final());
+    let live: Vec<String> = live.into_iter().filter_map(|it| it.metadata.name).collect();
+    assert_eq!(live, ["a", "b", "c", "d", "process"]);
+    fixture.finish().await;
+}
+
 mod timed {
     use super::*;
     use crate::support::machine;
-
-    #[tokio::test]
-    async fn ungranted_hold_leaves_no_claim() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::new("cli-hold-refused").await;
-        fixture.lock("schema").await;
-        fixture.family("build", 1).await;
-        fixture.granting("staging", three_names()).await;
-        let capped = json!({"slots": 2, "leaseDurationSeconds": 600});
-        fixture.granting("capped", capped).await;
-        fixture.claim("process").slots("capped", 1).create().await;
-        for (line, code, message) in [
-            ("lock/schema:shared --for 1h --id a --reason audit", 0, ""),
-            ("lock/schema --shared --for 1h --id b", 0, ""),
-            ("lock/schema --for 1h --timeout 0", 124, "is not free"),
-            ("lock/schema --for 1h --timeout 1s", 124, "audit"),
-            ("schema --for 1h", 123, "use lock/schema"),
-            ("nowhere --for 1h", 123, "does not exist"),
-            ("staging:birch --for 1h", 123, "birch is a slot name of"),
-            ("build --for 1h", 123, "add --worker NAME"),
-            ("build --for 1h --worker east --id c", 0, ""),
-            ("capped=3 --for 1m", 123, "ExceedsLimit"),
-            ("capped --for 11m", 123, "at most 600 s"),
-            ("capped --for 10m --id d", 0, ""),
-            ("claim/d --for 11m", 123, "at most 600 s"),
-            ("claim/process --for 1m", 123, "is not a hold"),
-            ("claim/nowhere --for 1m", 122, "does not exist"),
-        ] {
-            expect(&fixture, line, code, message).await;
-        }
-        let quiet_stderr = fixture.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
-        assert_eq!(quiet_stderr, "");
-
-        let (mut process, progress) = waiter(&fixture, "lock/schema --for 1h").await;
-        assert!(progress.contains("waiting for lock/schema"), "{progress}");
-        assert!(
-            progress.contains("audit") && progress.contains("until"),
-            "{progress}"
-        );
-        send("-TERM", process.child().id());
-        assert_eq!(process.child().wait().unwrap().signal(), Some(15));
-        let mut live = fixture.all_claims().await;
-        live.retain(|it| !it.spec.release && !crate::support::phase_of(it).is_final());
-        let live: Vec<String> = live.into_iter().filter_map(|it| it.metadata.name).collect();
-        assert_eq!(live, ["a", "b", "c", "d", "process"]);
-        fixture.finish().await;
-    }
 
     #[tokio::test]
     async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
         let _machine = machine::share().await;
         let fixture = Fixture::new("cli-hold-until").await;
         fixture.lock("schema").await;
-        let after = |seconds| Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap();
+        let after =
+            |seconds| Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap();
         let end = after(600);
         expect(
             &fixture,

@@ -1,4 +1,5 @@
-//! Tests when a hold ends: never before its time, and at most 15 s after it.
+//! Tests when a hold ends: never before its time. `ledger::tests::holds` checks in virtual time that it ends
+//! at most 15 s later.
 //!
 //! The API server runs on this machine, so its clock is the local one. Each test runs its cases
 //! concurrently, because every case waits for at least 15 s.
@@ -31,26 +32,33 @@ async fn hold(namespace: &TestNamespace, name: &str, time: &str) -> Timestamp {
     until(namespace, name).await
 }
 
-/// Waits until the limit has no holder, and checks that this happened between the two times.
+/// Waits until the limit has no holder, and checks that this did not happen before `earliest`.
+async fn is_freed_after(namespace: &TestNamespace, limit: &str, earliest: Timestamp) {
+    namespace.holders(limit, []).await;
+    let now = Timestamp::now();
+    assert!(
+        now >= earliest,
+        "{limit} was freed at {now}, before {earliest}"
+    );
+}
+
+/// Like [`is_freed_after`], but also checks a deadline.
 async fn is_freed_between(
     namespace: &TestNamespace,
     limit: &str,
     earliest: Timestamp,
     latest: Timestamp,
 ) {
-    namespace.holders(limit, []).await;
+    is_freed_after(namespace, limit, earliest).await;
     let now = Timestamp::now();
-    assert!(
-        (earliest..=latest).contains(&now),
-        "{limit} was freed at {now}, outside {earliest} to {latest}"
-    );
+    assert!(now <= latest, "{limit} was freed at {now}, after {latest}");
 }
 
 async fn extension_postpones_the_expiry(fixture: &Fixture) {
     hold(fixture, "demo", "5s").await;
     expect(fixture, "claim/demo --for 19s", 0, "").await;
     let end = until(fixture, "demo").await;
-    is_freed_between(fixture, "demo", end, end + GRACE).await;
+    is_freed_after(fixture, "demo", end).await;
     assert_eq!(reason_of(&fixture.claim_now("demo").await), "Expired");
     expect(fixture, "claim/demo --for 1h", 122, "has ended").await;
     fixture.holders("demo", []).await;
@@ -63,8 +71,7 @@ async fn dead_waiter_costs_15_seconds(fixture: &Fixture) {
     let released = Timestamp::now();
     fixture.release_claim("busy").await;
     fixture.holders("busy", ["dead"]).await;
-    let granted = Timestamp::now();
-    is_freed_between(fixture, "busy", released + GRACE, granted + GRACE + LATENCY).await;
+    is_freed_after(fixture, "busy", released + GRACE).await;
 }
 
 async fn extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
@@ -95,7 +102,7 @@ async fn deleted_hold_lasts_until_its_time_and_the_lock_delay(fixture: &Fixture)
             linger.is_some_and(|seconds| seconds < 30)
         })
         .await;
-    is_freed_between(fixture, "deleted", end, end + GRACE).await;
+    is_freed_after(fixture, "deleted", end).await;
 }
 
 async fn hold_of_a_deleted_namespace_lasts_until_its_time(fixture: &Fixture) {
@@ -110,7 +117,7 @@ async fn hold_of_a_deleted_namespace_lasts_until_its_time(fixture: &Fixture) {
         tenant.namespace()
     ));
     tenant.claim_gone("tenant").await;
-    is_freed_between(fixture, "shared", end, end + GRACE).await;
+    is_freed_after(fixture, "shared", end).await;
 }
 
 #[tokio::test]
@@ -131,24 +138,23 @@ async fn forward_clock_jump_expires_a_hold_early() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn hold_expires_but_never_early() {
+    let fixture = Fixture::builder("cli-hold-end").namespaces(2).start().await;
+    let proxy = HttpProxy::start(&fixture);
+    tokio::join!(
+        extension_postpones_the_expiry(&fixture),
+        dead_waiter_costs_15_seconds(&fixture),
+        extension_loses_to_the_expiry(&fixture, &proxy),
+        deleted_hold_lasts_until_its_time_and_the_lock_delay(&fixture),
+        hold_of_a_deleted_namespace_lasts_until_its_time(&fixture),
+    );
+    fixture.finish().await;
+}
+
 mod timed {
     use super::*;
     use crate::support::machine;
-
-    #[tokio::test]
-    async fn hold_expires_on_time() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::builder("cli-hold-end").namespaces(2).start().await;
-        let proxy = HttpProxy::start(&fixture);
-        tokio::join!(
-            extension_postpones_the_expiry(&fixture),
-            dead_waiter_costs_15_seconds(&fixture),
-            extension_loses_to_the_expiry(&fixture, &proxy),
-            deleted_hold_lasts_until_its_time_and_the_lock_delay(&fixture),
-            hold_of_a_deleted_namespace_lasts_until_its_time(&fixture),
-        );
-        fixture.finish().await;
-    }
 
     #[tokio::test]
     async fn killing_the_leader_does_not_restart_the_clock() {

@@ -28,6 +28,71 @@ fn contender(fixture: &Fixture, flags: &str) -> Command {
     command
 }
 
+/// `cron` mails each line that a job prints.
+#[tokio::test]
+async fn skipped_command_prints_nothing_with_quiet() {
+    let fixture = Fixture::with_limit("cli-log-quiet", "gpu", 1).await;
+    let holder = start_holder(&fixture).await;
+    for timeout in ["0", "2s"] {
+        let flags = format!("--quiet --timeout {timeout}");
+        let done = run_to_exit(&mut contender(&fixture, &flags));
+        assert_eq!(done, (Some(124), String::new(), String::new()));
+    }
+    // Other errors are still reported.
+    let (code, _, stderr) =
+        run_to_exit(&mut fixture.sluice_here("acquire -q --parent 4000000 --lock door"));
+    assert_eq!(code, Some(2));
+    assert!(stderr.contains("--parent"), "{stderr}");
+    assert!(holder.unblock_and_wait().0.success());
+    fixture.finish().await;
+}
+
+/// Simulates a full disk. A log whose reader has exited looks the same to the process.
+#[tokio::test]
+async fn unwritable_log_does_not_affect_the_command() {
+    let fixture = Fixture::new("cli-log-full").await;
+    let holder = start_holder(&fixture).await;
+    let full = || {
+        std::fs::File::options()
+            .write(true)
+            .open("/dev/full")
+            .unwrap()
+    };
+    let code = |command: &mut Command| command.stderr(full()).status().unwrap().code();
+    assert_eq!(code(&mut contender(&fixture, "--timeout 4s")), Some(124));
+    let waiting = contender(&fixture, "")
+        .stdout(Stdio::piped())
+        .stderr(full())
+        .spawn();
+    fixture
+        .eventually("a waiting request", async || {
+            // The controller may retain the claim that timed out.
+            let mut claims = fixture.all_claims().await.into_iter();
+            claims.any(|it| phase_of(&it) == ClaimPhase::Pending && !it.spec.release)
+        })
+        .await;
+    assert!(holder.unblock_and_wait().0.success());
+    let output = waiting.unwrap().wait_with_output().unwrap();
+    assert_eq!(
+        (output.status.code(), &*output.stdout),
+        (Some(0), &b"ran\n"[..])
+    );
+    let ns = fixture.namespace();
+    for (line, expected) in [
+        (&*format!("lock nowhere -n {ns} -- true"), 123),
+        (&*format!("lock door -n {ns} -- ./nowhere"), 127),
+        ("get gpu", 1),
+        ("nonsense", 2),
+    ] {
+        assert_eq!(
+            code(&mut fixture.sluice_command(line)),
+            Some(expected),
+            "{line}"
+        );
+    }
+    fixture.finish().await;
+}
+
 mod timed {
     use super::*;
     use crate::support::machine;
@@ -54,73 +119,6 @@ mod timed {
         assert!(!plain.contains('\x1b'), "{plain:?}");
         assert!(plain.contains("sluice: waiting for lock/door"), "{plain:?}");
         assert!(holder.unblock_and_wait().0.success());
-        fixture.finish().await;
-    }
-
-    /// `cron` mails each line that a job prints.
-    #[tokio::test]
-    async fn skipped_command_prints_nothing_with_quiet() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::with_limit("cli-log-quiet", "gpu", 1).await;
-        let holder = start_holder(&fixture).await;
-        for timeout in ["0", "2s"] {
-            let flags = format!("--quiet --timeout {timeout}");
-            let done = run_to_exit(&mut contender(&fixture, &flags));
-            assert_eq!(done, (Some(124), String::new(), String::new()));
-        }
-        // Other errors are still reported.
-        let (code, _, stderr) =
-            run_to_exit(&mut fixture.sluice_here("acquire -q --parent 4000000 --lock door"));
-        assert_eq!(code, Some(2));
-        assert!(stderr.contains("--parent"), "{stderr}");
-        assert!(holder.unblock_and_wait().0.success());
-        fixture.finish().await;
-    }
-
-    /// Simulates a full disk. A log whose reader has exited looks the same to the process.
-    #[tokio::test]
-    async fn unwritable_log_does_not_affect_the_command() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::new("cli-log-full").await;
-        let holder = start_holder(&fixture).await;
-        let full = || {
-            std::fs::File::options()
-                .write(true)
-                .open("/dev/full")
-                .unwrap()
-        };
-        let code = |command: &mut Command| command.stderr(full()).status().unwrap().code();
-        assert_eq!(code(&mut contender(&fixture, "--timeout 4s")), Some(124));
-        let waiting = contender(&fixture, "")
-            .stdout(Stdio::piped())
-            .stderr(full())
-            .spawn();
-        fixture
-            .eventually("a waiting request", async || {
-                // The controller may retain the claim that timed out.
-                let mut claims = fixture.all_claims().await.into_iter();
-                claims.any(|it| phase_of(&it) == ClaimPhase::Pending && !it.spec.release)
-            })
-            .await;
-        assert!(holder.unblock_and_wait().0.success());
-        let output = waiting.unwrap().wait_with_output().unwrap();
-        assert_eq!(
-            (output.status.code(), &*output.stdout),
-            (Some(0), &b"ran\n"[..])
-        );
-        let ns = fixture.namespace();
-        for (line, expected) in [
-            (&*format!("lock nowhere -n {ns} -- true"), 123),
-            (&*format!("lock door -n {ns} -- ./nowhere"), 127),
-            ("get gpu", 1),
-            ("nonsense", 2),
-        ] {
-            assert_eq!(
-                code(&mut fixture.sluice_command(line)),
-                Some(expected),
-                "{line}"
-            );
-        }
         fixture.finish().await;
     }
 }

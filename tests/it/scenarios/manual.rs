@@ -152,7 +152,7 @@ impl History {
                     Some(name) => self.fixture.lock_with(name, spec.clone()).await,
                     None => {
                         self.fixture
-                            .limit_with(&self.locate(key).1, spec.clone())
+                            .limit_with_api_defaults(&self.locate(key).1, spec.clone())
                             .await
                     }
                 }

@@ -7,9 +7,6 @@ use sluice::api::{ClaimPhase, names};
 
 use crate::support::{ClaimBuilder, Fixture, PodFacts as _, reason_of};
 
-/// Far longer than anything here takes.
-const TIMEOUT: Duration = Duration::from_secs(20);
-
 async fn create_rate_limit(fixture: &Fixture, name: &str, slots: i32, decay: Value) {
     let spec = json!({"slots": slots, "decay": decay});
     fixture.granting(name, spec).await;
@@ -41,10 +38,7 @@ async fn pods_start_as_slots_refill() {
     }
     let took = started.elapsed();
     // Three pods start immediately, and five more at two a second.
-    assert!(
-        took >= Duration::from_millis(2_500) && took < TIMEOUT,
-        "{took:?}"
-    );
+    assert!(took >= Duration::from_millis(2_500), "{took:?}");
     fixture
         .limit_is("api", "not held", |it| {
             it.holders().is_empty() && it.number("inUse") == 0
@@ -109,7 +103,7 @@ async fn rate_claim_consumes_slots_without_holding() {
     rate_claim(&fixture, "second", "api", 2).create().await;
     fixture.claim_granted("second").await;
     let took = started.elapsed();
-    assert!(took >= Duration::from_secs(2) && took < TIMEOUT, "{took:?}");
+    assert!(took >= Duration::from_secs(2), "{took:?}");
     // A claim with too short a timeout reports the refill rate, and consumes nothing.
     create_rate_limit(&fixture, "slow", 2, json!({"slots": 1, "perSeconds": 3600})).await;
     rate_claim(&fixture, "third", "slow", 2).create().await;

@@ -33,7 +33,6 @@ async fn original_name_is_accepted_and_displayed() {
     fixture
         .claim("c")
         .worker_slots("gpu", "big_co", 1)
-        .with("leaseDurationSeconds", 600)
         .create()
         .await;
     fixture.holders(BIG_CO, ["p0", "c"]).await;

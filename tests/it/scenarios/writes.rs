@@ -42,7 +42,12 @@ async fn grant_costs_one_patch_and_its_share_of_a_status_write() {
 async fn single_claim_costs_six_writes(fixture: &Fixture) {
     fixture.limit("one", 1).await;
     let (_, before) = writes(fixture).await;
-    fixture.claim("a").slots("one", 1).create().await;
+    let request = fixture.claim("a").slots("one", 1);
+    let default_lease = serde_json::Value::Null;
+    request
+        .with("leaseDurationSeconds", default_lease)
+        .create()
+        .await;
     let claim = fixture.claim_granted("a").await;
     let status = claim.status.as_ref().unwrap();
     assert_eq!(status.lease_duration_seconds, Some(60));

@@ -7,22 +7,32 @@ use std::time::{Duration, Instant};
 use sluice::client::{Client, ClientBuilder};
 use tokio::task::JoinSet;
 
-use crate::support::{Fixture, phase_of};
+use crate::support::{Fixture, LONG_TIMER_SECONDS, phase_of};
 
-/// The shortest lease, so that tests do not wait long for it to expire.
+/// The shortest lease, for tests that wait for it to expire.
 pub(super) const LEASE: Duration = Duration::from_secs(15);
 
-/// Returns a builder with this fixture's configuration and namespace.
+/// Returns a builder with this fixture's configuration and namespace, and a lease that outlasts the test.
 pub(super) fn builder(fixture: &Fixture) -> ClientBuilder {
     Client::builder()
         .config(fixture.plane().config())
         .namespace(fixture.namespace())
-        .lease(LEASE)
+        .lease(Duration::from_secs(LONG_TIMER_SECONDS))
 }
 
 /// Connects an independent client, like that of a separate process.
 pub(super) async fn client(fixture: &Fixture) -> Client {
     builder(fixture).connect().await.unwrap()
+}
+
+/// Like [`builder`], but with the lease [`LEASE`].
+pub(super) fn short_lease_builder(fixture: &Fixture) -> ClientBuilder {
+    builder(fixture).lease(LEASE)
+}
+
+/// Like [`client`], but with the lease [`LEASE`].
+pub(super) async fn short_lease_client(fixture: &Fixture) -> Client {
+    short_lease_builder(fixture).connect().await.unwrap()
 }
 
 /// Waits until a limit has no holders and all claims have finished.

@@ -6,14 +6,17 @@ use serde_json::json;
 use sluice::api::ClaimPhase;
 use sluice::client::{AcquireError, Loss};
 
-use super::helpers::{LEASE, client, empty, finish_empty};
+use super::helpers::{LEASE, client, empty, finish_empty, short_lease_client};
 use super::holder_log::HolderLog;
 use crate::support::Fixture;
 
 #[tokio::test]
 async fn id_is_taken_over_after_the_previous_lease_expires() {
     let fixture = Fixture::with_limit("sdk-adopt", "gpu", 1).await;
-    let (here, there) = (client(&fixture).await, client(&fixture).await);
+    let (here, there) = (
+        short_lease_client(&fixture).await,
+        short_lease_client(&fixture).await,
+    );
     let holder_log = HolderLog::default();
     let first = here.concurrency("gpu").id("job").acquire().await.unwrap();
     let first_interval = holder_log.begin(&first.uid().unwrap(), 1);

@@ -8,7 +8,7 @@ use sluice::client::store::{ClaimAt, Store as _};
 use sluice::client::{Clock, Cluster, LeaseState, Loss, Stamp, SystemClock};
 
 use super::faulty::{Call, FaultyStore};
-use super::helpers::{LEASE, builder, client, empty, finish_empty};
+use super::helpers::{LEASE, empty, finish_empty, short_lease_builder, short_lease_client};
 use crate::support::Fixture;
 
 /// The system clock, with a wall time that can be moved forward.
@@ -31,7 +31,7 @@ async fn lease_is_lost_before_the_next_holder_starts() {
     let fixture = Fixture::with_limit("sdk-expired", "gpu", 1).await;
     let faulty = FaultyStore::new(&fixture);
     let partitioned = faulty.builder().connect().await.unwrap();
-    let other = client(&fixture).await;
+    let other = short_lease_client(&fixture).await;
     let slots = partitioned.concurrency("gpu").acquire().await.unwrap();
     let started = Instant::now();
     for call in [Call::Renew, Call::Get, Call::Release] {
@@ -61,7 +61,7 @@ async fn lease_is_lost_before_the_next_holder_starts() {
 async fn long_system_sleep_loses_the_slots() {
     let fixture = Fixture::with_limit("sdk-slept", "gpu", 1).await;
     let clock = Arc::new(JumpingClock::default());
-    let client = builder(&fixture)
+    let client = short_lease_builder(&fixture)
         .clock(clock.clone())
         .connect()
         .await
@@ -117,7 +117,7 @@ fn blocked_runtime_keeps_its_lease() {
         .unwrap();
     runtime.block_on(async {
         let fixture = Fixture::with_limit("sdk-blocked", "gpu", 1).await;
-        let client = client(&fixture).await;
+        let client = short_lease_client(&fixture).await;
         let slots = client.concurrency("gpu").acquire().await.unwrap();
         // This sleep blocks the runtime for longer than the lease. That is the behaviour under test, not a wait for a condition.
         std::thread::sleep(LEASE + Duration::from_secs(3));

@@ -6,13 +6,13 @@ use serde_json::{from_value, json};
 use sluice::api::{Lock, LockSpec};
 use sluice::client::{Client, Denial, LockError, LockManager as _, OnDemandLock};
 
-use super::helpers::client;
+use super::helpers::{client, short_lease_client};
 use crate::support::Fixture;
 
 #[tokio::test]
 async fn lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
     let fixture = Fixture::new("sdk-on-demand").await;
-    let client = client(&fixture).await;
+    let client = short_lease_client(&fixture).await;
     let lock = OnDemandLock::new("feature/ABC_12").template(LockSpec {
         idle_seconds: Some(3),
         ..LockSpec::default()

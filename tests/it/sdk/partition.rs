@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{Client, Loss, OnLoss, Pod};
 
-use super::helpers::{LEASE, builder, client, empty};
+use super::helpers::{LEASE, empty, short_lease_builder, short_lease_client};
 use super::holder_log::HolderLog;
 use crate::support::{Fixture, Link, PodFacts as _, Proxy};
 
@@ -15,7 +15,7 @@ use crate::support::{Fixture, Link, PodFacts as _, Proxy};
 async fn client_through(fixture: &Fixture, proxy: &Proxy, pod: Option<Pod>) -> Client {
     let mut config = fixture.plane().config();
     config.cluster_url = proxy.url().parse().unwrap();
-    let mut builder = builder(fixture).config(config);
+    let mut builder = short_lease_builder(fixture).config(config);
     if let Some(pod) = pod {
         builder = builder.pod(pod);
     }
@@ -29,7 +29,7 @@ async fn run_partitioned(name: &str, link: Link) {
     let proxy = Proxy::to_server(&fixture);
     let (proxied, direct) = (
         client_through(&fixture, &proxy, None).await,
-        client(&fixture).await,
+        short_lease_client(&fixture).await,
     );
     let holder_log = HolderLog::default();
     let slots = proxied.concurrency("gpu").acquire().await.unwrap();
@@ -118,7 +118,7 @@ async fn continuing_work_returns_neither_after_a_replacement_nor_after_a_release
     let proxy = Proxy::to_server(&fixture);
     let (old, new) = (
         client_through(&fixture, &proxy, None).await,
-        client(&fixture).await,
+        short_lease_client(&fixture).await,
     );
     let acquire = |client: &Client, id: &str| {
         client

@@ -13,18 +13,22 @@ use sluice::api::SlotClaim;
 use sluice::client::{AcquireError, Client, Loss, Pod};
 
 use super::faulty::{Call, FaultyStore};
-use super::helpers::{LEASE, builder, client, finish_empty};
+use super::helpers::{LEASE, finish_empty, short_lease_builder, short_lease_client};
 use super::holder_log::HolderLog;
 use crate::support::Fixture;
 
 async fn client_in(fixture: &Fixture, pod: &Pod) -> Client {
-    builder(fixture).pod(pod.clone()).connect().await.unwrap()
+    short_lease_builder(fixture)
+        .pod(pod.clone())
+        .connect()
+        .await
+        .unwrap()
 }
 
 /// Connects a client whose process will crash. Each acquisition has a dedicated claim: a shared claim would be released
 /// with its last guard, whereas a dead process releases nothing.
 async fn crashing_client_in(fixture: &Fixture, pod: &Pod) -> Client {
-    let builder = builder(fixture).pod(pod.clone()).own_claims();
+    let builder = short_lease_builder(fixture).pod(pod.clone()).own_claims();
     builder.connect().await.unwrap()
 }
 
@@ -73,7 +77,7 @@ async fn pod_bound_claim_lasts_until_the_pod_terminates() {
         "the claim was written after its grant"
     );
     let lost = slots.lost();
-    let outside = client(&fixture).await;
+    let outside = short_lease_client(&fixture).await;
     let next = outside.concurrency("gpu").acquire();
     fixture.end("w").await;
     let (loss, next) = tokio::join!(lost, next);
@@ -160,7 +164,7 @@ async fn detached_claim_resumes_only_in_its_pod() {
     let own = here.concurrency("gpu").own_claim();
     let slots = own.acquire().await.unwrap();
     let (uid, reference) = (slots.uid(), slots.detach().unwrap());
-    let outside = client(&fixture).await;
+    let outside = short_lease_client(&fixture).await;
     let error = outside.resume(reference.clone()).await.unwrap_err();
     assert!(
         matches!(&error, AcquireError::Invalid(why) if why.contains("is bound to pod w")),
@@ -185,7 +189,7 @@ async fn force_deleted_pod_holds_until_its_lease_expires() {
     let pod = fixture.client_pod("w").await;
     let faulty = FaultyStore::new(&fixture);
     let inside = faulty.builder().pod(pod).connect().await.unwrap();
-    let outside = client(&fixture).await;
+    let outside = short_lease_client(&fixture).await;
     let holder_log = HolderLog::default();
     let slots = inside.concurrency("gpu").acquire().await.unwrap();
     let first = holder_log.begin(&slots.uid().unwrap(), 1);

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{AcquireError, Loss};
 
-use super::helpers::{client, empty, finish_empty};
+use super::helpers::{client, empty, finish_empty, short_lease_client};
 use crate::support::Fixture;
 
 #[tokio::test]
@@ -31,7 +31,7 @@ async fn close_cancels_waiters_and_waits_for_holders() {
 #[tokio::test]
 async fn slots_held_at_close_are_lost_and_expire() {
     let fixture = Fixture::with_limit("sdk-close-held", "gpu", 1).await;
-    let client = client(&fixture).await;
+    let client = short_lease_client(&fixture).await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     let name = slots.claim().unwrap();
     let report = client.close(Duration::from_millis(100)).await;

@@ -13,6 +13,7 @@ use sluice::api::{ConcurrencyLimit, Lock};
 use sluice_checker::{Kind, ObjectRef};
 use sluice_testenv::RUN_FOR;
 
+use super::LONG_TIMER_SECONDS;
 use super::fixture::TestNamespace;
 use super::pod::PodBuilder;
 use super::tools::{run_to_exit, words};
@@ -59,8 +60,16 @@ impl TestNamespace {
         self.fenced(name).await;
     }
 
-    /// Creates a limit.
-    pub(crate) async fn limit_with(&self, name: &str, spec: Value) {
+    /// Creates a limit, by default with a reservation delay that outlasts the test.
+    pub(crate) async fn limit_with(&self, name: &str, mut spec: Value) {
+        if spec.get("reserveAfterSeconds").is_none() {
+            spec["reserveAfterSeconds"] = LONG_TIMER_SECONDS.into();
+        }
+        self.limit_with_api_defaults(name, spec).await;
+    }
+
+    /// Creates a limit with exactly this spec, for tests whose expectations assume the API's defaults.
+    pub(crate) async fn limit_with_api_defaults(&self, name: &str, spec: Value) {
         self.create_limit(&ApiResource::erase::<ConcurrencyLimit>(&()), name, spec)
             .await;
     }

@@ -6,6 +6,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, SlotClaim};
 
+use super::LONG_TIMER_SECONDS;
 use super::finish::TEARDOWN_CONCURRENCY;
 use super::fixture::TestNamespace;
 
@@ -72,12 +73,15 @@ impl ClaimBuilder<'_> {
 }
 
 impl TestNamespace {
-    /// Returns a builder for a claim.
+    /// Returns a builder for a claim whose lease outlasts the test.
     pub(crate) fn claim(&self, name: &str) -> ClaimBuilder<'_> {
         ClaimBuilder {
             namespace: self,
             name: name.to_owned(),
-            spec: json!({"holder": "a test", "user": "tester", "session": "one", "slots": [], "locks": []}),
+            spec: json!({
+                "holder": "a test", "user": "tester", "session": "one", "slots": [], "locks": [],
+                "leaseDurationSeconds": LONG_TIMER_SECONDS,
+            }),
         }
     }
 

@@ -54,6 +54,8 @@ pub(crate) use sluice_testenv::Listener;
 /// The default timeout for waits, in seconds. It is generous even on a busy machine. Performance tests set their own, shorter
 /// bounds.
 pub(crate) const TIMEOUT_SECONDS: u64 = 60;
+/// The default lease and reservation delay, in seconds. Neither elapses during a test, unless the test sets a shorter one.
+pub(crate) const LONG_TIMER_SECONDS: u64 = 600;
 /// The polling interval, in milliseconds.
 const POLL_MILLIS: u64 = 50;
 /// The polling interval late in a long wait, because polling with `sluice` or kubectl is CPU-intensive.

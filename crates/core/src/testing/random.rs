@@ -336,8 +336,7 @@ pub fn random_histories_are_safe_and_converge(new_check: fn() -> EntryCheck) {
             .unwrap_or_else(|violation| panic!("{violation}"));
         return;
     }
-    let seeds =
-        std::env::var("SLUICE_SEEDS").map_or(150, |it| it.parse().unwrap());
+    let seeds = std::env::var("SLUICE_SEEDS").map_or(150, |it| it.parse().unwrap());
     let (mut total, mut failures) = (BTreeMap::new(), Vec::new());
     for (seed, result) in run_all(seeds, new_check) {
         let coverage = match result {

@@ -329,7 +329,9 @@ mod long {
         );
         let baseline = start.elapsed();
         let start = Instant::now();
-        let history = read_bytes(input.as_bytes(), super::super::BUFFER_BYTES).0.unwrap();
+        let history = read_bytes(input.as_bytes(), super::super::BUFFER_BYTES)
+            .0
+            .unwrap();
         let output = render(
             &View::new(&history, Period::Range(None, None), None),
             &TimeZone::UTC,

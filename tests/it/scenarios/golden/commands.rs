@@ -28,7 +28,8 @@ impl Runner<'_> {
                 tokio::time::sleep(Duration::from_secs(seconds.parse().unwrap())).await;
             }
             ["limit", name, slots, options @ ..] => {
-                home.limit_with(name, limit(slots, options)).await
+                home.limit_with_api_defaults(name, limit(slots, options))
+                    .await
             }
             ["lock", name, options @ ..] => home.lock_with(name, lock(options)).await,
             ["delete-limit", name] => home.delete_limit(name).await,
