@@ -6,15 +6,15 @@ set positional-arguments
 default:
     @just --list --unsorted
 
-# Start a local control plane, where 24 pods queue for 3 slots
-demo:
-    cargo run --example demo
+# Start a local control plane, where 24 pods queue for 3 slots; `--keep` leaves it running
+demo *args:
+    cargo run --example demo -- "$@"
 
 # Run the unit tests, and the main features on a real API server
 test *args:
     cargo test "$@"
 
-# Run the full tier, or a part of it, such as `--test it scenarios::locks`
+# Run the tests that `test` leaves out, or some of them, such as `--test it scenarios::locks`
 test-full *args:
     tests/run "$@"
 
@@ -22,7 +22,7 @@ test-full *args:
 lint:
     .ci/lint
 
-# Run what every change must pass: lint, test, and test-full with 200 seeds
+# Run what every change must pass: lint, test, demo, and test-full with 200 seeds
 ci:
     .ci/run
 

@@ -17,7 +17,7 @@ jobs:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    # Without it, `cargo test` would build Helm and a second Kubernetes from source.
+    # Without it, `tests/run` would build Helm from source.
     - uses: mamba-org/setup-micromamba@v2
       with: {init-shell: none}
     # The test control plane and Helm are built once and kept.

@@ -2,8 +2,8 @@
 //! expected transcript.
 //!
 //! A block consists of commands, a `----` line, and the resulting writes and events. After an
-//! intentional change in behaviour, regenerate the transcripts with `SLUICE_BLESS=1 cargo test -p
-//! kube-sluice-core testing::scenario` and review the diff.
+//! intentional change in behaviour, regenerate the transcripts with `SLUICE_BLESS=1 cargo test
+//! --lib testing::scenario` and review the diff.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
