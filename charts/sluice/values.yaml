@@ -194,7 +194,8 @@ flowSchema:
 
 cleanup:
   # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers.
-  # With false, waiting pods keep waiting until you run `sluice ungate-all` or install Sluice again.
+  # `helm template` and Argo CD omit this hook. With false, waiting pods keep waiting until you run
+  # `sluice ungate-all` or install Sluice again.
   ungateOnUninstall: true
   # -- Maximum number of waiting pods that an uninstall can start. If more are waiting, `helm uninstall` fails without
   # changing anything. To start them all, run `sluice ungate-all` and then `helm uninstall` again. To keep using Sluice,

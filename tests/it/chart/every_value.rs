@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sluice_testenv::ControlPlane;
 use tempfile::NamedTempFile;
 
-use super::helm::{Helm, NAMESPACE, RELEASE, chart, documents};
+use super::helm::{Helm, LOOKUPS, NAMESPACE, RELEASE, chart, documents};
 use super::render::{NEWEST, OLDEST};
 use crate::support::read_repository_file;
 
@@ -114,7 +114,7 @@ impl Checker {
         std::fs::write(base.path(), values.to_string()).unwrap();
         let plane = ControlPlane::shared().await;
         Self {
-            helm: Helm::offline().await,
+            helm: Helm::connected().await,
             base,
             plane,
             namespace: plane.namespace("values").await.unwrap(),
@@ -127,9 +127,9 @@ impl Checker {
         let (chart, base) = (chart(), self.base.path().display().to_string());
         while !cases.is_empty() {
             let mut arguments = vec!["template", RELEASE, &chart, "-n", NAMESPACE];
-            arguments.extend(["--kube-version", version, "-f", &base]);
+            arguments.extend(["--kube-version", version, "-f", &base, LOOKUPS]);
             arguments.extend(cases.iter().flat_map(|it| [it.flag, &it.assignment]));
-            let context = arguments[9..].join(" ");
+            let context = arguments[10..].join(" ");
             match self.helm.run(&arguments).await {
                 Ok(manifest) => return self.validate(&manifest, &context).await,
                 Err(error) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::helm::{Helm, REGISTRY, chart, documents, rendered};
+use super::helm::{Helm, REGISTRY, chart, documents, rendered, rendered_with_hook};
 use super::render::{NEWEST, OLDEST, find};
 use crate::support::SLUICE;
 use crate::support::tools::{run_to_exit, words};
@@ -44,7 +44,7 @@ async fn gating_mechanism_follows_cluster_and_values() {
         (NEWEST, "disabled", "nothing"),
     ] {
         let policy = format!(r#"admission.policy="{value}""#);
-        let objects = rendered(version, &[&policy]).await;
+        let objects = rendered_with_hook(version, &[&policy]).await;
         assert_eq!(gating_mechanism(&objects), expected, "{version} {value}");
         let hook = find(&objects, "Job", "sluice-cleanup");
         let arguments = &hook["spec"]["template"]["spec"]["containers"][0]["args"];

@@ -28,6 +28,8 @@ pub(crate) const NAMESPACE: &str = "sluice-system";
 pub(crate) const CONTROLLER: &str = "system:serviceaccount:sluice-system:sluice";
 /// The image registry, which the chart requires. No test pulls the image.
 pub(crate) const REGISTRY: &str = r#"image.registry="registry.invalid""#;
+/// The flag with which `helm template` may query the cluster.
+pub(crate) const LOOKUPS: &str = "--dry-run=server";
 /// Timeout of [`eventually`], in seconds.
 const TIMEOUT_SECONDS: u64 = 180;
 
@@ -49,6 +51,11 @@ impl Helm {
             client: None,
             home: tempfile::tempdir().unwrap(),
         }
+    }
+
+    /// Helm with a cluster for `lookup`, so that `template` with [`LOOKUPS`] also renders the uninstall hook.
+    pub(crate) async fn connected() -> Self {
+        Self::on(ControlPlane::shared().await).await
     }
 
     /// Helm with admin access to a control plane.
@@ -149,6 +156,13 @@ impl Helm {
 pub(crate) async fn rendered(version: &str, values: &[&str]) -> Vec<Value> {
     let helm = Helm::offline().await;
     helm.template(version, values).await.unwrap()
+}
+
+/// Like [`rendered`], but includes the uninstall hook, as `helm install` does.
+pub(crate) async fn rendered_with_hook(version: &str, values: &[&str]) -> Vec<Value> {
+    let helm = Helm::connected().await;
+    let flags = ["--kube-version", version, LOOKUPS];
+    documents(&helm.release("template", &flags, values).await.unwrap())
 }
 
 /// Parses the objects in a manifest. Panics on duplicate keys, which Helm tolerates and Kustomize rejects.

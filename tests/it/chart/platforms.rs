@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::helm::{Helm, REGISTRY, chart, documents, rendered};
+use super::helm::{Helm, LOOKUPS, REGISTRY, chart, documents, rendered_with_hook};
 use super::render::{NEWEST, OLDEST, find};
 
 /// The pod templates of the controller and of the uninstall hook, which must be all that the chart has.
@@ -14,7 +14,7 @@ fn pods(objects: &[Value]) -> [&Value; 2] {
 
 #[tokio::test]
 async fn works_as_an_aliased_subchart_with_a_condition_and_globals() {
-    let helm = Helm::offline().await;
+    let helm = Helm::connected().await;
     let parent = tempfile::tempdir().unwrap();
     let write = |name: &str, content: Value| {
         std::fs::write(parent.path().join(name), content.to_string()).unwrap();
@@ -32,7 +32,14 @@ async fn works_as_an_aliased_subchart_with_a_condition_and_globals() {
             "job_Limits": {"enabled": true, "commonLabels": null, "image": {"tag": 20_260_301}}}),
     );
     let parent = parent.path().to_str().unwrap();
-    let template = ["template", "platform", parent, "--kube-version", OLDEST];
+    let template = [
+        "template",
+        "platform",
+        parent,
+        "--kube-version",
+        OLDEST,
+        LOOKUPS,
+    ];
     let objects = documents(&helm.run(&template).await.unwrap());
     find(&objects, "Service", "platform-job-limits-webhook");
     for pod in pods(&objects) {
@@ -46,8 +53,8 @@ async fn works_as_an_aliased_subchart_with_a_condition_and_globals() {
 /// A release name or namespace such as `789` must not become a YAML number.
 #[tokio::test]
 async fn numeric_names_stay_strings() {
-    let (helm, chart) = (Helm::offline().await, chart());
-    let mut arguments = vec!["template", "789", &chart, "--namespace=456"];
+    let (helm, chart) = (Helm::connected().await, chart());
+    let mut arguments = vec!["template", "789", &chart, "--namespace=456", LOOKUPS];
     arguments.extend(["--kube-version", OLDEST, "--set-json", REGISTRY]);
     arguments.push("--set-string=nameOverride=789,serviceAccount.name=789");
     arguments.push("--set=networkPolicy.enabled=true,metrics.serviceMonitor=true");
@@ -75,7 +82,7 @@ async fn colliding_labels_annotations_and_variables_appear_once() {
         "rbac.openshift=true",
         &format!(r#"image.tag="v9@{digest}""#),
     ];
-    let objects = rendered(NEWEST, &values).await;
+    let objects = rendered_with_hook(NEWEST, &values).await;
     for object in &objects {
         let labels = &object["metadata"]["labels"];
         assert_eq!(labels["app.kubernetes.io/part-of"], "sluice");
@@ -144,7 +151,7 @@ async fn every_pod_gets_the_pod_level_values() {
         "affinity": {"nodeAffinity": nodes, "podAntiAffinity": apart},
         "resources": {"limits": {"cpu": 0.5}},
     });
-    let objects = rendered(NEWEST, &[&format!("controller={controller}")]).await;
+    let objects = rendered_with_hook(NEWEST, &[&format!("controller={controller}")]).await;
     for pod in pods(&objects) {
         let (metadata, spec) = (&pod["metadata"], &pod["spec"]);
         let container = &spec["containers"][0];
@@ -174,7 +181,7 @@ async fn host_network_uses_the_configured_ports() {
         "metrics.port=9442",
         "webhook.port=9443",
     ];
-    let objects = rendered(OLDEST, &values).await;
+    let objects = rendered_with_hook(OLDEST, &values).await;
     for pod in pods(&objects) {
         assert_eq!(pod["spec"]["hostNetwork"], true);
         assert_eq!(pod["spec"]["dnsPolicy"], "ClusterFirstWithHostNet");

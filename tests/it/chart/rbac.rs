@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::helm::{NAMESPACE, rendered};
+use super::helm::{NAMESPACE, rendered, rendered_with_hook};
 use super::render::find;
 
 const VERSION: &str = "1.37.1";
@@ -63,7 +63,7 @@ const WEBHOOK: [&str; 1] =
 
 #[tokio::test]
 async fn cluster_wide_permissions_are_exact() {
-    let objects = rendered(VERSION, &[r#"admission.policy="enabled""#]).await;
+    let objects = rendered_with_hook(VERSION, &[r#"admission.policy="enabled""#]).await;
     assert_permissions(
         &objects,
         "sluice",
@@ -133,7 +133,7 @@ async fn permissions_are_limited_to_listed_namespaces() {
         r#"controller.namespaces=["a","b"]"#,
         r#"admission.policy="enabled""#,
     ];
-    let objects = rendered(VERSION, &listed).await;
+    let objects = rendered_with_hook(VERSION, &listed).await;
     for (name, rules) in [("sluice", &SERVED[..]), ("sluice-cleanup", &CLEANUP)] {
         let mut roles = objects.clone();
         roles.retain(|it| it["kind"] == "Role" && it["metadata"]["name"] == name);
@@ -150,14 +150,14 @@ async fn permissions_are_limited_to_listed_namespaces() {
         "rbac.clusterScopedReads=false",
         r#"admission.policy="disabled""#,
     ];
-    let objects = rendered(VERSION, &least).await;
+    let objects = rendered_with_hook(VERSION, &least).await;
     let everywhere = |it: &Value| it["kind"] == "ClusterRoleBinding";
     assert!(!objects.iter().any(everywhere));
 }
 
 #[tokio::test]
 async fn roles_have_no_wildcards_or_user_status_writes() {
-    let objects = rendered(VERSION, &[r#"admission.policy="enabled""#]).await;
+    let objects = rendered_with_hook(VERSION, &[r#"admission.policy="enabled""#]).await;
     let mut names = BTreeSet::new();
     for role in objects.iter().filter(|it| it["kind"] == "ClusterRole") {
         let name = role["metadata"]["name"].as_str().unwrap();

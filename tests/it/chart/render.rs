@@ -7,7 +7,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::helm::{Helm, REGISTRY, chart, rendered};
+use super::helm::{Helm, REGISTRY, chart, rendered, rendered_with_hook};
 use crate::metrics::assert_promtool_passes_with;
 use crate::support::tools::words;
 use crate::support::{read_repository_file, repository};
@@ -137,6 +137,23 @@ async fn chart_crds_match_the_repository() {
     assert!(!kinds(&without).contains("CustomResourceDefinition"));
 }
 
+/// kubectl ignores Helm's annotations, so it would run a hook during the install.
+#[tokio::test]
+async fn output_of_helm_template_has_no_hook() {
+    for version in [OLDEST, NEWEST] {
+        for values in [&[][..], &[r#"controller.namespaces=["a"]"#]] {
+            for object in rendered(version, values).await {
+                let metadata = &object["metadata"];
+                assert_ne!(object["kind"], "Job", "{metadata}");
+                assert!(
+                    metadata["annotations"]["helm.sh/hook"].is_null(),
+                    "{metadata}"
+                );
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn disabled_features_are_not_rendered() {
     let off = [
@@ -145,7 +162,7 @@ async fn disabled_features_are_not_rendered() {
         "metrics.service=false",
         "flowSchema.enabled=false",
     ];
-    let bare = rendered(NEWEST, &off).await;
+    let bare = rendered_with_hook(NEWEST, &off).await;
     for kind in [
         "ValidatingAdmissionPolicy",
         "ValidatingAdmissionPolicyBinding",
@@ -168,7 +185,7 @@ async fn controller_gets_flags_and_a_restricted_pod() {
         "controller.reuseClaims=false",
         r#"image.tag="v9""#,
     ];
-    let objects = rendered(NEWEST, &all).await;
+    let objects = rendered_with_hook(NEWEST, &all).await;
     let deployment = find(&objects, "Deployment", "sluice");
     assert_eq!(deployment["spec"]["replicas"], 2);
     assert_eq!(deployment["spec"]["strategy"]["type"], "RollingUpdate");
@@ -187,9 +204,9 @@ async fn controller_gets_flags_and_a_restricted_pod() {
                     --ended-claims-seconds=7 --max-requests-per-namespace=9 --released-claims-seconds=1000000 \
                     --reuse-claims=false";
     assert_eq!(container["args"], json!(words(expected)));
-    let alone = rendered(NEWEST, &["controller.replicas=1"]).await;
+    let alone = rendered_with_hook(NEWEST, &["controller.replicas=1"]).await;
     assert!(!kinds(&alone).contains("PodDisruptionBudget"));
-    let by_default = rendered(NEWEST, &[]).await;
+    let by_default = rendered_with_hook(NEWEST, &[]).await;
     let container =
         &find(&by_default, "Deployment", "sluice")["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(
@@ -223,7 +240,7 @@ async fn controller_gets_flags_and_a_restricted_pod() {
 /// Each platform value reaches the controller's pod, and the uninstall hook's pod where it applies to both.
 #[tokio::test]
 async fn platform_values_reach_the_pods() {
-    let objects = rendered(NEWEST, &PLATFORM).await;
+    let objects = rendered_with_hook(NEWEST, &PLATFORM).await;
     for object in &objects {
         let labels = &object["metadata"]["labels"];
         assert_eq!(labels["team"], "platform", "{}", object["metadata"]["name"]);
@@ -369,7 +386,7 @@ async fn each_release_alerts_for_itself() {
 /// OpenShift assigns each namespace a range of user IDs, and rejects pods that request an ID outside it.
 #[tokio::test]
 async fn no_pod_sets_a_user_id() {
-    let objects = rendered(NEWEST, &[]).await;
+    let objects = rendered_with_hook(NEWEST, &[]).await;
     let text = serde_json::to_string(&objects).unwrap();
     assert!(!text.contains("runAsUser") && !text.contains("runAsGroup"));
 }
