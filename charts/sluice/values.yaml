@@ -36,7 +36,7 @@ imagePullSecrets: []
 crds:
   # -- Install the CustomResourceDefinitions and upgrade them with the chart.
   install: true
-  # -- Keep the CustomResourceDefinitions, and therefore all limits, locks and claims, on uninstall.
+  # -- Keep the CustomResourceDefinitions, and therefore all limits, locks and claims, on uninstall and when Argo CD prunes.
   keep: true
 
 # -- Controller log level: off, error, warn, info, debug or trace, or per-module levels such as "info,sluice=debug".

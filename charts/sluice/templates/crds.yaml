@@ -4,7 +4,7 @@ compares them). They are read as data so that braces in descriptions are not int
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}
 {{- if $.Values.crds.keep }}
-{{- $_ := set $crd.metadata "annotations" (merge (dict "helm.sh/resource-policy" "keep") (default dict $crd.metadata.annotations)) }}
+{{- $_ := set $crd.metadata "annotations" (merge (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false") (default dict $crd.metadata.annotations)) }}
 {{- end }}
 {{- $_ := set $crd.metadata "labels" (merge (include "sluice.labels" $ | fromYaml) (default dict $crd.metadata.labels)) }}
 ---

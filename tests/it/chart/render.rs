@@ -122,9 +122,11 @@ async fn chart_crds_match_the_repository() {
             "{} is rendered with another spec",
             crd["metadata"]["name"]
         );
+        let annotations = &rendered_crd["metadata"]["annotations"];
+        assert_eq!(annotations["helm.sh/resource-policy"], "keep");
         assert_eq!(
-            rendered_crd["metadata"]["annotations"]["helm.sh/resource-policy"],
-            "keep"
+            annotations["argocd.argoproj.io/sync-options"],
+            "Prune=false"
         );
     }
     let not_retained = rendered(NEWEST, &["crds.keep=false"]).await;
