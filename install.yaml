@@ -2184,7 +2184,11 @@ metadata:
 rules:
 - apiGroups: [sluice.dev]
   resources: [concurrencylimits, locks]
-  verbs: [create, update, patch, delete]
+  verbs: [get, list, watch, create, update, patch, delete]
+# `sluice release` finds the claim that holds the slots.
+- apiGroups: [sluice.dev]
+  resources: [slotclaims]
+  verbs: [get, list, watch]
 - apiGroups: [sluice.dev]
   resources: [concurrencylimits/scale]
   verbs: [get, update, patch]

@@ -46,5 +46,6 @@ mod manifests;
 mod older;
 mod pod_rules;
 mod replicas;
+mod roles;
 mod termination;
 mod types;
