@@ -6,7 +6,7 @@
 # The policies name the namespace sluice-system. For another one, use the chart: helm template sluice charts/sluice -n NAMESPACE
 #
 # On GKE, remove the RoleBinding sluice-lease-reader from this file, or name your own group in it. GKE can reject a binding to
-# system:authenticated, which there includes every Google account.
+# system:authenticated, which there includes every Google account. If it rejects the two FlowSchemas, remove them too.
 #
 # To uninstall, start all waiting pods and Jobs first. The second command deletes everything, with all limits and locks:
 #

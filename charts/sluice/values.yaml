@@ -188,7 +188,8 @@ networkPolicy:
 flowSchema:
   # -- Use a separate FlowSchema for the controller's reads, status writes and pod patches, so that other clients
   # of the API server cannot delay them. Events are not included. Its Lease uses the level leader-election.
-  enabled: true
+  # true, false, or auto, which omits them on GKE, because its admission webhook may reject them.
+  enabled: auto
   priorityLevel: workload-high
   matchingPrecedence: 1000
 

@@ -149,12 +149,17 @@ webhook
 {{- toJson $names -}}
 {{- end -}}
 
+{{/* Non-empty on GKE. Some tools pass the version without its suffix, so GKE is also recognised by an API group. */}}
+{{- define "sluice.isGke" -}}
+{{- if or (contains "-gke" .Capabilities.KubeVersion.Version) (.Capabilities.APIVersions.Has "networking.gke.io/v1") }}true{{ end -}}
+{{- end -}}
+
 {{/* The subjects that may read the Lease, as a JSON list. GKE can reject bindings to system:authenticated, which there includes
-every Google account. Some tools pass the version without its suffix, so GKE is also recognised by an API group. */}}
+every Google account. */}}
 {{- define "sluice.leaseReaders" -}}
 {{- if ne (toString .Values.rbac.leaseReaders) "auto" -}}
 {{- .Values.rbac.leaseReaders | default list | toJson -}}
-{{- else if or (contains "-gke" .Capabilities.KubeVersion.Version) (.Capabilities.APIVersions.Has "networking.gke.io/v1") -}}
+{{- else if include "sluice.isGke" . -}}
 []
 {{- else -}}
 [{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:authenticated"}]

@@ -1,4 +1,5 @@
-{{- if .Values.flowSchema.enabled }}
+{{- $enabled := toString .Values.flowSchema.enabled }}
+{{- if or (eq $enabled "true") (and (eq $enabled "auto") (not (include "sluice.isGke" .))) }}
 # A separate flow for the requests that grants depend on, so that other clients cannot delay them. Events are excluded:
 # they use the priority level shared by all ServiceAccounts, so they cannot delay a grant.
 apiVersion: flowcontrol.apiserver.k8s.io/v1

@@ -221,3 +221,21 @@ async fn gke_gets_no_binding_to_all_authenticated_users_by_default() {
         assert_eq!(subject, expected, "{flags:?}");
     }
 }
+
+#[tokio::test]
+async fn gke_gets_flow_schemas_only_on_request() {
+    let (helm, chart) = (Helm::offline().await, chart());
+    let gke = "--api-versions=networking.gke.io/v1";
+    for (flags, expected) in [
+        (&[][..], 2),
+        (&[gke], 0),
+        (&[gke, "--set=flowSchema.enabled=true"], 2),
+    ] {
+        let mut arguments = vec!["template", "sluice", &chart, "--kube-version", NEWEST];
+        arguments.extend(["--set-json", REGISTRY]);
+        arguments.extend(flags);
+        let objects = documents(&helm.run(&arguments).await.unwrap());
+        let schemas = objects.iter().filter(|it| it["kind"] == "FlowSchema");
+        assert_eq!(schemas.count(), expected, "{flags:?}");
+    }
+}
